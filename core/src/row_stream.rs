@@ -35,54 +35,13 @@ struct State {
     error_returned: bool,
 }
 
-type OnFetch = Box<dyn Fn() + Send + Sync>;
-
-enum Source {
-    /// The query has its own connection.
-    Running(RowSource),
-    /// The query belongs to a transaction that may write. The callback reports each fetch.
-    Spooled(Option<Spool>, OnFetch),
-    /// The query runs in another process.
-    Remote(BoxStream<'static, Result<Rows>>),
-}
+/// Yields batches that are not empty.
+type Source = BoxStream<'static, Result<Rows>>;
 
 impl RowStream {
-    pub(crate) fn new(rows: RowSource) -> RowStream {
-        RowStream::of(rows.head().clone(), rows.cancel().clone(), Source::Running(rows))
-    }
-
-    /// A stream of the `first` rows of a transaction's query, and then of the `rest`.
-    pub(crate) fn spooled(
-        first: Rows,
-        rest: Option<Spool>,
-        closing: &Cancel,
-        on_fetch: OnFetch,
-    ) -> RowStream {
-        RowStream::of(first, Cancel::child([closing]), Source::Spooled(rest, on_fetch))
-    }
-
-    /// A stream of the `first` rows, and then of the non-empty batches of `rest`.
-    pub(crate) fn chained(
-        first: Rows,
-        rest: BoxStream<'static, Result<Rows>>,
-        cancel: &Cancel,
-    ) -> RowStream {
-        RowStream::of(first, Cancel::child([cancel]), Source::Remote(rest))
-    }
-
-    /// Takes a batch, which is empty if none is ready, and returns whether the result ends with
-    /// it. An error is left for the next call.
-    pub(crate) fn take_ready(&mut self) -> (Rows, bool) {
-        let (state, mut cx) = (self.state.get_mut(), Context::from_waker(Waker::noop()));
-        let rows = match state.poll(&self.head, &self.cancel, usize::MAX, &mut cx) {
-            Poll::Ready(Some(Ok(rows))) => rows,
-            _ => self.head.clone(),
-        };
-        let _ = state.poll_fill(&self.head, &mut cx);
-        (rows, state.source.is_none() && state.error.is_none())
-    }
-
-    fn of(first: Rows, cancel: Cancel, source: Source) -> RowStream {
+    /// A stream of the `first` rows, and then of the batches of `source`.
+    pub(crate) fn new(first: Rows, source: Source, cancel: &Cancel) -> RowStream {
+        let cancel = Cancel::child([cancel]);
         RowStream {
             head: first.like(Vec::new()),
             cancel,
@@ -110,7 +69,7 @@ impl RowStream {
     ///
     /// # Errors
     /// `Timeout` on a timeout (`TIMEOUT`) or cancellation (`CANCELLED`), `Busy` if the snapshot had
-    /// to be released (`BUSY_READ_INTERRUPTED`, `BUSY_STREAM_IDLE`), `Closed`, and SQLite's errors.
+    /// to be released (`BUSY_STREAM_IDLE`), `Closed`, and SQLite's errors.
     /// Rows that were already returned remain valid.
     pub async fn next_rows(&self, max: usize) -> Result<Option<Rows>> {
         let mut state = self.state.lock().await;
@@ -153,7 +112,7 @@ impl State {
             // Cancellation also discards buffered rows.
             self.end(cancel.reason());
         }
-        ready!(self.poll_fill(head, cx));
+        ready!(self.poll_fill(cx));
         if self.source.is_none() {
             return Poll::Ready(self.error.clone().map(Err));
         }
@@ -162,19 +121,10 @@ impl State {
     }
 
     /// Ready once rows are buffered or the stream has ended.
-    fn poll_fill(&mut self, head: &Rows, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(source) = &mut self.source else { return Poll::Ready(()) };
-        if let Source::Spooled(_, on_fetch) = source {
-            on_fetch();
-        }
         if self.rest.as_slice().is_empty() {
-            let next = match source {
-                Source::Running(rows) => rows.poll_next(cx),
-                Source::Spooled(Some(rest), _) => rest.poll_next(head, cx),
-                Source::Spooled(None, _) => Poll::Ready(None),
-                Source::Remote(rest) => rest.as_mut().poll_next(cx),
-            };
-            match ready!(next) {
+            match ready!(source.as_mut().poll_next(cx)) {
                 Some(Ok(rows)) => self.rest = rows.into_values().into_iter(),
                 last => self.end(last.and_then(Result::err)),
             }

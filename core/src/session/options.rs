@@ -8,15 +8,14 @@ use quorumlite_base::error::Error;
 use quorumlite_base::settings::ConnectionSettings;
 
 use crate::local::{ReadOptions, STREAM_IDLE};
-use crate::transaction::{TransactionMode, TransactionOptions};
+use crate::connection::{TransactionMode, TransactionOptions};
 
 /// The options of a session. Unset fields default to the node's configuration.
 #[derive(Debug, Clone)]
 pub struct SessionOptions {
     /// The consistency level of reads and of each transaction's snapshot.
     pub consistency: Option<Consistency>,
-    /// The deadline of each statement. If unset, the node's timeout limits reads outside transactions
-    /// and waiting, while writes and transactions run for as long as they make progress.
+    /// The deadline of each statement. If unset, the node's timeout limits only waiting.
     pub timeout: Option<Duration>,
     /// The longest pause between two statements of a [`Transaction`](crate::Transaction); 60 s by
     /// default. A holder of the write lock may pause longer while no other writer waits.
@@ -27,8 +26,7 @@ pub struct SessionOptions {
     /// Reads include at least this log index, typically another session's
     /// [`Session::index`](crate::Session::index).
     pub after: u64,
-    /// Replaces invalid UTF-8 with U+FFFD instead of failing with `SQL_INVALID_UTF8`. It does not
-    /// apply to transactions or streams.
+    /// Replaces invalid UTF-8 with U+FFFD instead of failing with `SQL_INVALID_UTF8`.
     pub lossy_text: bool,
     /// The mode of a plain BEGIN; [`TransactionMode::Deferred`] by default, as in SQLite.
     pub transaction_mode: TransactionMode,
@@ -52,11 +50,6 @@ impl Default for SessionOptions {
 }
 
 impl SessionOptions {
-    /// Whether to retry a failed read with [`SessionOptions::lossy_text`].
-    pub(super) fn needs_lossy_retry(&self, error: &Error) -> bool {
-        self.lossy_text && error.code() == "SQL_INVALID_UTF8"
-    }
-
     pub(super) fn of_read(&self, cancel: Cancel) -> ReadOptions {
         ReadOptions {
             consistency: self.consistency,
@@ -67,9 +60,8 @@ impl SessionOptions {
         }
     }
 
-    pub(super) fn of_transaction(&self, mode: TransactionMode) -> TransactionOptions {
+    pub(super) fn of_transaction(&self) -> TransactionOptions {
         TransactionOptions {
-            mode,
             long_running: self.timeout.is_none(),
             consistency: self.consistency,
             timeout: self.timeout,

@@ -1,110 +1,84 @@
-//! [`Transaction`]: the public handle, which forwards to a local or a remote transaction.
+//! [`Transaction`]: the public handle.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorumlite_base::boxed::{Boxed, boxed};
+use futures_util::stream::{self, StreamExt};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_sqlite::{Limits, Verb, first_keyword, write_in_query};
 
-use super::local::LocalTransaction;
-use super::options::TransactionOptions;
-use super::progress::OVER;
-use super::record::TransactionResult;
-use super::remote::RemoteTransaction;
-use super::wire::Parts;
-use crate::backend::{Backend, Route};
-use crate::protocol::unexpected;
+use crate::backend::Backend;
+use crate::connection::{Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict};
 use crate::row_stream::RowStream;
 
+const OVER: &str = "CONFIG_TRANSACTION_OVER";
+
 /// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
-/// [`Node::transaction`](crate::Node::transaction). It may have any size.
+/// [`Node::transaction`](crate::Node::transaction). It runs in this process, and may have any size.
 ///
-/// It runs on this node, on a snapshot plus its own writes. [`Transaction::commit`] sends its
-/// statements through the log, and every node runs them again.
-///
-/// By default it is **optimistic** and blocks no other writer. If any result that you saw differs
-/// at commit, it fails with `Conflict` and nothing is applied. Results are compared by value, so a
-/// concurrent write that leaves them unchanged is no conflict. Its snapshot blocks WAL checkpoints,
-/// so it is released after [`idle_timeout`](TransactionOptions::idle_timeout) or
+/// By default it is **optimistic**: it works on a snapshot plus its own writes, and blocks no other
+/// writer. At the commit, the leader runs its statements again. If any result that you saw differs then,
+/// it fails with `Conflict` and nothing is applied. Results are compared by value, so a concurrent write
+/// that leaves them unchanged is no conflict. Its snapshot delays WAL checkpoints, so it is released
+/// after [`idle_timeout`](TransactionOptions::idle_timeout) or
 /// [`total_timeout`](TransactionOptions::total_timeout). Earlier work can still be committed, but
 /// further statements fail.
 ///
-/// In the other [modes](crate::TransactionMode) it holds the cluster's **write lock**, and other
-/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after
-/// its idle timeout if a writer is waiting.
+/// In the other [modes](crate::TransactionMode) it holds the database's **write lock**, and other
+/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after its
+/// idle timeout if a writer is waiting.
 ///
 /// Dropping the last clone, or a statement's future, rolls back.
-///
-/// If another process owns the node and is killed, the transaction fails with `Conflict`, unless its
-/// commit was already applied.
 #[derive(Clone)]
 pub struct Transaction {
-    kind: Kind,
+    connection: SharedConnection,
+    is_read_only: bool,
     /// The application may not commit this transaction.
     is_managed: bool,
 }
 
-#[derive(Clone)]
-enum Kind {
-    Local(LocalTransaction),
-    Remote(Arc<RemoteTransaction>),
-}
-
 impl Transaction {
     /// As [`Node::begin`](crate::Node::begin), with a snapshot that includes the log index `after`.
-    pub(crate) fn new(
-        node: &Backend,
-        options: TransactionOptions,
-        after: u64,
-    ) -> Result<Transaction> {
-        node.check_open()?;
-        let kind = match node.route() {
-            Route::Local(node) => Kind::Local(LocalTransaction::new(node, options, after)?),
-            Route::Remote(node) => {
-                Kind::Remote(Arc::new(RemoteTransaction::new(node, options, after)?))
-            }
-        };
-        Ok(Transaction { kind, is_managed: false })
+    pub(crate) fn new(node: &Backend, options: TransactionOptions, after: u64) -> Result<Transaction> {
+        let is_read_only = options.read_only;
+        let connection = SharedConnection::new(node, Purpose::Transaction, options, after)?;
+        Ok(Transaction { connection, is_read_only, is_managed: false })
+    }
+
+    /// Runs `work` on a thread that may block, within the transaction.
+    pub(crate) async fn call<T: Send + 'static>(&self, work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static) -> Result<T> {
+        self.check()?;
+        self.connection.call(|state, limits| state.enter(limits).and_then(|()| work(state, limits))).await
     }
 
     /// Runs a read that sees this transaction's writes.
     ///
     /// # Errors
-    /// As [`Node::query`](crate::Node::query), but the statement must be deterministic unless the
-    /// transaction is [`read_only`](TransactionOptions::read_only). A failed statement has no
-    /// effect. `Conflict`, `Busy` or `Timeout` if the snapshot was released or the call timed out.
+    /// As [`Node::query`](crate::Node::query). `Conflict`, `Busy` or `Timeout` if the snapshot was
+    /// released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
-        match &self.kind {
-            Kind::Local(local) => local.query(sql, params).await,
-            Kind::Remote(remote) => remote.query(Statement::new(sql, params)).await,
-        }
+        let statement = only_read(Statement::new(sql, params))?;
+        self.call(|state, limits| state.run(statement, limits)).await.map(|mut result| result.take_rows())
     }
 
     /// Streams a result of any size. Streams and other statements can be interleaved.
     ///
-    /// In a transaction that may write, rows after the first 4 MiB are computed on demand. The next
-    /// statement or the commit moves an open stream's remaining rows to a temporary file, so the
-    /// stream is independent of the transaction from then on.
+    /// In a transaction that may write, the query runs to its end at once, and most of its rows wait in
+    /// a temporary file. The stream is independent of the transaction from then on.
     ///
-    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand.
-    /// A stream ends at its last row, or when closed or dropped. Once the transaction ends, it
-    /// fails with `CONFIG_TRANSACTION_OVER`. The transaction is not idle while the stream is read;
-    /// a stream left unread for [`idle_timeout`](crate::TransactionOptions::idle_timeout) fails
-    /// with `BUSY_STREAM_IDLE`. [`total_timeout`](crate::TransactionOptions::total_timeout) ends
-    /// both.
+    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand, and the
+    /// stream fails with `CONFIG_TRANSACTION_OVER` once the transaction has ended.
     ///
     /// # Errors
     /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
-    pub async fn query_stream(
-        &self,
-        sql: impl Into<String>,
-        params: impl Into<Params>,
-    ) -> Result<RowStream> {
-        match &self.kind {
-            Kind::Local(local) => local.query_stream(sql, params).await,
-            Kind::Remote(remote) => remote.query_stream(Statement::new(sql, params)).await,
+    pub async fn query_stream(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<RowStream> {
+        let (statement, closing) = (only_read(Statement::new(sql, params))?, self.connection.node().closing());
+        if self.is_read_only {
+            return self.connection.open_cursor(statement, closing).await;
         }
+        let (mut result, stream) = self.call(|state, limits| state.run_streaming(statement, limits)).await?;
+        Ok(stream.unwrap_or_else(|| RowStream::new(result.take_rows(), stream::empty().boxed(), closing)))
     }
 
     /// Runs a write in this transaction.
@@ -112,33 +86,18 @@ impl Transaction {
     /// # Errors
     /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
     /// has no effect, and the transaction stays open.
-    pub async fn execute(
-        &self,
-        sql: impl Into<String>,
-        params: impl Into<Params>,
-    ) -> Result<TransactionResult> {
-        match &self.kind {
-            Kind::Local(local) => local.execute(sql, params).await,
-            Kind::Remote(remote) => {
-                let parts = Parts::of_batch([Statement::new(sql, params)]);
-                remote.execute(parts).await?.pop().ok_or_else(unexpected)
-            }
-        }
+    pub async fn execute(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<TransactionResult> {
+        let statement = Statement::new(sql, params);
+self.call(|state, limits| state.run(statement, limits)).await
     }
 
     /// Runs several writing statements atomically.
     ///
     /// # Errors
     /// As [`Transaction::execute`]; the message names the statement that failed, counted from 1.
-    pub async fn execute_batch<S: Into<Statement>>(
-        &self,
-        statements: impl IntoIterator<Item = S>,
-    ) -> Result<Vec<TransactionResult>> {
+    pub async fn execute_batch<S: Into<Statement>>(&self, statements: impl IntoIterator<Item = S>) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        match &self.kind {
-            Kind::Local(local) => local.execute_batch(statements).await,
-            Kind::Remote(remote) => remote.execute(Parts::of_batch(statements)).await,
-        }
+self.call(move |state, limits| state.run_batch(&statements, limits)).await
     }
 
     /// Runs `sql` once for each of `rows`, atomically, and several times faster than
@@ -147,18 +106,9 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Transaction::execute_batch`].
-    pub async fn execute_many(
-        &self,
-        sql: impl Into<String>,
-        rows: Vec<Params>,
-    ) -> Result<TransactionResult> {
-        match &self.kind {
-            Kind::Local(local) => local.execute_many(sql, rows).await,
-            Kind::Remote(remote) => {
-                let results = remote.execute(Parts::of_many(sql.into(), rows)).await?;
-                Ok(TransactionResult::total(&results))
-            }
-        }
+    pub async fn execute_many(&self, sql: impl Into<String>, rows: Vec<Params>) -> Result<TransactionResult> {
+        let sql = sql.into();
+self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
     }
 
     /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.
@@ -166,10 +116,7 @@ impl Transaction {
     /// # Errors
     /// As [`Transaction::query`].
     pub async fn savepoint(&self) -> Result<()> {
-        match &self.kind {
-            Kind::Local(local) => local.savepoint().await,
-            Kind::Remote(remote) => remote.begin_savepoint().await.map(drop),
-        }
+        self.begin_savepoint().await.map(drop)
     }
 
     /// Rolls back to the latest savepoint and releases it.
@@ -178,10 +125,7 @@ impl Transaction {
     /// `Config` (`CONFIG_SAVEPOINT`) if there is no savepoint. Otherwise as [`Transaction::query`],
     /// after which the transaction cannot commit.
     pub async fn rollback_to_savepoint(&self) -> Result<()> {
-        match &self.kind {
-            Kind::Local(local) => local.rollback_to_savepoint().await,
-            Kind::Remote(remote) => remote.end_savepoint(None, false).await,
-        }
+        self.call(|state, _| end_savepoint(state, None, false)).await
     }
 
     /// Releases the latest savepoint, keeping the writes made since.
@@ -189,10 +133,7 @@ impl Transaction {
     /// # Errors
     /// As [`Transaction::rollback_to_savepoint`].
     pub async fn release_savepoint(&self) -> Result<()> {
-        match &self.kind {
-            Kind::Local(local) => local.release_savepoint().await,
-            Kind::Remote(remote) => remote.end_savepoint(None, true).await,
-        }
+        self.call(|state, _| end_savepoint(state, None, true)).await
     }
 
     /// Creates a savepoint and returns its number for [`Transaction::end_savepoint`]. Bindings use
@@ -201,10 +142,13 @@ impl Transaction {
     /// # Errors
     /// As [`Transaction::query`].
     pub async fn begin_savepoint(&self) -> Result<u64> {
-        match &self.kind {
-            Kind::Local(local) => local.begin_savepoint().await,
-            Kind::Remote(remote) => remote.begin_savepoint().await,
-        }
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+let number = NEXT.fetch_add(1, Ordering::Relaxed);
+self.call(move |state, _| {
+state.run_own("SAVEPOINT quorumlite_nested")?;
+state.transaction().into_iter().for_each(|open| open.savepoints.push(number.to_string()));
+Ok(number)
+}).await
     }
 
     /// Ends the numbered savepoint, keeping or rolling back its writes.
@@ -213,10 +157,7 @@ impl Transaction {
     /// `Config` (`CONFIG_SAVEPOINT`) if a later savepoint is open; else as [`Transaction::query`].
     /// After any error the transaction cannot commit, since it may contain a failed block's writes.
     pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
-        match &self.kind {
-            Kind::Local(local) => local.end_savepoint(number, keep).await,
-            Kind::Remote(remote) => remote.end_savepoint(Some(number), keep).await,
-        }
+        self.call(move |state, _| end_savepoint(state, Some(number), keep)).await
     }
 
     /// Commits and returns the log index. The commit is then durable on a majority of the voters
@@ -227,13 +168,12 @@ impl Transaction {
     /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a
     /// deferred foreign key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a
     /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
-    pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
+    pub async fn commit(&self) -> Result<u64> {
         if self.is_managed {
-            let message = "a migration must not commit its transaction: it is committed when the function \
-                 returns";
-            return boxed(std::future::ready(Err(Error::config("CONFIG_MIGRATION", message))));
-        }
-        self.commit_managed()
+let message = "a migration must not commit its transaction: it is committed when the function returns";
+return Err(Error::config("CONFIG_MIGRATION", message));
+}
+self.commit_managed().await
     }
 
     /// Forbids `commit` on this handle and its later clones, so a migration function cannot commit
@@ -243,42 +183,45 @@ impl Transaction {
     }
 
     /// Commits even a [managed](Transaction::managed) transaction.
-    pub(crate) fn commit_managed(&self) -> Boxed<'_, Result<u64>> {
-        match &self.kind {
-            Kind::Local(local) => local.commit(None),
-            Kind::Remote(remote) => remote.commit(),
-        }
+    pub(crate) async fn commit_managed(&self) -> Result<u64> {
+        self.check()?;
+let position = self.connection.node().position();
+self.connection.call(move |state, limits| {
+state.check()?;
+let committed = if state.transaction().is_some() { state.commit(limits) } else { Ok(position) };
+state.abort(committed.clone().err().filter(is_conflict).unwrap_or_else(over));
+committed
+}).await
     }
 
     /// Discards the transaction's writes and ends it. Idempotent.
-    pub fn rollback(&self) -> impl Future<Output = ()> + Send {
-        boxed(async move { _ = self.try_rollback().await })
+    pub async fn rollback(&self) {
+        _ = self.try_rollback().await;
     }
 
     /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
     /// did not commit.
     pub(crate) async fn try_rollback(&self) -> Result<()> {
-        match &self.kind {
-            Kind::Local(local) => local.try_rollback().await,
-            Kind::Remote(remote) => remote.try_rollback().await,
-        }
+        if self.check().is_err() {
+return Ok(());
+}
+let rolled_back = self.connection.call(|state, _| {
+let result = state.roll_back();
+state.abort(result.clone().err().unwrap_or_else(over));
+result
+});
+rolled_back.await.or_else(|error| if is_conflict(&error) { Err(error) } else { Ok(()) })
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
     /// kept from [`Node::transaction`](crate::Node::transaction).
     pub fn index(&self) -> Option<u64> {
-        match &self.kind {
-            Kind::Local(local) => local.index(),
-            Kind::Remote(remote) => remote.index(),
-        }
+        self.connection.status().committed
     }
 
     /// Fails with the reason if the transaction has ended.
     pub(crate) fn check(&self) -> Result<()> {
-        match &self.kind {
-            Kind::Local(local) => local.check(),
-            Kind::Remote(remote) => remote.check(),
-        }
+        self.connection.status().failure.map_or(Ok(()), Err)
     }
 
     /// Whether it was committed or rolled back by its user.
@@ -288,18 +231,32 @@ impl Transaction {
 
     /// The log index of its conflict, if any.
     pub(super) fn conflict(&self) -> Option<u64> {
-        match &self.kind {
-            Kind::Local(local) => local.conflict(),
-            Kind::Remote(remote) => remote.conflict(),
-        }
+        self.check().err().filter(is_conflict).map(|error| error.index().unwrap_or(0))
     }
+}
 
-    pub(crate) fn into_local(self) -> Option<LocalTransaction> {
-        match self.kind {
-            Kind::Local(local) => Some(local),
-            Kind::Remote(_) => None,
+fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<()> {
+    let misuse = |message| Err(Error::config("CONFIG_SAVEPOINT", message));
+    let last = state.transaction().and_then(|open| open.savepoints.pop());
+    let ended = match number {
+        None if last.is_none() => return misuse("the transaction has no savepoint: create one first"),
+        Some(number) if last != Some(number.to_string()) => {
+            misuse("a later savepoint is still open: await each savepoint block before starting the next")
         }
-    }
+        _ if keep => Ok(()),
+        _ => state.run_own("ROLLBACK TO quorumlite_nested"),
+    };
+    // Writes that should have been rolled back must not commit.
+    ended.and_then(|()| state.run_own("RELEASE quorumlite_nested")).inspect_err(|error| state.abort(error.clone()))
+}
+
+fn only_read(statement: Statement) -> Result<Statement> {
+    let defines = ["CREATE", "ALTER", "DROP"].iter().any(|it| it.eq_ignore_ascii_case(first_keyword(&statement.sql)));
+    if defines || Verb::of(&statement.sql) == Verb::Change { Err(write_in_query()) } else { Ok(statement) }
+}
+
+fn over() -> Error {
+    Error::config(OVER, "the transaction was already committed or rolled back: begin another one")
 }
 
 impl fmt::Debug for Transaction {

@@ -3,7 +3,18 @@
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr::null_mut;
 
-use rusqlite::ffi::{sqlite3, sqlite3_file, sqlite3_stmt, sqlite3_vfs};
+use rusqlite::ffi::{
+    self, sqlite3, sqlite3_context, sqlite3_file, sqlite3_module, sqlite3_stmt, sqlite3_value,
+    sqlite3_vfs,
+};
+
+pub(crate) type EntryPoint =
+    unsafe extern "C" fn(*mut sqlite3, *mut *mut c_char, *const *const c_void) -> c_int;
+pub(crate) type FileControl =
+    unsafe extern "C" fn(*mut sqlite3, *const c_char, c_int, *mut c_void) -> c_int;
+pub(crate) type FindVfs = unsafe extern "C" fn(*const c_char) -> *mut sqlite3_vfs;
+type Function = Option<unsafe extern "C" fn(*mut sqlite3_context, c_int, *mut *mut sqlite3_value)>;
+type Destructor = ffi::sqlite3_destructor_type;
 
 /// The first version with all of these functions.
 pub(crate) const MIN_VERSION: c_int = 3_032_000;
@@ -13,7 +24,35 @@ pub(crate) const MIN_VERSION: c_int = 3_032_000;
 pub(crate) struct Api {
     get_autocommit: unsafe extern "C" fn(*mut sqlite3) -> c_int,
     malloc: unsafe extern "C" fn(c_int) -> *mut c_void,
-    pub(crate) vfs_find: unsafe extern "C" fn(*const c_char) -> *mut sqlite3_vfs,
+    pub(crate) declare_vtab: unsafe extern "C" fn(*mut sqlite3, *const c_char) -> c_int,
+    pub(crate) last_insert_rowid: unsafe extern "C" fn(*mut sqlite3) -> i64,
+    result_error: unsafe extern "C" fn(*mut sqlite3_context, *const c_char, c_int),
+    pub(crate) result_int: unsafe extern "C" fn(*mut sqlite3_context, c_int),
+    pub(crate) result_text:
+        unsafe extern "C" fn(*mut sqlite3_context, *const c_char, c_int, Destructor),
+    value_bytes: unsafe extern "C" fn(*mut sqlite3_value) -> c_int,
+    value_text: unsafe extern "C" fn(*mut sqlite3_value) -> *const u8,
+    pub(crate) create_module: unsafe extern "C" fn(
+        *mut sqlite3,
+        *const c_char,
+        *const sqlite3_module,
+        *mut c_void,
+        Destructor,
+    ) -> c_int,
+    pub(crate) file_control: FileControl,
+    pub(crate) create_function: unsafe extern "C" fn(
+        *mut sqlite3,
+        *const c_char,
+        c_int,
+        c_int,
+        *mut c_void,
+        Function,
+        Function,
+        Function,
+        Destructor,
+    ) -> c_int,
+    pub(crate) auto_extension: unsafe extern "C" fn(EntryPoint) -> c_int,
+    pub(crate) vfs_find: FindVfs,
     pub(crate) vfs_register: unsafe extern "C" fn(*mut sqlite3_vfs, c_int) -> c_int,
     next_stmt: unsafe extern "C" fn(*mut sqlite3, *mut sqlite3_stmt) -> *mut sqlite3_stmt,
     sql: unsafe extern "C" fn(*mut sqlite3_stmt) -> *const c_char,
@@ -49,7 +88,19 @@ impl Api {
             Some(Api {
                 get_autocommit: entry(table, 60)?,
                 malloc: entry(table, 68)?,
+                declare_vtab: entry(table, 50)?,
+                last_insert_rowid: entry(table, 65)?,
+                result_error: entry(table, 80)?,
+                result_int: entry(table, 82)?,
+                result_text: entry(table, 85)?,
+                value_bytes: entry(table, 103)?,
+                value_text: entry(table, 109)?,
+                create_module: entry(table, 119)?,
+                file_control: entry(table, 127)?,
+                create_function: entry(table, 162)?,
+                auto_extension: entry(table, 192)?,
                 vfs_find: entry(table, 141)?,
+
                 vfs_register: entry(table, 142)?,
                 next_stmt: entry(table, 152)?,
                 sql: entry(table, 153)?,
@@ -84,6 +135,27 @@ impl Api {
             })
         };
         std::iter::successors(next(null_mut()), move |after| next(*after)).filter_map(describe)
+    }
+
+    /// The bytes of `value` as text, or `None` for NULL.
+    ///
+    /// # Safety
+    /// `value` must be an argument of the running call into this library, which `'a` must not outlast.
+    pub(crate) unsafe fn text<'a>(&self, value: *mut sqlite3_value) -> Option<&'a [u8]> {
+        // SAFETY: see above.
+        unsafe {
+            let text = Some((self.value_text)(value)).filter(|text| !text.is_null())?;
+            Some(std::slice::from_raw_parts(text, (self.value_bytes)(value) as usize))
+        }
+    }
+
+    /// Makes the running function fail.
+    ///
+    /// # Safety
+    /// `context` must be that of the running function.
+    pub(crate) unsafe fn fail(&self, context: *mut sqlite3_context, message: &str) {
+        // SAFETY: see above. SQLite copies the message.
+        unsafe { (self.result_error)(context, message.as_ptr().cast(), message.len() as c_int) }
     }
 
     /// A copy of `text` that SQLite will free, or null if there is no memory.

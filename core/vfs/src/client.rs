@@ -7,22 +7,29 @@ use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 
-use crate::link::{Connector, Link};
+use crate::link::Link;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
-pub(crate) struct Client(Option<Box<dyn Link>>);
+pub(crate) struct Client {
+    link: Option<Box<dyn Link>>,
+    /// Requests that have a reply fail without being sent.
+    pub(crate) never_blocks: bool,
+}
 
 impl Client {
     pub(crate) fn is_connected(&self) -> bool {
-        self.0.is_some()
+        self.link.is_some()
     }
 
     /// Opens a link unless there is one.
-    pub(crate) fn connect(&mut self, connector: &Connector) -> Result<()> {
-        if self.0.is_none() {
-            self.0 = Some(connector().map_err(|cause| match cause.kind() {
+    pub(crate) fn connect(
+        &mut self,
+        connect: impl FnOnce() -> std::io::Result<Box<dyn Link>>,
+    ) -> Result<()> {
+        if self.link.is_none() {
+            self.link = Some(connect().map_err(|cause| match cause.kind() {
                 std::io::ErrorKind::PermissionDenied => Error::config(
                     "CONFIG_DATABASES",
                     "this user may not use the node's data directory: start `quorumlite run` as the \
@@ -41,9 +48,12 @@ impl Client {
 
     /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its reply.
     pub(crate) fn call(&mut self, call: Call, timeout: Duration) -> Result<Reply> {
+        if self.never_blocks {
+            return Err(Error::new(ErrorKind::Busy, "SQLITE_BUSY", "the call would have to wait"));
+        }
         let commits = matches!(&call, Call::Commit(it) if it.change.iter().any(|it| !it.is_chunk));
         let reply = self.send(call, timeout)?.receive().map_err(|cause| {
-            self.0 = None;
+            self.link = None;
             match commits {
                 true => node_gone(&cause)
                     .context("the commit may still take effect")
@@ -55,10 +65,10 @@ impl Client {
     }
 
     fn send(&mut self, call: Call, timeout: Duration) -> Result<&mut Box<dyn Link>> {
-        let mut link = self.0.take().ok_or_else(|| node_gone(&"the connection was lost"))?;
+        let mut link = self.link.take().ok_or_else(|| node_gone(&"the connection was lost"))?;
         let request = Request { timeout_ms: timeout.as_millis() as u64, call: Some(call) };
         link.send(request).map_err(|cause| node_gone(&cause))?;
-        Ok(self.0.insert(link))
+        Ok(self.link.insert(link))
     }
 }
 
@@ -80,8 +90,8 @@ pub(crate) fn should_retry(
 
 fn node_gone(cause: &dyn std::fmt::Display) -> Error {
     let message = format!(
-        "cannot reach the node that replicates this database ({cause}): check that `quorumlite run` \
-         is running"
+        "cannot reach the node that replicates this database ({cause}): check that its process, \
+         such as `quorumlite run`, is running"
     );
     Error::new(ErrorKind::Unavailable, "NODE_UNREACHABLE", message)
 }

@@ -8,21 +8,23 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{self, Change, Empty, Grant, Open};
+use quorumlite_pages::proto::{self, Change, Condition, Empty, Grant, Open};
 use quorumlite_pages::{ChangeEncoder, Pages, Paths, Shape, SharedMemory, set_shows_wal};
 
 use crate::client::{Client, should_retry};
 use crate::dirty_pages::split;
 use crate::errors::exclusive_mode;
-use crate::mount::Mount;
+use crate::mount::{Mount, Options};
 use crate::snapshot::Snapshot;
 
 /// A transaction that has taken the write lock early this often begins without it.
@@ -36,7 +38,13 @@ pub(crate) struct Connection {
     mount: Arc<Mount>,
     name: String,
     paths: Paths,
-    client: Client,
+    pub(crate) options: Options,
+    pub(crate) client: Client,
+    /// Transactions write without the lock, and their commits are discarded.
+    pub(crate) is_speculative: bool,
+    pub(crate) attachment: Attachment,
+    /// The log index of the last commit.
+    committed: u64,
     /// The number of forks and the process ID when the descriptors were opened.
     process: (u64, u32),
     /// The node's memory, the epoch in which the files were opened, and the database file then.
@@ -55,6 +63,15 @@ pub(crate) struct Connection {
     /// Whether the snapshot's pending commits are known to have succeeded.
     is_settled: bool,
     has_read_pending: bool,
+}
+
+/// What the next commit carries besides its pages.
+#[derive(Default)]
+pub(crate) struct Attachment {
+    conditions: Vec<Condition>,
+    pub(crate) receipts: Bytes,
+    /// The receipts must reach the log even without pages.
+    pub(crate) is_required: bool,
 }
 
 /// What SQLite's page cache may hold.
@@ -85,6 +102,10 @@ impl Connection {
     pub(crate) fn new(mount: Arc<Mount>, name: String) -> Connection {
         Connection {
             paths: mount.places.paths(&name),
+            options: mount.options,
+            is_speculative: false,
+            attachment: Attachment::default(),
+            committed: 0,
             mount,
             name,
             client: Client::default(),
@@ -115,11 +136,15 @@ impl Connection {
         self.is_writing
     }
 
+    pub(crate) fn index(&self) -> u64 {
+        self.committed.max(self.snapshot.state.index)
+    }
+
     /// Takes a snapshot, and first the write lock if the transaction probably `writes`. Returns whether
     /// SQLite must drop its page cache.
     pub(crate) fn begin_read(&mut self, writes: bool) -> Result<bool> {
-        let writes = writes && !InjectedBug::LockLate.is_active();
-        self.begin(self.mount.options.consistency, writes)?;
+        let writes = writes && !self.is_speculative && !InjectedBug::LockLate.is_active();
+        self.begin(self.options.consistency, writes)?;
         let is_stale = self.cache.version.replace(self.version) != Some(self.version);
         if is_stale {
             self.cache.pages.fill(0);
@@ -146,7 +171,7 @@ impl Connection {
             self.end_read();
             self.opened = None;
             match begun {
-                Err(e) if should_retry(&e, &mut deadline, self.mount.options.timeout) => {}
+                Err(e) if should_retry(&e, &mut deadline, self.options.timeout) => {}
                 _ if attempts < BEGIN_ATTEMPTS && begun.is_ok() => attempts += 1,
                 _ => return begun.and(Err(quorumlite_pages::Error::NotOpen.into())),
             }
@@ -182,7 +207,13 @@ impl Connection {
         let is_linearizable =
             matches!(consistency, Consistency::Linearizable | Consistency::Strong);
         match &self.opened {
-            _ if matches!(consistency, Consistency::None | Consistency::Session) => {}
+            _ if consistency == Consistency::None => {}
+            Some((memory, ..)) if consistency == Consistency::Session => {
+                let index = memory.session_index.load(SeqCst);
+                if memory.applied() < index {
+                    self.call(Call::Reach(index))?;
+                }
+            }
             Some((memory, ..)) if !is_linearizable && memory.is_fresh() => {
                 memory.read_lease.count_read(true);
             }
@@ -206,8 +237,8 @@ impl Connection {
 
     fn attach(&mut self, is_damaged: bool) -> Result<proto::Opened> {
         self.lock = Lock::Free;
-        self.client.connect(&self.mount.connector)?;
-        let (database, fence) = (self.name.clone(), self.mount.options.fence);
+        self.client.connect(|| self.mount.connect())?;
+        let (database, fence) = (self.name.clone(), self.options.fence);
         let opened = self.call(Call::Open(Open { database, fence, is_damaged }))?.opened;
         let opened = opened.unwrap_or_default();
         if self.id != 0 && self.id != opened.id {
@@ -237,6 +268,7 @@ impl Connection {
     }
 
     pub(crate) fn end_read(&mut self) {
+        self.is_writing = false;
         self.unlock();
         self.snapshot.end();
     }
@@ -318,6 +350,37 @@ impl Connection {
         Ok(())
     }
 
+    /// Waits for the outcome of the pending commits, if the transaction has read any of their pages.
+    pub(crate) fn settle(&mut self) -> Result<()> {
+        let is_open = self.has_read_pending && self.snapshot.has_pending() && !self.is_settled;
+        if is_open { self.await_pending() } else { Ok(()) }
+    }
+
+    /// Fails unless `condition` holds at present.
+    pub(crate) fn check(&mut self, condition: Condition) -> Result<()> {
+        self.call(Call::Check(condition)).map(drop)
+    }
+
+    pub(crate) fn set_conditions(&mut self, conditions: Vec<Condition>) {
+        self.attachment.conditions = conditions;
+    }
+
+    /// Whether the transaction must go to the log, even if it has changed no page.
+    pub(crate) fn must_commit(&self) -> bool {
+        let Attachment { conditions, is_required, .. } = &self.attachment;
+        self.is_writing && !self.is_speculative && (*is_required || !conditions.is_empty())
+    }
+
+    /// Commits the attachment alone.
+    pub(crate) fn commit_without_pages(&mut self) -> Result<()> {
+        let (base_version, base_checksum) =
+            (self.snapshot.state.version, self.snapshot.state.checksum);
+        let database = self.name.clone();
+        self.has_read_pending = false;
+        let change = Change { database, base_version, base_checksum, ..Change::default() };
+        self.send_commit(change).inspect_err(|_| self.invalidate_cache())
+    }
+
     fn await_pending(&mut self) -> Result<()> {
         let outcome = self.call(Call::AwaitPending(Empty {}));
         // This transaction has written nothing, whatever becomes of the other.
@@ -343,7 +406,7 @@ impl Connection {
             (Lock::Early(number), Some((memory, ..))) => memory.take_early_lock(number),
             _ => false,
         };
-        if !is_confirmed {
+        if !is_confirmed && !self.is_speculative {
             let mut wait = None;
             let grant = loop {
                 if let Some(grant) = self.lock_again(wait)? {
@@ -360,7 +423,8 @@ impl Connection {
                 return moved.map(|_| Err(Refusal::Stale));
             }
         }
-        (self.lock, self.is_writing, self.has_read_pending) = (Lock::Held, true, false);
+        self.lock = if self.is_speculative { Lock::Free } else { Lock::Held };
+        (self.is_writing, self.has_read_pending) = (true, false);
         Ok(Ok(()))
     }
 
@@ -388,7 +452,7 @@ impl Connection {
             let attached =
                 if self.client.is_connected() { Ok(()) } else { self.attach(false).map(drop) };
             match attached.and_then(|()| self.request_lock(false, wait)) {
-                Err(e) if should_retry(&e, &mut deadline, self.mount.options.timeout) => {}
+                Err(e) if should_retry(&e, &mut deadline, self.options.timeout) => {}
                 result => return result,
             }
         }
@@ -397,7 +461,7 @@ impl Connection {
     /// The first request has no `wait`, and may wait for other nodes until the timeout.
     fn request_lock(&mut self, is_early: bool, wait: Option<Duration>) -> Result<Option<Grant>> {
         let lock = proto::Lock { is_early, wait_us: wait.unwrap_or_default().as_micros() as u64 };
-        let timeout = if wait.is_none() { self.mount.options.timeout } else { Duration::ZERO };
+        let timeout = if wait.is_none() { self.options.timeout } else { Duration::ZERO };
         self.lock = Lock::Free;
         let grant = self.client.call(Call::Lock(lock), timeout)?.grant;
         self.lock = grant.as_ref().map_or(Lock::Free, |grant| Lock::Early(grant.early));
@@ -420,7 +484,11 @@ impl Connection {
         mut read: impl FnMut(u32, &mut [u8]) -> Result<()>,
         keeps_reading: bool,
     ) -> Result<()> {
-        let (base, timeout) = (self.snapshot.state, self.mount.options.timeout);
+        if self.is_speculative {
+            self.invalidate_cache();
+            return Ok(());
+        }
+        let (base, timeout) = (self.snapshot.state, self.options.timeout);
         let replaces = shape.page_size != base.page_size;
         let mut numbers = numbers.into_iter().peekable();
         let has_header = numbers.peek() == Some(&1) && !replaces;
@@ -438,7 +506,9 @@ impl Connection {
             }
             Ok(())
         };
-        let send = |chunk| self.client.call(commit_call(chunk, true), timeout).map(drop);
+        let send = |chunk| {
+            self.client.call(commit_call(chunk, true, &Attachment::default()), timeout).map(drop)
+        };
         let old = (!replaces).then_some(&mut self.snapshot as &mut dyn Pages);
         let encoded =
             ChangeEncoder { database: &self.name, base, shape }.encode(old, numbers, read, send);
@@ -451,7 +521,7 @@ impl Connection {
         if state.checksum == base.checksum && change.chunks == 0 {
             // Any of its pages may be like the pending one that it overwrites.
             self.has_read_pending |= self.is_writing;
-            return Ok(());
+            return if self.must_commit() { self.commit_without_pages() } else { Ok(()) };
         } else if !self.is_writing {
             return Err(exclusive_mode());
         }
@@ -479,14 +549,15 @@ impl Connection {
 
     /// If the node was gone before it received the commit, the next one gets it.
     fn send_commit(&mut self, change: Change) -> Result<()> {
-        let (options, mut deadline) = (self.mount.options, None);
+        let (options, mut deadline) = (self.options, None);
+        let attachment = std::mem::take(&mut self.attachment);
         loop {
             self.lock = Lock::Free;
-            match self.call(commit_call(change.clone(), !options.early_unlock)) {
+            match self.call(commit_call(change.clone(), !options.early_unlock, &attachment)) {
                 Err(e) if should_retry(&e, &mut deadline, options.timeout) => {
                     self.lock_again(None)?.ok_or(e)?;
                 }
-                result => return result.map(drop),
+                result => return result.map(|reply| self.committed = reply.index),
             }
         }
     }
@@ -498,10 +569,9 @@ impl Connection {
     pub(crate) fn end_write(&mut self) -> Result<()> {
         self.is_writing = false;
         self.unlock();
-        match std::mem::take(&mut self.has_read_pending) && self.snapshot.has_pending() {
-            true => self.await_pending(),
-            false => Ok(()),
-        }
+        let settled = self.settle();
+        self.has_read_pending = false;
+        settled
     }
 
     /// Makes SQLite drop its page cache when the next transaction begins.
@@ -519,8 +589,8 @@ impl Connection {
         }
     }
 
-    fn call(&mut self, call: Call) -> Result<proto::Reply> {
-        self.client.call(call, self.mount.options.timeout)
+    pub(crate) fn call(&mut self, call: Call) -> Result<proto::Reply> {
+        self.client.call(call, self.options.timeout)
     }
 }
 
@@ -543,6 +613,7 @@ impl Cache {
     }
 }
 
-fn commit_call(change: Change, keeps_lock: bool) -> Call {
-    Call::Commit(proto::Commit { change: Some(change), keeps_lock })
+fn commit_call(change: Change, keeps_lock: bool, attachment: &Attachment) -> Call {
+    let (conditions, receipts) = (attachment.conditions.clone(), attachment.receipts.clone());
+    Call::Commit(proto::Commit { change: Some(change), keeps_lock, conditions, receipts })
 }

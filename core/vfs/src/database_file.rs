@@ -45,7 +45,7 @@ pub(crate) trait Caller {
 }
 
 pub(crate) struct DatabaseFile {
-    connection: Connection,
+    pub(crate) connection: Connection,
     /// The folder for large transactions.
     dir: PathBuf,
     /// The lock on the database file that SQLite believes it holds.
@@ -69,6 +69,8 @@ pub(crate) struct DatabaseFile {
     /// SQLite will release the read lock and take it again, because the index has changed.
     is_retrying: bool,
     is_checkpointing: bool,
+    /// SQLite has released the write lock, which is kept for a commit without pages.
+    is_unlock_delayed: bool,
 }
 
 impl DatabaseFile {
@@ -90,6 +92,7 @@ impl DatabaseFile {
             last_frame: 0,
             is_retrying: false,
             is_checkpointing: false,
+            is_unlock_delayed: false,
         }
     }
 
@@ -220,6 +223,10 @@ impl DatabaseFile {
     pub(crate) fn finish_commit(&mut self) -> Status {
         // In exclusive mode, SQLite increments the change counter only once.
         let has_lost_pages = self.dirty.uncommitted.first().is_some();
+        if self.connection.must_commit() && !has_lost_pages && self.outcome.is_ok() {
+            let committed = self.connection.commit_without_pages();
+            self.check(committed, ffi::SQLITE_IOERR_WRITE).inspect_err(|_| self.end_write())?;
+        }
         self.end_write();
         if has_lost_pages {
             self.dirty.clear();
@@ -264,7 +271,8 @@ impl DatabaseFile {
             (flags & ffi::SQLITE_SHM_LOCK != 0, flags & ffi::SQLITE_SHM_SHARED != 0);
         match lock {
             // A writer changes its read mark when it starts the WAL again.
-            FIRST_READ_LOCK.. if !is_shared || self.connection.is_writing() => {}
+            FIRST_READ_LOCK..
+                if !is_shared || self.connection.is_writing() && !self.is_unlock_delayed => {}
             FIRST_READ_LOCK.. if self.is_retrying => self.is_retrying = !takes,
             FIRST_READ_LOCK.. if takes => {
                 self.is_retrying = self.begin_read(caller.predict())?;
@@ -327,7 +335,7 @@ impl DatabaseFile {
             Refusal::Busy => ffi::SQLITE_BUSY,
             Refusal::Stale => ffi::SQLITE_BUSY_SNAPSHOT,
         })?;
-        self.outcome = Ok(());
+        (self.outcome, self.is_unlock_delayed) = (Ok(()), false);
         if let Some(wal) = &mut self.wal {
             wal.begin_write();
             self.last_frame = wal.last_frame();
@@ -341,7 +349,9 @@ impl DatabaseFile {
         if !std::mem::take(&mut self.dirty.uncommitted).is_empty() {
             self.connection.invalidate_cache();
         }
-        if !self.connection.is_writing() {
+        // Only `SQLITE_FCNTL_COMMIT_PHASETWO` tells a commit without pages from a rollback.
+        self.is_unlock_delayed = self.connection.must_commit();
+        if !self.connection.is_writing() || self.is_unlock_delayed {
             return;
         }
         let ended = self.connection.end_write();

@@ -1,6 +1,7 @@
 //! The result codes that SQLite gets (<https://www.sqlite.org/rescode.html>). A driver shows only the
 //! code, so the reason goes to standard error.
 
+use std::cell::RefCell;
 use std::ffi::c_int;
 use std::io::Write;
 use std::path::Path;
@@ -17,6 +18,24 @@ pub const SQLITE_IOERR_COMMIT_UNKNOWN: c_int = ffi::SQLITE_IOERR | 100 << 8;
 /// The same reason is not printed again for this long.
 const REPEAT_TIME: Duration = Duration::from_secs(10);
 
+thread_local! {
+    /// Within [`capture_error`], the first error so far.
+    static CAPTURED: RefCell<Option<Option<Error>>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, and also returns the first error behind the result codes that this VFS has given to
+/// SQLite on this thread meanwhile. Nothing is printed.
+pub fn capture_error<T>(work: impl FnOnce() -> T) -> (T, Option<Error>) {
+    let outer = CAPTURED.replace(Some(None));
+    (work(), CAPTURED.replace(outer).flatten())
+}
+
+/// Returns whether somebody is waiting for the error.
+pub(crate) fn capture(error: &Error) -> bool {
+    let keep = |first: &mut Option<Error>| _ = first.get_or_insert_with(|| error.clone());
+    CAPTURED.try_with(|it| it.borrow_mut().as_mut().map(keep).is_some()).unwrap_or(false)
+}
+
 /// Prints `error`, and returns its code, which is `otherwise` unless there is a more specific one. It
 /// is never `SQLITE_BUSY`, after which SQLite would let the application repeat a failed commit.
 pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
@@ -27,6 +46,9 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
         "CORRUPTION_PAGES" => ffi::SQLITE_IOERR_DATA,
         _ => otherwise,
     };
+    if capture(error) {
+        return code;
+    }
     let (path, message) = (path.display().to_string(), error.message());
     let subject = if message.contains(&path) { String::new() } else { format!("{path}: ") };
     print(format!("quorumlite: error: {subject}{message} ({})\n", error.code()));

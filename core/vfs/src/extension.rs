@@ -8,13 +8,10 @@ use std::ptr::null_mut;
 use quorumlite_base::error::{Error, Result};
 use rusqlite::ffi::{self, sqlite3};
 
-use crate::api::Api;
+use crate::api::{Api, EntryPoint};
 use crate::methods::guard;
 use crate::mount::Mount;
-use crate::vfs::register;
-
-type EntryPoint =
-    unsafe extern "C" fn(*mut sqlite3, *mut *mut c_char, *const *const c_void) -> c_int;
+use crate::vfs::{api_of, extend, register};
 
 /// The functions with which an entry point can be run in a copy of SQLite.
 struct Exports {
@@ -24,7 +21,8 @@ struct Exports {
     close: unsafe extern "C" fn(*mut sqlite3) -> c_int,
 }
 
-/// Makes the VFS the default of the calling SQLite, for the node that the environment names.
+/// Makes the VFS the default of the calling SQLite, for the nodes that this process has open, and
+/// for the one that the environment names.
 ///
 /// # Safety
 /// Only SQLite may call this, when it loads the library as an extension.
@@ -68,14 +66,26 @@ unsafe extern "C" fn init_default(
                 Error::config("CONFIG_DATABASES", "SQLite 3.32 or later is needed: upgrade it");
             crate::errors::report("".as_ref(), &error, ffi::SQLITE_ERROR)
         })?;
-        let mount = Mount::from_environment().map_err(|error| {
+        Mount::require_any().map_err(|error| {
             // SAFETY: as above, so `message` is valid for writes.
             unsafe { *message = api.allocate(&CString::new(error.message()).unwrap_or_default()) };
             ffi::SQLITE_ERROR
         })?;
-        mount.install();
-        Err(register(api, true))
+        // SAFETY: the function is an entry point, and the library is never unloaded.
+        Err(register(api, true).max(unsafe { (api.auto_extension)(init_connection) }))
     })
+}
+
+unsafe extern "C" fn init_connection(
+    db: *mut sqlite3,
+    _: *mut *mut c_char,
+    table: *const *const c_void,
+) -> c_int {
+    // SAFETY: SQLite calls this as an entry point, for each new connection.
+    unsafe {
+        let api = Api::from_table(table).and_then(|api| api_of(api.vfs_find));
+        api.map_or(ffi::SQLITE_OK, |api| extend(api, db))
+    }
 }
 
 unsafe extern "C" fn init_named(
@@ -113,12 +123,12 @@ pub fn register_in(library: &Path) -> Result<bool> {
         })
     };
     let Some(exports) = exports() else { return Ok(false) };
-    Mount::from_environment()?;
+    Mount::require_any()?;
     exports.run(init_default).map(|()| true)
 }
 
 /// Registers the VFS with the bundled SQLite. A connection uses it if it is opened with its
-/// [`NAME`](crate::NAME), for the places of every [installed](Mount::install) mount.
+/// [`NAME`](crate::NAME), for the databases of every [`Mount`].
 ///
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if SQLite cannot be initialized.

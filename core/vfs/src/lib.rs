@@ -20,22 +20,29 @@
 
 mod api;
 mod client;
+mod conditions;
 mod connection;
 mod database_file;
 mod dirty_pages;
 mod errors;
 mod extension;
+mod functions;
 mod link;
 mod methods;
 mod mount;
+mod native;
 mod prediction;
 mod private_wal;
+mod recorded;
 mod snapshot;
 mod spool;
 mod vfs;
 
-pub use errors::SQLITE_IOERR_COMMIT_UNKNOWN;
+pub use conditions::{CONDITIONS_TABLE, condition_statement};
+pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_bundled, register_in};
 pub use link::{Connector, Link};
 pub use mount::{Mount, Options, Supervision};
+pub use native::Native;
+pub use recorded::{fill_random, with_recorded};
 pub use vfs::NAME;

@@ -1,7 +1,7 @@
 //! [`Link`]: the channel between one connection and the node.
 
 use std::io::{self, Read, Write};
-use std::path::PathBuf;
+use std::path::Path;
 
 use quorumlite_base::env::local_socket::{SyncStream, connect_blocking};
 use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
@@ -24,10 +24,8 @@ pub trait Link: Send {
 pub type Connector = Box<dyn Fn() -> io::Result<Box<dyn Link>> + Send + Sync>;
 
 /// Connects to the process that owns the data directory `dir`.
-pub(crate) fn socket_connector(dir: PathBuf) -> Connector {
-    Box::new(move || {
-        Ok(Box::new(Socket { stream: connect_blocking(&dir, SOCKET)?, received: Vec::new() }))
-    })
+pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
+    Ok(Box::new(Socket { stream: connect_blocking(dir, SOCKET)?, received: Vec::new() }))
 }
 
 struct Socket {

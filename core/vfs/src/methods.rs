@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_io_methods};
 
-use crate::api::Api;
+use crate::api::{Api, FileControl};
+use crate::connection::Connection;
 use crate::database_file::{Caller, DatabaseFile, Status};
 use crate::errors::report;
 use crate::prediction::Prediction;
@@ -113,6 +114,27 @@ impl Handle {
         {
             File::Database(database, sqlite) => Some((database, sqlite)),
             _ => None,
+        }
+    }
+
+    /// The main database of `db`, if it is replicated.
+    ///
+    /// # Safety
+    /// `db` must be open and belong to the SQLite of `file_control`. Otherwise as [`Handle::database`].
+    pub(crate) unsafe fn main_of<'a>(
+        file_control: FileControl,
+        db: *mut sqlite3,
+    ) -> Option<&'a mut Connection> {
+        let mut file: *mut sqlite3_file = std::ptr::null_mut();
+        // SAFETY: see above. The operation takes a pointer to the pointer.
+        unsafe {
+            file_control(
+                db,
+                c"main".as_ptr(),
+                ffi::SQLITE_FCNTL_FILE_POINTER,
+                (&raw mut file).cast(),
+            );
+            file.as_mut().and_then(|file| Handle::database(file)).map(|it| &mut it.0.connection)
         }
     }
 }
@@ -307,8 +329,16 @@ unsafe extern "C" fn file_control(
                     database.prepare_checkpoint();
                 }
                 let value = (!value.is_null()).then(|| CStr::from_ptr(*value));
-                let text =
-                    sqlite.pragma(CStr::from_ptr(*name), value).ok_or(ffi::SQLITE_NOTFOUND)?;
+                let options = value.filter(|_| CStr::from_ptr(*name) == c"quorumlite_options");
+                let text = match options.map(|text| text.to_str().ok()?.parse().ok()) {
+                    Some(options) => {
+                        database.connection.options = options.ok_or(ffi::SQLITE_ERROR)?;
+                        c"ok"
+                    }
+                    None => {
+                        sqlite.pragma(CStr::from_ptr(*name), value).ok_or(ffi::SQLITE_NOTFOUND)?
+                    }
+                };
                 *answer = sqlite.api.allocate(text);
             }
             _ => return Err(ffi::SQLITE_NOTFOUND),

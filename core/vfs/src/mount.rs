@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use std::{fmt, io};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
@@ -15,21 +17,21 @@ use quorumlite_pages::proto::{Opened, Supervise};
 use quorumlite_pages::{Paths, Places, Reader, SharedMemory};
 
 use crate::client::Client;
-use crate::link::{Connector, socket_connector};
+use crate::link::{Connector, Link, connect_socket};
 
 /// Names the data directory of the node for the processes under `quorumlite run`.
-const DIRECTORY_VARIABLE: &str = "QUORUMLITE_PAGES";
+const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
 /// Has the [`Options`], separated by spaces.
-const OPTIONS_VARIABLE: &str = "QUORUMLITE_PAGES_OPTIONS";
+const OPTIONS_VARIABLE: &str = "QUORUMLITE_VFS_OPTIONS";
 
-static MOUNTS: RwLock<Vec<Arc<Mount>>> = RwLock::new(Vec::new());
+static MOUNTS: RwLock<Vec<Weak<Mount>>> = RwLock::new(Vec::new());
 
 /// How the connections of a process use the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
     /// The longest wait for other nodes, or for a new process to take the node over.
     pub timeout: Duration,
-    /// What a read transaction must include. `None` and `Session` read the files as they are.
+    /// What a read transaction must include. `None` reads the files as they are.
     pub consistency: Consistency,
     /// Whether the write lock passes on before a commit is durable, so that commits share a sync.
     pub early_unlock: bool,
@@ -40,95 +42,159 @@ pub struct Options {
 /// Sends the databases in some places to one node.
 pub struct Mount {
     pub(crate) places: Places,
+    /// Those of a new connection.
     pub(crate) options: Options,
-    pub(crate) connector: Connector,
+    /// The databases outside the places that have been asked for, by path.
+    others: RwLock<BTreeMap<PathBuf, String>>,
     cache: PerProcess<Mutex<Cache>>,
 }
 
 /// What the connections of a process share, to save descriptors.
 #[derive(Default)]
 struct Cache {
+    /// Reaches the node if it runs in this process.
+    local: Option<Arc<Connector>>,
     memory: Option<Arc<SharedMemory>>,
     /// By the database's path, with the epoch in which it was opened.
     readers: BTreeMap<PathBuf, (u64, Weak<Reader>)>,
 }
 
 /// While this lives, the node takes deleted and replaced files for the work of the application.
-pub struct Supervision(Arc<Mount>, Client);
+pub struct Supervision(Arc<Mount>, Client, Options);
+
+impl Default for Options {
+    fn default() -> Options {
+        let timeout = Duration::from_secs(10);
+        Options { timeout, consistency: Consistency::Acknowledged, early_unlock: true, fence: None }
+    }
+}
+
+/// The text that the environment has, and that `PRAGMA quorumlite_options` takes.
+impl fmt::Display for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Options { timeout, consistency, early_unlock, fence } = self;
+        let fence = fence.map_or("-".to_owned(), |fence| fence.to_string());
+        write!(f, "{} {} {early_unlock} {fence}", timeout.as_millis(), consistency.as_str())
+    }
+}
+
+impl FromStr for Options {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Options, ()> {
+        let [timeout, consistency, early_unlock, fence] = text.split(' ').collect::<Vec<_>>()[..]
+        else {
+            return Err(());
+        };
+        Ok(Options {
+            timeout: Duration::from_millis(timeout.parse().map_err(drop)?),
+            consistency: consistency.parse().map_err(drop)?,
+            early_unlock: early_unlock.parse().map_err(drop)?,
+            fence: fence.parse().ok(),
+        })
+    }
+}
 
 impl Mount {
-    /// A mount for the node in another process, or behind `connector`.
-    pub fn new(places: Places, options: Options, connector: Option<Connector>) -> Arc<Mount> {
-        let connector = connector.unwrap_or_else(|| socket_connector(places.dir().to_owned()));
-        Arc::new(Mount { places, options, connector, cache: PerProcess::new() })
-    }
-
-    /// Makes the VFS use this for files that are opened from now on, in place of any earlier mount of
-    /// the same data directory.
-    pub fn install(self: &Arc<Self>) {
+    /// The mount of the data directory `dir`, which must be canonical. The VFS uses it for as long as
+    /// the result or a connection lives.
+    ///
+    /// # Errors
+    /// The places cannot be read.
+    pub fn open(dir: &Path) -> Result<Arc<Mount>> {
+        let places = Places::load(dir)?;
         let mut mounts = MOUNTS.write();
-        mounts.retain(|other| other.places.dir() != self.places.dir());
-        mounts.push(self.clone());
+        mounts.retain(|mount| mount.strong_count() > 0);
+        if let Some(mount) = mounts.iter().filter_map(Weak::upgrade).find(|it| it.places == places)
+        {
+            return Ok(mount);
+        }
+        let is_named = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|named| named == dir);
+        let options = std::env::var(OPTIONS_VARIABLE).ok().filter(|_| is_named);
+        let options = options.and_then(|text| text.parse().ok()).unwrap_or_default();
+        let (others, cache) = (RwLock::new(BTreeMap::new()), PerProcess::new());
+        let mount = Arc::new(Mount { places, options, others, cache });
+        mounts.insert(0, Arc::downgrade(&mount));
+        Ok(mount)
     }
 
-    /// The environment variables with which the extension installs this mount in another process.
-    pub fn variables(&self) -> [(&'static str, OsString); 2] {
-        let Options { timeout, consistency, early_unlock, fence } = self.options;
-        let fence = fence.map_or("-".to_owned(), |fence| fence.to_string());
-        let options =
-            format!("{} {} {early_unlock} {fence}", timeout.as_millis(), consistency.as_str());
-        [(DIRECTORY_VARIABLE, self.places.dir().into()), (OPTIONS_VARIABLE, options.into())]
+    /// Makes connections try `connector` before the socket. A forked child does not inherit it.
+    pub fn set_local(&self, connector: Connector) {
+        self.cache.get().lock().local = Some(connector.into());
     }
 
-    /// The inverse of [`Mount::variables`].
-    pub(crate) fn from_environment() -> Result<Arc<Mount>> {
-        let parse = || {
-            let text = std::env::var(OPTIONS_VARIABLE).ok()?;
-            let mut words = text.split(' ');
-            let options = Options {
-                timeout: Duration::from_millis(words.next()?.parse().ok()?),
-                consistency: words.next()?.parse().ok()?,
-                early_unlock: words.next()?.parse().ok()?,
-                fence: words.next()?.parse().ok(),
-            };
-            Some((Places::load(Path::new(&std::env::var_os(DIRECTORY_VARIABLE)?)), options))
-        };
-        match parse() {
-            Some((Ok(places), options)) if !places.is_empty() => {
-                Ok(Mount::new(places, options, None))
-            }
-            Some((Err(error), _)) => Err(error),
-            _ => Err(Error::config(
+    /// The path at which the VFS opens the database `name`.
+    pub fn path(&self, name: &str) -> PathBuf {
+        let path = self.places.paths(name).database;
+        if self.places.name_of(&path).is_none() && !self.others.read().contains_key(&path) {
+            self.others.write().insert(path.clone(), name.to_owned());
+        }
+        path
+    }
+
+    /// The node's data directory.
+    pub fn dir(&self) -> &Path {
+        self.places.dir()
+    }
+
+    /// The memory of the node's current or last owner.
+    ///
+    /// # Errors
+    /// No node has run in the directory.
+    pub fn shared_memory(&self) -> Result<Arc<SharedMemory>> {
+        Ok(Arc::new(SharedMemory::open(self.dir())?))
+    }
+
+    /// The environment variables with which the extension opens this mount in another process.
+    pub fn variables(&self, options: Options) -> [(&'static str, OsString); 2] {
+        [(DIRECTORY_VARIABLE, self.dir().into()), (OPTIONS_VARIABLE, options.to_string().into())]
+    }
+
+    /// Opens the mount that the environment names, for good. Without one, this process must have a node.
+    pub(crate) fn require_any() -> Result<()> {
+        match std::env::var_os(DIRECTORY_VARIABLE) {
+            Some(dir) => Mount::open(Path::new(&dir)).map(std::mem::forget),
+            None if MOUNTS.read().iter().any(|mount| mount.strong_count() > 0) => Ok(()),
+            None => Err(Error::config(
                 "CONFIG_DATABASES",
-                "the extension has found no node: start this program with `quorumlite run --pages`",
+                "the extension has found no node: start this program with `quorumlite run`",
             )),
         }
+    }
+
+    pub(crate) fn connect(&self) -> io::Result<Box<dyn Link>> {
+        let local = self.cache.get().lock().local.clone();
+        local.and_then(|connect| connect().ok()).map_or_else(|| connect_socket(self.dir()), Ok)
     }
 
     /// Waits until this node and the other members have adopted the files that were in their places.
     ///
     /// # Errors
     /// The node cannot be reached, or a file was not adopted.
-    pub fn adopt_files(self: &Arc<Self>) -> Result<()> {
-        Supervision(self.clone(), Client::default()).send(false, true)
+    pub fn adopt_files(self: &Arc<Self>, options: Options) -> Result<()> {
+        Supervision(self.clone(), Client::default(), options).send(false, true)
     }
 
     /// Makes the node adopt the new files in its places, and waits for that. If `is_active`, the
     /// application runs here until the supervision is dropped. The result is as that of
     /// [`Mount::adopt_files`].
-    pub fn supervise(self: &Arc<Self>, is_active: bool) -> (Supervision, Result<()>) {
-        let mut supervision = Supervision(self.clone(), Client::default());
+    pub fn supervise(
+        self: &Arc<Self>,
+        options: Options,
+        is_active: bool,
+    ) -> (Supervision, Result<()>) {
+        let mut supervision = Supervision(self.clone(), Client::default(), options);
         let result = supervision.send(is_active, false);
         (supervision, result)
     }
 
     /// The mount and the name of the database at `path`, which must be resolved.
     pub(crate) fn find(path: &Path) -> Option<(Arc<Mount>, String)> {
-        MOUNTS
-            .read()
-            .iter()
-            .find_map(|mount| Some((mount.places.name_of(path)?, mount)))
-            .map(|(name, mount)| (mount.clone(), name))
+        MOUNTS.read().iter().filter_map(Weak::upgrade).find_map(|mount| {
+            let other = || mount.others.read().get(path).cloned();
+            let name = mount.places.name_of(path).or_else(other)?;
+            Some((mount, name))
+        })
     }
 
     /// The shared memory of the node that has sent `opened`.
@@ -137,7 +203,7 @@ impl Mount {
         if let Some(memory) = known.filter(|memory| memory.owner() == opened.owner) {
             return Ok(memory);
         }
-        let memory = Arc::new(SharedMemory::open(self.places.dir())?);
+        let memory = self.shared_memory()?;
         self.cache.get().lock().memory = Some(memory.clone());
         Ok(memory)
     }
@@ -169,8 +235,8 @@ impl Supervision {
     }
 
     fn send(&mut self, is_active: bool, is_first: bool) -> Result<()> {
-        self.1.connect(&self.0.connector)?;
-        let Options { fence, timeout, .. } = self.0.options;
+        self.1.connect(|| self.0.connect())?;
+        let Options { fence, timeout, .. } = self.2;
         self.1.call(Call::Supervise(Supervise { is_active, fence, is_first }), timeout).map(drop)
     }
 }

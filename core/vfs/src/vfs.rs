@@ -11,10 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::error::Error;
+use quorumlite_base::host::private::{self, Existing};
 use quorumlite_pages::resolve;
-use rusqlite::ffi::{self, sqlite3_file, sqlite3_int64, sqlite3_vfs};
+use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_vfs};
 
-use crate::api::Api;
+use crate::api::{Api, FindVfs};
 use crate::connection::Connection;
 use crate::database_file::{DatabaseFile, Status};
 use crate::errors::report;
@@ -78,9 +79,10 @@ pub(crate) fn register(api: Api, as_default: bool) -> c_int {
         xSleep: Some(sleep),
         xCurrentTime: forward!(xCurrentTime(days: *mut f64) -> c_int, ffi::SQLITE_ERROR),
         xGetLastError: forward!(xGetLastError(len: c_int, text: *mut c_char) -> c_int, 0),
-        xCurrentTimeInt64: (next.iVersion >= 2 && next.xCurrentTimeInt64.is_some())
-            .then_some(())
-            .and(forward!(xCurrentTimeInt64(time: *mut sqlite3_int64) -> c_int, ffi::SQLITE_ERROR)),
+        xCurrentTimeInt64: next
+            .xCurrentTimeInt64
+            .filter(|_| next.iVersion >= 2)
+            .and(Some(current_time)),
         xSetSystemCall: None,
         xGetSystemCall: None,
         xNextSystemCall: None,
@@ -88,6 +90,37 @@ pub(crate) fn register(api: Api, as_default: bool) -> c_int {
     let vfs = Box::into_raw(Box::new(Vfs { vfs, api, next }));
     // SAFETY: it is never freed.
     unsafe { (api.vfs_register)(vfs.cast(), as_default.into()) }
+}
+
+/// The functions of the SQLite that has `find`, if the VFS is registered there.
+///
+/// # Safety
+/// `find` must be `sqlite3_vfs_find`.
+pub(crate) unsafe fn api_of(find: FindVfs) -> Option<&'static Api> {
+    // SAFETY: only `register` uses this name, and never frees the VFS.
+    unsafe { find(NAME.as_ptr()).cast::<Vfs>().as_ref() }.map(|vfs| &vfs.api)
+}
+
+/// Adds our functions and our table to a connection. Returns a result code.
+///
+/// # Safety
+/// `db` must be an open connection of the SQLite of `api`, which no other thread is using.
+pub(crate) unsafe fn extend(api: &'static Api, db: *mut sqlite3) -> c_int {
+    // SAFETY: see above.
+    unsafe { crate::functions::install(api, db).max(crate::conditions::install(api, db)) }
+}
+
+/// In milliseconds since the start of the Julian period.
+unsafe extern "C" fn current_time(vfs: *mut sqlite3_vfs, time: *mut sqlite3_int64) -> c_int {
+    const UNIX_EPOCH: i64 = 210_866_760_000_000;
+    // SAFETY: see the top of the file.
+    unsafe {
+        match crate::recorded::timestamp_us() {
+            Some(us) => *time = UNIX_EPOCH + us / 1000,
+            None => return next!(vfs, xCurrentTimeInt64(time), ffi::SQLITE_ERROR),
+        }
+    }
+    ffi::SQLITE_OK
 }
 
 /// The mount and the name of the database whose path is `name` without `suffix`.
@@ -173,11 +206,16 @@ fn open_database(
     if path.is_dir() {
         return Err(ffi::SQLITE_CANTOPEN);
     }
+    let is_private = path.starts_with(&dir);
+    let create = || match is_private {
+        true => private::create_file(&path, Existing::Keep),
+        false => std::fs::File::create_new(&path),
+    };
     let mut file =
         Box::new(DatabaseFile::new(Connection::new(mount, name), dir, has(c"immutable")));
     // Applications expect the file from now on. Another node may have created it a moment ago.
     let is_there = path.is_file()
-        || flags & ffi::SQLITE_OPEN_CREATE != 0 && std::fs::File::create_new(&path).is_ok()
+        || flags & ffi::SQLITE_OPEN_CREATE != 0 && create().is_ok()
         || file.exists()
         || path.is_file();
     is_there.then_some(file).ok_or(ffi::SQLITE_CANTOPEN)

@@ -4,10 +4,10 @@
 
 use rusqlite::functions::{Aggregate, Context};
 use rusqlite::types::{Assign, ValueRef};
-use rusqlite::{Connection, Result, ToSql, ffi};
+use rusqlite::{Connection, Result, ToSql};
 
-use super::calls::{Call, DETERMINISTIC, argument, failure};
-use crate::runtime::{error, memory};
+use super::calls::{Call, DETERMINISTIC, argument, keep};
+use crate::{error, memory};
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for (name, operator) in [
@@ -15,10 +15,9 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
         ("bit_or", Bitwise(|a, b| a | b)),
         ("bit_xor", Bitwise(|a, b| a ^ b)),
     ] {
-        conn.create_aggregate_function(name, 1, DETERMINISTIC, operator)
-            .map_err(error::internal)?;
+        conn.create_aggregate_function(name, 1, DETERMINISTIC, operator).map_err(error::convert)?;
     }
-    conn.create_aggregate_function("any_value", 1, DETERMINISTIC, AnyValue).map_err(error::internal)
+    conn.create_aggregate_function("any_value", 1, DETERMINISTIC, AnyValue).map_err(error::convert)
 }
 
 struct Bitwise(fn(i64, i64) -> i64);
@@ -67,7 +66,6 @@ struct OwnedValue {
     /// A number, or an empty text or BLOB whose content is `bytes`.
     kind: ValueRef<'static>,
     bytes: Vec<u8>,
-    account: u32,
 }
 
 impl OwnedValue {
@@ -80,15 +78,14 @@ impl OwnedValue {
             ValueRef::Text(bytes) => (ValueRef::Text(&[]), bytes),
             ValueRef::Blob(bytes) => (ValueRef::Blob(&[]), bytes),
         };
-        let account =
-            memory::take(bytes.len() as i32).ok_or_else(|| failure(ffi::SQLITE_NOMEM, None))?;
-        Ok(Some(OwnedValue { kind, bytes: bytes.to_vec(), account }))
+        keep(bytes.len())?;
+        Ok(Some(OwnedValue { kind, bytes: bytes.to_vec() }))
     }
 }
 
 impl Drop for OwnedValue {
     fn drop(&mut self) {
-        memory::refund(self.bytes.len() as i32, self.account);
+        memory::take(-(self.bytes.len() as i64));
     }
 }
 

@@ -4,11 +4,9 @@ use std::borrow::Cow;
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value, ValueRef};
-use rusqlite::{Connection, Error, Result, ToSql, ffi};
+use rusqlite::{Connection, Error, Result, ffi};
 
-use super::user_defined;
-use crate::runtime::callbacks::Callbacks;
-use crate::runtime::{budget, error, memory};
+use crate::{error, memory};
 
 /// Flags of a function that may appear in DEFAULTs, triggers and views, and runs for each row.
 pub(super) const VOLATILE: FunctionFlags =
@@ -26,24 +24,10 @@ pub(super) fn define(
     arguments: i32,
     function: fn(&Call<'_>) -> Result<Value>,
 ) -> quorumlite_base::error::Result<()> {
-    let overridable = Callbacks::can_override(name).then(|| name.to_owned());
     conn.create_scalar_function(name, arguments, DETERMINISTIC, move |context| {
-        let built_in = || function(&Call(context));
-        match &overridable {
-            Some(name) => user_defined::call_or(name, context, built_in),
-            None => built_in(),
-        }
+        function(&Call(context))
     })
-    .map_err(error::internal)
-}
-
-/// Registers a function without arguments whose result may change between calls.
-pub(super) fn define_volatile<T: ToSql + 'static>(
-    conn: &Connection,
-    name: &str,
-    function: fn() -> Result<T>,
-) -> quorumlite_base::error::Result<()> {
-    conn.create_scalar_function(name, 0, VOLATILE, move |_| function()).map_err(error::internal)
+    .map_err(error::convert)
 }
 
 /// An error with an SQLite result code. The message defaults to SQLite's text for `code`.
@@ -56,15 +40,18 @@ pub(super) fn invalid_argument(message: impl Into<String>) -> Error {
     failure(ffi::SQLITE_ERROR, Some(message.into()))
 }
 
-/// Charges `steps` to the budget. Fails if it is spent or the read was cancelled.
-pub(super) fn charge(steps: u64) -> Result<()> {
-    if budget::charge_work(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
+/// Checks that a result of `length` bytes may be made.
+pub(super) fn reserve(length: usize) -> Result<()> {
+    memory::allows(length).then_some(()).ok_or_else(|| failure(ffi::SQLITE_TOOBIG, None))
 }
 
-/// Reads an argument. The memory limit is suspended, because rusqlite cannot report a failed
-/// allocation here.
+/// Counts `bytes` that a function keeps between calls.
+pub(super) fn keep(bytes: usize) -> Result<()> {
+    memory::take(bytes as i64).then_some(()).ok_or_else(|| failure(ffi::SQLITE_NOMEM, None))
+}
+
 pub(super) fn argument<'a>(context: &'a Context<'_>, i: usize) -> ValueRef<'a> {
-    memory::without_limit(|| context.get_raw(i))
+    context.get_raw(i)
 }
 
 impl Call<'_> {

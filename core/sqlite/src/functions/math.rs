@@ -1,8 +1,7 @@
 //! SQL's mathematical functions (<https://www.sqlite.org/lang_mathfunc.html>), plus `cot()` and
 //! `bitxor()`.
 //!
-//! SQLite's versions call the C library, whose last digits vary by platform. The `libm` crate uses
-//! only IEEE 754 arithmetic. As in SQLite, a non-numeric argument or a domain error gives NULL.
+//! The bundled SQLite is compiled without them. As there, a non-numeric argument or a domain error gives NULL.
 
 use std::f64::consts::PI;
 
@@ -11,60 +10,60 @@ use rusqlite::functions::Context;
 use rusqlite::types::{Type, Value, ValueRef};
 
 use super::calls::{DETERMINISTIC, define};
-use crate::runtime::error;
+use crate::error;
 
 struct Unary(&'static str, fn(f64) -> f64);
 
 static UNARY: &[Unary] = &[
-    Unary("acos", libm::acos),
-    Unary("acosh", libm::acosh),
-    Unary("asin", libm::asin),
-    Unary("asinh", libm::asinh),
-    Unary("atan", libm::atan),
-    Unary("atanh", libm::atanh),
-    Unary("cos", libm::cos),
-    Unary("cosh", libm::cosh),
-    Unary("cot", |x| 1.0 / libm::tan(x)),
+    Unary("acos", f64::acos),
+    Unary("acosh", f64::acosh),
+    Unary("asin", f64::asin),
+    Unary("asinh", f64::asinh),
+    Unary("atan", f64::atan),
+    Unary("atanh", f64::atanh),
+    Unary("cos", f64::cos),
+    Unary("cosh", f64::cosh),
+    Unary("cot", |x| 1.0 / f64::tan(x)),
     Unary("degrees", |x| x * (180.0 / PI)),
-    Unary("exp", libm::exp),
+    Unary("exp", f64::exp),
     Unary("radians", |x| x * (PI / 180.0)),
-    Unary("sin", libm::sin),
-    Unary("sinh", libm::sinh),
-    Unary("sqrt", libm::sqrt),
-    Unary("tan", libm::tan),
-    Unary("tanh", libm::tanh),
+    Unary("sin", f64::sin),
+    Unary("sinh", f64::sinh),
+    Unary("sqrt", f64::sqrt),
+    Unary("tan", f64::tan),
+    Unary("tanh", f64::tanh),
 ];
 
 /// These return NULL unless the argument is positive.
 static LOGARITHMS: &[Unary] = &[
-    Unary("ln", libm::log),
-    Unary("log", libm::log10),
-    Unary("log10", libm::log10),
-    Unary("log2", libm::log2),
+    Unary("ln", f64::ln),
+    Unary("log", f64::log10),
+    Unary("log10", f64::log10),
+    Unary("log2", f64::log2),
 ];
 
 /// These return an integer argument unchanged.
 static ROUNDING: &[Unary] = &[
-    Unary("ceil", libm::ceil),
-    Unary("ceiling", libm::ceil),
-    Unary("floor", libm::floor),
-    Unary("trunc", libm::trunc),
+    Unary("ceil", f64::ceil),
+    Unary("ceiling", f64::ceil),
+    Unary("floor", f64::floor),
+    Unary("trunc", f64::trunc),
 ];
 
 struct Binary(&'static str, fn(f64, f64) -> f64);
 
 static BINARY: &[Binary] = &[
-    Binary("atan2", libm::atan2),
+    Binary("atan2", f64::atan2),
     Binary("log", log_to_base),
-    Binary("mod", libm::fmod),
-    Binary("pow", libm::pow),
-    Binary("power", libm::pow),
+    Binary("mod", |x, y| x % y),
+    Binary("pow", f64::powf),
+    Binary("power", f64::powf),
 ];
 
 /// NaN, which SQLite turns into NULL, unless both numbers are positive and the base is not 1.
 fn log_to_base(base: f64, x: f64) -> f64 {
-    let divisor = libm::log(base);
-    if base > 0.0 && divisor != 0.0 && x > 0.0 { libm::log(x) / divisor } else { f64::NAN }
+    let divisor = f64::ln(base);
+    if base > 0.0 && divisor != 0.0 && x > 0.0 { f64::ln(x) / divisor } else { f64::NAN }
 }
 
 pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
@@ -100,7 +99,7 @@ fn define_numeric(
     function: impl Fn(&mut Context<'_>) -> Option<Value> + Send + 'static,
 ) -> quorumlite_base::error::Result<()> {
     conn.create_scalar_function(name, arguments, DETERMINISTIC, move |call| Ok(function(call)))
-        .map_err(error::internal)
+        .map_err(error::convert)
 }
 
 /// Applies numeric affinity to argument `i`, and returns its value if it is then a number.

@@ -1,52 +1,75 @@
-//! SQL functions: additions to SQLite's set, and replacements for built-in functions that are not
-//! deterministic or whose cost the budget cannot see.
+//! The SQL functions that the bundled SQLite gets, besides those that every driver has from the VFS.
 
 mod aggregates;
-pub(crate) mod bm25;
-pub(crate) mod calls;
-pub(crate) mod count;
-pub(crate) mod counters;
-pub(crate) mod django;
-pub(crate) mod excerpts;
-#[cfg(debug_assertions)]
-pub(crate) mod fault;
-pub(crate) mod full_text;
-pub(crate) mod json_patch;
-pub(crate) mod math;
-pub(crate) mod nested;
-pub(crate) mod patterns;
-pub(crate) mod percentile;
-mod random;
-mod raw_call;
-pub(crate) mod regexp;
-pub(crate) mod strings;
-pub(crate) mod substring;
-pub(crate) mod temporal;
-pub(crate) mod texts;
-pub(crate) mod user_defined;
-pub(crate) mod variance;
-pub(crate) mod vectors;
-pub(crate) mod zones;
+mod calls;
+mod math;
+mod percentile;
+mod texts;
+mod variance;
 
-pub(crate) use random::install_seeded_random;
-use rusqlite::Connection;
+use std::ffi::{c_char, c_int, c_void};
+use std::ptr::{null, null_mut};
 
-/// Registers the functions that every connection has.
-pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    install_first_version(conn)?;
-    percentile::install(conn)?;
-    vectors::install(conn)
+use quorumlite_base::error::Result;
+use quorumlite_vfs::fill_random;
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::{Connection, ffi};
+use sqlite_vec as _;
+
+use self::calls::{Call, VOLATILE, failure, reserve};
+use crate::error::{convert, from_code};
+
+// The crate declares this entry point without its parameters.
+unsafe extern "C" {
+    fn sqlite3_vec_init(
+        db: *mut ffi::sqlite3,
+        message: *mut *mut c_char,
+        api: *const c_void,
+    ) -> c_int;
 }
 
-/// Registers the functions of the first feature version, which all members must share.
-pub(crate) fn install_first_version(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    random::install(conn)?;
-    strings::install(conn)?;
-    json_patch::install(conn)?;
-    regexp::install(conn)?;
-    texts::install(conn)?;
-    aggregates::install(conn)?;
-    variance::install(conn)?;
-    django::install(conn)?;
-    math::install(conn)
+pub(crate) fn install(sqlite: &Connection) -> Result<()> {
+    texts::install(sqlite)?;
+    aggregates::install(sqlite)?;
+    variance::install(sqlite)?;
+    math::install(sqlite)?;
+    percentile::install(sqlite)?;
+    // SQLite's own generator cannot take the recorded seed of one statement.
+    sqlite.create_scalar_function("random", 0, VOLATILE, random).map_err(convert)?;
+    sqlite.create_scalar_function("randomblob", 1, VOLATILE, random_blob).map_err(convert)?;
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
+    sqlite.create_scalar_function("quorumlite_set_rowid", 1, flags, set_rowid).map_err(convert)?;
+    let mut message = null_mut();
+    // SAFETY: the connection is open, and a statically linked extension needs no table of functions.
+    let code = unsafe {
+        let code = sqlite3_vec_init(sqlite.handle(), &raw mut message, null());
+        ffi::sqlite3_free(message.cast());
+        code
+    };
+    (code == ffi::SQLITE_OK)
+        .then_some(())
+        .ok_or_else(|| from_code(code, "cannot add sqlite-vec".into()))
+}
+
+/// Sets `last_insert_rowid()`, which an optimistic session must have on the leader too.
+fn set_rowid(context: &mut Context<'_>) -> rusqlite::Result<bool> {
+    // SAFETY: the connection is open, and calling this function.
+    unsafe {
+        ffi::sqlite3_set_last_insert_rowid(context.get_connection()?.handle(), context.get(0)?)
+    };
+    Ok(true)
+}
+
+/// As in SQLite, never `i64::MIN`, on which `abs()` overflows.
+fn random(_: &mut Context<'_>) -> rusqlite::Result<i64> {
+    fill([0; 8]).map(|bytes| i64::from_le_bytes(bytes).max(-i64::MAX))
+}
+
+fn random_blob(context: &mut Context<'_>) -> rusqlite::Result<Vec<u8>> {
+    let length = Call(context).integer(0).unwrap_or(0).max(1) as usize;
+    reserve(length).and_then(|()| fill(vec![0; length]))
+}
+
+fn fill<T: AsMut<[u8]>>(mut bytes: T) -> rusqlite::Result<T> {
+    fill_random(bytes.as_mut()).then_some(bytes).ok_or_else(|| failure(ffi::SQLITE_IOERR, None))
 }

@@ -5,11 +5,10 @@
 
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, Result, ffi};
+use rusqlite::{Connection, Result};
 
-use super::calls::{DETERMINISTIC, argument, charge, failure, invalid_argument};
-use super::user_defined::Overridable;
-use crate::runtime::{error, memory};
+use super::calls::{DETERMINISTIC, argument, invalid_argument, keep};
+use crate::{error, memory};
 
 pub(crate) const NAMES: &[&str] = &["median", "percentile", "percentile_cont", "percentile_disc"];
 
@@ -21,9 +20,8 @@ const MOVES_PER_STEP: usize = 32;
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     NAMES.iter().try_for_each(|&name| {
         let arity = if name == "median" { 1 } else { 2 };
-        let function = Overridable { name, arity, built_in: Percentile { name } };
-        conn.create_window_function(name, arity.into(), DETERMINISTIC, function)
-            .map_err(error::internal)
+        let function = Percentile { name };
+        conn.create_window_function(name, arity, DETERMINISTIC, function).map_err(error::convert)
     })
 }
 
@@ -70,8 +68,6 @@ struct Sample {
     values: Vec<f64>,
     /// Once a window has sorted the values, they stay sorted.
     is_sorted: bool,
-    /// The bytes and the account of each increase in capacity.
-    charges: Vec<(i32, u32)>,
 }
 
 impl Sample {
@@ -81,22 +77,19 @@ impl Sample {
         }
     }
 
-    /// The sorted position of `x`. Charges for moving the values after it.
-    fn position(&mut self, x: f64) -> Result<usize> {
+    /// The sorted position of `x`.
+    fn position(&mut self, x: f64) -> usize {
         self.sort();
-        let at = self.values.partition_point(|value| value.total_cmp(&x).is_lt());
-        charge(((self.values.len() - at) / MOVES_PER_STEP) as u64).map(|()| at)
+        self.values.partition_point(|value| value.total_cmp(&x).is_lt())
     }
 
     fn insert(&mut self, x: f64) -> Result<()> {
         if self.values.len() == self.values.capacity() {
             let more = self.values.len().clamp(16, 1 << 20);
-            let bytes = (more * size_of::<f64>()) as i32;
-            let account = memory::take(bytes).ok_or_else(|| failure(ffi::SQLITE_NOMEM, None))?;
-            self.charges.push((bytes, account));
+            keep(more * size_of::<f64>())?;
             self.values.reserve_exact(more);
         }
-        let at = if self.is_sorted { self.position(x)? } else { self.values.len() };
+        let at = if self.is_sorted { self.position(x) } else { self.values.len() };
         self.values.insert(at, x);
         Ok(())
     }
@@ -104,14 +97,14 @@ impl Sample {
 
 impl Drop for Sample {
     fn drop(&mut self) {
-        self.charges.iter().for_each(|&(bytes, account)| memory::refund(bytes, account));
+        memory::take(-((self.values.capacity() * size_of::<f64>()) as i64));
     }
 }
 
 impl Aggregate<Sample, Option<f64>> for Percentile {
     fn init(&self, context: &mut Context<'_>) -> Result<Sample> {
         let fraction = self.fraction(context)?;
-        Ok(Sample { fraction, values: Vec::new(), is_sorted: false, charges: Vec::new() })
+        Ok(Sample { fraction, values: Vec::new(), is_sorted: false })
     }
 
     fn step(&self, context: &mut Context<'_>, sample: &mut Sample) -> Result<()> {
@@ -142,7 +135,7 @@ impl WindowAggregate<Sample, Option<f64>> for Percentile {
 
     fn inverse(&self, context: &mut Context<'_>, sample: &mut Sample) -> Result<()> {
         let Some(x) = self.input(context)? else { return Ok(()) };
-        let at = sample.position(x)?;
+        let at = sample.position(x);
         if sample.values.get(at) == Some(&x) {
             sample.values.remove(at);
         }

@@ -2,12 +2,11 @@
 
 use md5::Md5;
 use rusqlite::types::Value;
-use rusqlite::{Connection, Result, ffi};
+use rusqlite::{Connection, Result};
 use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-use super::calls::{Call, charge, define, failure};
-use crate::runtime::limits::MAX_VALUE_BYTES;
+use super::calls::{Call, define, reserve};
 
 /// Bytes hashed and bytes copied per budget step.
 const HASHED_PER_STEP: usize = 4;
@@ -29,17 +28,8 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
 /// Returns lowercase hexadecimal digits.
 fn hash<D: Digest>(call: &Call<'_>) -> Result<Value> {
     let Some(bytes) = call.bytes(0) else { return Ok(Value::Null) };
-    charge((bytes.len() / HASHED_PER_STEP) as u64)?;
     let digest = D::digest(&bytes);
     Ok(digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into())
-}
-
-/// Checks a result of `length` bytes against the size limit, and charges for it.
-fn reserve(length: usize) -> Result<()> {
-    if length > MAX_VALUE_BYTES as usize {
-        return Err(failure(ffi::SQLITE_TOOBIG, None));
-    }
-    charge((length / MOVED_PER_STEP) as u64)
 }
 
 /// Pads or truncates to `length` characters. A negative length removes that many from the end.

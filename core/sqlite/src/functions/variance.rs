@@ -8,7 +8,7 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Result};
 
 use super::calls::{DETERMINISTIC, argument};
-use crate::runtime::error;
+use crate::error;
 
 /// The statistic to compute.
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
         ("stddev_samp", true, true),
     ] {
         conn.create_aggregate_function(name, 1, DETERMINISTIC, Variance { is_sample, root })
-            .map_err(error::internal)?;
+            .map_err(error::convert)?;
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ mod names;
 mod script;
 mod split;
 mod tokenizer;
-mod virtual_tables;
 
 pub use classify::*;
 pub use clauses::*;
@@ -16,4 +15,3 @@ pub use names::*;
 pub use script::*;
 pub use split::*;
 pub use tokenizer::*;
-pub use virtual_tables::*;

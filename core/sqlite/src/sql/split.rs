@@ -4,7 +4,6 @@
 //! statement ends at a semicolon outside quotes and comments, and CREATE TRIGGER ends at `; END ;`.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use rusqlite::ffi;
 
 use super::names::is_one_of;
 use super::tokenizer::{after_blanks, lex, offset_in, tokens};
@@ -88,20 +87,15 @@ pub fn complete_statements(sql: &str) -> Option<Vec<&str>> {
 /// The single statement in `sql`, found without compiling the rest of the text.
 ///
 /// # Errors
-/// There are several statements, or the first starts with whitespace that SQL does not accept. The
-/// statement cache would trim that and could match an internal statement.
-pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
+/// There are none or several, or the text has a NUL.
+pub fn only_statement(sql: &str) -> Result<&str, Error> {
     let (first, rest) = first_statement(sql);
-    if let Some(blank) = first.chars().next().filter(|c| c.is_whitespace()) {
-        return Err(Error::new(
-            ErrorKind::Sql,
-            "SQLITE_ERROR",
-            format!(
-                "the statement begins with U+{:04X}, which is not valid whitespace in SQL: remove it",
-                u32::from(blank)
-            ),
-        )
-        .with_sqlite_code(ffi::SQLITE_ERROR));
+    if sql.contains('\0') {
+        let message = "the SQL text contains a NUL character, at which SQLite would stop reading: pass it in a parameter";
+        return Err(Error::new(ErrorKind::Sql, "SQL_NUL", message));
+    } else if first.is_empty() {
+        let message = "the text contains no SQL statement, only whitespace or comments";
+        return Err(Error::new(ErrorKind::Sql, "SQL_EMPTY", message));
     }
     if after_blanks(rest).is_empty() {
         return Ok(first);

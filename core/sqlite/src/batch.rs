@@ -1,0 +1,179 @@
+//! Runs the writes of many callers in one transaction, so that they share a commit. Each is atomic, and
+//! its failure does not affect the others.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use rusqlite::ffi;
+
+use crate::authorizer::{Origin, Scope};
+use crate::connection::{Connection, Limits, Outcome};
+use crate::error::{deferred_violation, locate};
+use crate::hooks::timed_out;
+use crate::sql::{Verb, after_blanks, mentions};
+use crate::step::Step;
+
+/// The limit on the rows that one request returns, in bytes. It is below the limit of a message.
+const MAX_RESULT_BYTES: usize = 16 << 20;
+/// SQLite has no other way to reset `changes()`.
+const CHANGE_NOTHING: &str = "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0";
+
+/// Statements that are applied atomically.
+pub struct Request<'a> {
+    pub statements: &'a [Statement],
+    /// For an optimistic transaction, one for each statement. Otherwise empty.
+    pub steps: &'a [Step],
+    pub origin: Origin,
+    pub deadline: Instant,
+}
+
+type Results = Result<Vec<ExecuteResult>>;
+
+impl Connection {
+    /// Takes the write lock and runs `requests` in order. `running` gets the position of the current one.
+    /// The transaction stays open, and the results, whose index is 0, hold only if it commits.
+    ///
+    /// # Errors
+    /// `Busy` if the lock is not free by the earliest deadline, or a failure of this node. Nothing has
+    /// been done then.
+    pub fn run_batch(
+        &mut self,
+        requests: &[Request<'_>],
+        cancel: &Cancel,
+        running: &AtomicUsize,
+    ) -> Result<Vec<Results>> {
+        // The errors of requests that have rolled the whole transaction back.
+        let mut fatal = vec![None; requests.len()];
+        let mut uses_savepoints = false;
+        let deadline =
+            requests.iter().map(|request| request.deadline).min().unwrap_or_else(env::now);
+        'again: loop {
+            self.run(
+                "BEGIN IMMEDIATE",
+                &Limits { lock_deadline: deadline, cancel: cancel.clone(), ..Limits::none() },
+            )?;
+            let mut results = Vec::with_capacity(requests.len());
+            for (position, request) in requests.iter().enumerate() {
+                running.store(position, Ordering::Relaxed);
+                if let Some(error) = fatal[position]
+                    .clone()
+                    .or_else(|| (request.deadline <= env::now()).then(timed_out))
+                {
+                    results.push(Err(error));
+                    continue;
+                }
+                // SQLite itself undoes most failures of a single statement, which saves a journal.
+                let is_protected = uses_savepoints
+                    || !matches!(request.statements, [only] if Verb::of(&only.sql) == Verb::Change);
+                let changes = self.counters().2;
+                let result =
+                    self.run_request(request, is_protected, cancel).and_then(
+                        |result| match result {
+                            Err(error) if is_local(&error) || cancel.ended() => Err(error),
+                            result => Ok(result),
+                        },
+                    );
+                match result.inspect_err(|_| _ = self.roll_back())? {
+                    Err(error) if !self.in_transaction() => fatal[position] = Some(error),
+                    Err(_)
+                        if !is_protected
+                            && (self.counters().2 != changes || self.violates_deferred()) =>
+                    {
+                        _ = self.roll_back()
+                    }
+                    result => {
+                        results.push(result);
+                        continue;
+                    }
+                }
+                uses_savepoints = true;
+                continue 'again;
+            }
+            return Ok(results);
+        }
+    }
+
+    /// The outer error leaves the transaction in an unknown state.
+    fn run_request(
+        &mut self,
+        request: &Request<'_>,
+        is_protected: bool,
+        cancel: &Cancel,
+    ) -> Result<Results> {
+        let unlimited = Limits::none();
+        let mentions = |word| request.statements.iter().any(|it| mentions(&it.sql, word));
+        if self.sqlite.changes() != 0 && mentions("changes") {
+            self.run(CHANGE_NOTHING, &unlimited)?;
+        }
+        // SAFETY: the connection is open.
+        unsafe { ffi::sqlite3_set_last_insert_rowid(self.sqlite.handle(), 0) };
+        if is_protected {
+            self.run("SAVEPOINT quorumlite_request", &unlimited)?;
+        }
+        let limits =
+            Limits { max_bytes: MAX_RESULT_BYTES, ..Limits::new(request.deadline, cancel) };
+        let mut result = self.run_statements(request, limits);
+        if result.is_ok() && self.violates_deferred() {
+            result = Err(deferred_violation());
+        }
+        if is_protected && self.in_transaction() {
+            if result.is_err() && !InjectedBug::KeepHalfBatch.is_active() {
+                self.run("ROLLBACK TO quorumlite_request", &unlimited)?;
+            }
+            self.run("RELEASE quorumlite_request", &unlimited)?;
+            if mentions("defer_foreign_keys") {
+                self.run("PRAGMA defer_foreign_keys = OFF", &unlimited)?;
+            }
+        }
+        Ok(result)
+    }
+
+    fn run_statements(&mut self, request: &Request<'_>, mut limits: Limits) -> Results {
+        let Request { statements, steps, origin, .. } = *request;
+        self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
+        let mut results = Vec::with_capacity(statements.len());
+        for (position, statement) in statements.iter().enumerate() {
+            self.configure(statement.settings)?;
+            let outcome = match steps.get(position) {
+                Some(step) => step.replay(self, position + 1, statement, &limits)?,
+                None if statements.len() > 1
+                    && after_blanks(&statement.sql).is_empty()
+                    && statement.params.is_empty() =>
+                {
+                    Outcome::default()
+                }
+                None => self
+                    .execute(&statement.sql, &statement.params, &limits)
+                    .map_err(|error| locate(error, position, statements.len()))?,
+            };
+            // Short statements never reach the progress handler.
+            if position % 64 == 63 && env::now() >= limits.deadline {
+                return Err(timed_out());
+            }
+            limits.max_bytes = limits.max_bytes.saturating_sub(outcome.bytes);
+            let Outcome { rows, rows_affected, indirect_changes, last_insert_rowid, .. } = outcome;
+            results.push(ExecuteResult {
+                rows,
+                rows_affected,
+                indirect_changes,
+                last_insert_rowid,
+                index: 0,
+            });
+        }
+        Ok(results)
+    }
+}
+
+/// Whether the request may succeed on another node, or on another attempt.
+fn is_local(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Closed)
+        && error.code() != "SQLITE_FULL"
+        || matches!(
+            error.code(),
+            "COMMIT_CONFLICT" | "SNAPSHOT_LOST" | "DATABASE_REPLACED" | "CORRUPTION_PAGES"
+        )
+}

@@ -1,0 +1,491 @@
+//! [`Connection`]: one connection of the bundled SQLite to a replicated database.
+
+use std::collections::BTreeMap;
+use std::ffi::c_int;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use hashlink::LruCache;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::floats::StandardFloats;
+use quorumlite_base::host::fork;
+use quorumlite_base::settings::ConnectionSettings;
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::value::Value;
+use quorumlite_pages::MAIN;
+use quorumlite_vfs::{Mount, Native, Options, capture_error};
+use rusqlite::config::DbConfig;
+use rusqlite::limits::Limit;
+use rusqlite::{OpenFlags, ffi};
+
+use crate::authorizer::{Access, Origin, Scope};
+use crate::bind::bind;
+use crate::error::{convert, too_much_memory, write_in_query};
+use crate::hooks::Hooks;
+use crate::prepared::Prepared;
+use crate::sql::{Verb, begins_with, only_statement};
+use crate::{functions, memory, settings, stack};
+
+/// The default limit on the memory of a result, in bytes.
+pub const MAX_RESULT_BYTES: usize = 64 << 20;
+/// The limit on a value or a row in SQL from the network, in bytes. It also bounds the time that one
+/// instruction takes.
+const MAX_UNTRUSTED_BYTES: i32 = 16 << 20;
+const CACHED_STATEMENTS: usize = 256;
+/// Longer SQL is not cached.
+const MAX_CACHED_BYTES: usize = 16 << 10;
+/// The most rows and bytes that one [fetch](Connection::fetch) returns, unless a single row is larger.
+const BATCH: (usize, usize) = (1000, 1 << 20);
+
+/// The bounds of one call.
+#[derive(Clone)]
+pub struct Limits {
+    pub deadline: Instant,
+    /// How long to wait for the write lock, unless the session has set `PRAGMA busy_timeout`.
+    pub lock_deadline: Instant,
+    pub cancel: Cancel,
+    /// The limit on the memory of the result, in bytes.
+    pub max_bytes: usize,
+    /// Replaces text that is not UTF-8, instead of failing.
+    pub is_lossy: bool,
+}
+
+/// The result of one statement.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    pub rows: Rows,
+    /// The memory of `rows`, in bytes.
+    pub bytes: usize,
+    /// `sqlite3_changes()` for INSERT, UPDATE and DELETE, and otherwise 0.
+    pub rows_affected: u64,
+    /// What `sqlite3_total_changes()` counts in addition.
+    pub indirect_changes: u64,
+    /// The rowid of the last row that the statement has inserted, or 0.
+    pub last_insert_rowid: i64,
+}
+
+/// Identifies a query that is open on a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cursor(u64);
+
+/// All methods may block, but dropping does not. The fields are dropped in this order.
+pub struct Connection {
+    /// Each with the policy under which it was compiled.
+    statements: LruCache<String, (Prepared, (Scope, Origin)), FixedState>,
+    cursors: BTreeMap<Cursor, Prepared>,
+    cursor_count: u64,
+    pub(crate) native: Native,
+    pub(crate) sqlite: rusqlite::Connection,
+    pub(crate) hooks: Box<Hooks>,
+    settings: ConnectionSettings,
+    database: String,
+}
+
+// SAFETY: the statements and the hooks belong to the connection, and move with it.
+unsafe impl Send for Connection {}
+
+/// Prepares the bundled SQLite. It must precede any other use of that in the process.
+///
+/// # Errors
+/// SQLite has refused the VFS.
+pub fn initialize() -> Result<()> {
+    static RESULT: OnceLock<Result<()>> = OnceLock::new();
+    let first = || {
+        if !memory::install() {
+            tracing::warn!(
+                "statements have no memory limit, because this process has used SQLite before Quorumlite: open the node first"
+            );
+        }
+        quorumlite_vfs::register_bundled().inspect(|()| crate::fork::install())
+    };
+    fork::once(&RESULT, first).clone()
+}
+
+impl Limits {
+    pub fn new(deadline: Instant, cancel: &Cancel) -> Limits {
+        Limits {
+            deadline,
+            lock_deadline: deadline,
+            cancel: cancel.clone(),
+            max_bytes: MAX_RESULT_BYTES,
+            is_lossy: false,
+        }
+    }
+
+    /// For a statement of our own that must not be interrupted.
+    pub fn none() -> Limits {
+        Limits::new(env::now() + env::FOREVER, &Cancel::new())
+    }
+}
+
+impl Connection {
+    /// Opens `database` for the [`Scope::Session`] of the application. Only the main one is created.
+    ///
+    /// # Errors
+    /// `Unavailable` if the node or the file cannot be reached.
+    pub fn open(mount: &Arc<Mount>, database: &str, options: Options) -> Result<Connection> {
+        initialize()?;
+        let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        flags.set(OpenFlags::SQLITE_OPEN_CREATE, database == MAIN);
+        let path = mount.path(database);
+        let (opened, cause) = capture_error(|| {
+            rusqlite::Connection::open_with_flags_and_vfs(&path, flags, quorumlite_vfs::NAME)
+        });
+        let sqlite = opened.map_err(|error| cause.unwrap_or_else(|| convert(error)))?;
+        // SAFETY: the result is dropped before the connection.
+        let native = unsafe { Native::new(sqlite.handle(), options) }.ok_or_else(|| {
+            Error::config(
+                "CONFIG_DATABASES",
+                format!(
+                    "{} is not replicated: check for symbolic links in its path",
+                    path.display()
+                ),
+            )
+        })?;
+        functions::install(&sqlite)?;
+        sqlite
+            .set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false)
+            .map_err(convert)?;
+        let connection = Connection {
+            statements: LruCache::with_hasher(CACHED_STATEMENTS, FixedState::default()),
+            cursors: BTreeMap::new(),
+            cursor_count: 0,
+            native,
+            sqlite,
+            hooks: Box::default(),
+            settings: ConnectionSettings::default(),
+            database: database.to_owned(),
+        };
+        settings::apply(&connection.sqlite, connection.settings, connection.settings)?;
+        // SAFETY: the hooks are boxed, and dropped after the connection.
+        unsafe { connection.hooks.install(connection.sqlite.handle()) };
+        Ok(connection)
+    }
+
+    pub fn database(&self) -> &str {
+        &self.database
+    }
+
+    /// The database's side of the connection.
+    pub fn native(&mut self) -> &mut Native {
+        &mut self.native
+    }
+
+    /// Sets the rules for later statements.
+    pub fn set_policy(&mut self, scope: Scope, origin: Origin) {
+        let is_trusted = origin == Origin::Application;
+        if (self.hooks.policy.replace((scope, origin)).1 == Origin::Application) != is_trusted {
+            // Neither call can fail with these arguments.
+            _ = self.sqlite.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, !is_trusted);
+            _ = self.sqlite.set_limit(
+                Limit::SQLITE_LIMIT_LENGTH,
+                if is_trusted { i32::MAX } else { MAX_UNTRUSTED_BYTES },
+            );
+        }
+    }
+
+    /// Runs `work` without the rules, for statements of our own.
+    pub fn trusted<T>(&mut self, work: impl FnOnce(&mut Connection) -> T) -> T {
+        let policy = self.hooks.policy.take();
+        let result = work(self);
+        self.hooks.policy.set(policy);
+        result
+    }
+
+    /// Runs a statement of our own that has no parameters.
+    pub fn run(&mut self, sql: &str, limits: &Limits) -> Result<Rows> {
+        self.trusted(|this| this.execute(sql, &Params::default(), limits))
+            .map(|outcome| outcome.rows)
+    }
+
+    /// Changes the settings. Unset ones get the defaults of the native API.
+    pub fn configure(&mut self, settings: ConnectionSettings) -> Result<()> {
+        if settings != self.settings {
+            self.trusted(|this| settings::apply(&this.sqlite, this.settings, settings))?;
+            self.settings = settings;
+        }
+        Ok(())
+    }
+
+    /// The current settings, which a session's PRAGMAs may have changed.
+    pub fn settings(&self) -> ConnectionSettings {
+        self.settings
+    }
+
+    /// Compiles `sql` to find out what it does. Some PRAGMAs already act then.
+    pub fn access(&mut self, sql: &str, limits: &Limits) -> Result<Arc<Access>> {
+        self.call(limits, |this| this.with_prepared(sql, |_, prepared| Ok(prepared.access.clone())))
+    }
+
+    /// Runs one statement to its end.
+    ///
+    /// # Errors
+    /// SQLite's, the policy's, `TIMEOUT`, `BUSY_RESULT_TOO_LARGE`, and those of the node.
+    pub fn execute(&mut self, sql: &str, params: &Params, limits: &Limits) -> Result<Outcome> {
+        self.execute_into(sql, params, limits, None)
+    }
+
+    /// As [`Connection::execute`]. If there is a `sink`, it gets the rows in batches as they fill up, and
+    /// only the last ones are returned.
+    pub fn execute_into(
+        &mut self,
+        sql: &str,
+        params: &Params,
+        limits: &Limits,
+        mut sink: Option<&mut dyn FnMut(Rows) -> Result<()>>,
+    ) -> Result<Outcome> {
+        self.call(limits, |this| {
+            this.with_prepared(sql, |this, prepared| {
+                bind(prepared, params)?;
+                let (total, rowid) = (this.sqlite.total_changes(), this.sqlite.last_insert_rowid());
+                this.hooks.old_rowid.set(Some(rowid));
+                let bounds = if sink.is_some() { BATCH } else { (usize::MAX, usize::MAX) };
+                let (rows, bytes) = loop {
+                    match (read_rows(prepared, limits, bounds)?, &mut sink) {
+                        ((rows, _, false), Some(sink)) => sink(rows)?,
+                        ((rows, bytes, _), _) => break (rows, bytes),
+                    }
+                };
+                // Other statements change rows only as a side effect, such as those of a new virtual table.
+                let all = this.sqlite.total_changes().wrapping_sub(total);
+                let rows_affected = if all > 0 && Verb::of(sql) == Verb::Change {
+                    this.sqlite.changes()
+                } else {
+                    0
+                };
+                let new_rowid = this.sqlite.last_insert_rowid();
+                let has_inserted =
+                    rows_affected > 0 && this.hooks.old_rowid.get() != Some(new_rowid);
+                let (indirect_changes, last_insert_rowid) =
+                    (all.saturating_sub(rows_affected), if has_inserted { new_rowid } else { 0 });
+                Ok(Outcome { rows, bytes, rows_affected, indirect_changes, last_insert_rowid })
+            })
+        })
+    }
+
+    /// Starts a query, whose rows [`Connection::fetch`] returns.
+    pub fn open_cursor(&mut self, statement: &Statement, limits: &Limits) -> Result<Cursor> {
+        let mut prepared = self.call(limits, |this| this.prepare(&statement.sql))?.1;
+        bind(&mut prepared, &statement.params)?;
+        self.cursor_count += 1;
+        self.cursors.insert(Cursor(self.cursor_count), prepared);
+        Ok(Cursor(self.cursor_count))
+    }
+
+    /// The next rows of `cursor`, and whether they are the last. The end or an error closes it.
+    pub fn fetch(&mut self, cursor: Cursor, limits: &Limits) -> Result<(Rows, bool)> {
+        let mut prepared = self.cursors.remove(&cursor).ok_or_else(Error::closed)?;
+        let (rows, _, is_last) = self.call(limits, |_| read_rows(&mut prepared, limits, BATCH))?;
+        self.cursors.extend((!is_last).then_some((cursor, prepared)));
+        Ok((rows, is_last))
+    }
+
+    pub fn close_cursor(&mut self, cursor: Cursor) {
+        self.cursors.remove(&cursor);
+    }
+
+    pub fn in_transaction(&self) -> bool {
+        !self.sqlite.is_autocommit()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.in_transaction() && self.cursors.is_empty()
+    }
+
+    /// `last_insert_rowid()`, `changes()` and `total_changes()`.
+    pub fn counters(&self) -> (i64, u64, u64) {
+        (self.sqlite.last_insert_rowid(), self.sqlite.changes(), self.sqlite.total_changes())
+    }
+
+    /// Whether the transaction would fail at its commit, because of a deferred foreign key.
+    pub fn violates_deferred(&self) -> bool {
+        let (mut current, mut highest): (c_int, c_int) = (0, 0);
+        // SAFETY: the connection is open.
+        unsafe {
+            ffi::sqlite3_db_status(
+                self.sqlite.handle(),
+                ffi::SQLITE_DBSTATUS_DEFERRED_FKS,
+                &raw mut current,
+                &raw mut highest,
+                0,
+            )
+        };
+        current > 0
+    }
+
+    /// Commits with `receipts` even if no page has changed, and returns the log index.
+    pub fn commit(&mut self, receipts: Bytes) -> Result<u64> {
+        self.native.attach(receipts, true);
+        let committed = self.run("COMMIT", &Limits::none());
+        self.native.attach(Bytes::new(), false);
+        committed.inspect_err(|_| _ = self.roll_back()).map(|_| self.native.index())
+    }
+
+    /// Ends the transaction and the cursors, if there are any.
+    ///
+    /// # Errors
+    /// `COMMIT_CONFLICT` if the transaction has seen a commit that failed. It has ended anyway.
+    pub fn roll_back(&mut self) -> Result<()> {
+        self.cursors.clear();
+        if !self.in_transaction() {
+            return Ok(());
+        }
+        let (result, cause) =
+            capture_error(|| self.trusted(|this| this.sqlite.execute_batch("ROLLBACK")));
+        cause.map_or(result.map_err(convert), Err)
+    }
+
+    /// The rusqlite connection, for work within `limits` that the other methods cannot do.
+    pub fn with_sqlite<T>(
+        &mut self,
+        limits: &Limits,
+        work: impl FnOnce(&mut rusqlite::Connection) -> Result<T>,
+    ) -> Result<T> {
+        self.trusted(|this| this.call(limits, |this| work(&mut this.sqlite)))
+    }
+
+    /// Runs `work` within `limits`, and replaces SQLite's error with its cause.
+    pub(crate) fn call<T>(
+        &mut self,
+        limits: &Limits,
+        work: impl FnOnce(&mut Connection) -> Result<T>,
+    ) -> Result<T> {
+        limits.cancel.reason().map_or(Ok(()), Err)?;
+        // SAFETY: the box is neither replaced nor borrowed mutably while the connection lives.
+        let hooks = unsafe { &*std::ptr::from_ref::<Hooks>(&self.hooks) };
+        let (memory, _floats) = (
+            (hooks.policy.get().1 != Origin::Application).then_some(memory::LIMIT),
+            StandardFloats::new(),
+        );
+        let ((result, is_exceeded), cause) =
+            hooks.during((limits.deadline, limits.lock_deadline), &limits.cancel, || {
+                stack::with_stack(|| capture_error(|| memory::with_limit(memory, || work(self))))
+            });
+        result.map_err(|error| {
+            let error = cause
+                .or(hooks.failure.take())
+                .or_else(|| is_exceeded.then(too_much_memory))
+                .unwrap_or(error);
+            // The error may be due to a row whose commit will fail.
+            let is_due_to_data = matches!(error.kind(), ErrorKind::Constraint | ErrorKind::Sql);
+            let waits = is_due_to_data
+                && !matches!(hooks.policy.get().0, Scope::Batch | Scope::Replay)
+                && !InjectedBug::AcknowledgeDirtyRead.is_active();
+            waits.then(|| self.native.settle().err()).flatten().unwrap_or(error)
+        })
+    }
+
+    pub(crate) fn with_prepared<T>(
+        &mut self,
+        sql: &str,
+        work: impl FnOnce(&mut Connection, &mut Prepared) -> Result<T>,
+    ) -> Result<T> {
+        let (key, mut prepared) = self.prepare(sql)?;
+        let result = work(self, &mut prepared);
+        prepared.reset();
+        if prepared.access.is_pragma
+            && self.hooks.policy.get().0 == Scope::Session
+            && settings::may_change(sql)
+        {
+            self.settings =
+                self.trusted(|this| settings::read(&this.sqlite)).unwrap_or(self.settings);
+        }
+        // Many PRAGMAs act when they are compiled, and SQLite never compiles an EXPLAIN again.
+        let is_reusable = || !prepared.access.is_pragma && !begins_with(sql, &["EXPLAIN"]);
+        if let Some(key) =
+            key.or_else(|| (is_reusable() && sql.len() <= MAX_CACHED_BYTES).then(|| sql.to_owned()))
+        {
+            self.statements.insert(key, (prepared, self.hooks.policy.get()));
+        }
+        result
+    }
+
+    /// Also returns the key, if the statement comes from the cache.
+    fn prepare(&mut self, sql: &str) -> Result<(Option<String>, Prepared)> {
+        let policy = self.hooks.policy.get();
+        if let Some((key, (prepared, _))) =
+            self.statements.remove_entry(sql).filter(|(_, (_, its))| *its == policy)
+        {
+            return Ok((Some(key), prepared));
+        }
+        // It uses the cached schema without checking that it is current.
+        if begins_with(sql, &["EXPLAIN"]) {
+            self.check_schema()?;
+        }
+        Ok((None, self.compile(only_statement(sql)?)?))
+    }
+
+    /// Makes SQLite read the schema again if another connection has changed it.
+    pub(crate) fn check_schema(&self) -> Result<()> {
+        self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
+    }
+
+    pub(crate) fn compile(&mut self, sql: &str) -> Result<Prepared> {
+        let compile = || {
+            self.hooks.access.replace(Some(Access::default()));
+            // SAFETY: every statement is dropped before the connection.
+            unsafe {
+                Prepared::new(self.sqlite.handle(), sql, || {
+                    self.hooks.access.take().unwrap_or_default()
+                })
+            }
+        };
+        let prepared = match compile() {
+            // Deeply nested views need more stack.
+            Err(_) if memory::forgive() => stack::with_deep_stack(compile).map_err(convert)?,
+            compiled => compiled,
+        }?;
+        // SQLite regards some PRAGMAs as writes, even without an argument.
+        let is_write = !prepared.access.is_read_only && !prepared.access.is_pragma;
+        if self.hooks.policy.get().0 == Scope::Query && is_write {
+            Err(write_in_query())
+        } else {
+            Ok(prepared)
+        }
+    }
+
+    /// The longest wait for other nodes.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.native.options().timeout = timeout;
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.native.set_may_block(false);
+        // A rollback may try to ask the node, which now fails.
+        _ = self.roll_back();
+    }
+}
+
+/// Steps until the end, or until it has `bounds` rows or bytes. Also returns the bytes, and whether the
+/// statement has ended.
+fn read_rows(
+    prepared: &mut Prepared,
+    limits: &Limits,
+    bounds: (usize, usize),
+) -> Result<(Rows, usize, bool)> {
+    let (mut values, mut bytes) = (Vec::new(), 0);
+    while values.len() < bounds.0 && bytes < bounds.1 {
+        let Some(row) = prepared.step(limits.is_lossy)? else {
+            return Ok((prepared.rows(values), bytes, true));
+        };
+        bytes +=
+            size_of_val(&row) + size_of_val(&row[..]) + row.iter().map(Value::size).sum::<usize>();
+        if bytes > limits.max_bytes && bounds != BATCH {
+            let message = format!(
+                "the result is larger than {} MiB: select fewer rows or columns, or read it in batches, with query_stream()",
+                limits.max_bytes as f64 / f64::from(1 << 20)
+            );
+            return Err(
+                Error::new(ErrorKind::Busy, "BUSY_RESULT_TOO_LARGE", message).with_retryable(false)
+            );
+        }
+        values.push(row);
+    }
+    Ok((prepared.rows(values), bytes, false))
+}

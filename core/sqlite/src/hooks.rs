@@ -1,0 +1,174 @@
+//! [`Hooks`]: the callbacks of one connection, and the state that they share with it.
+//!
+//! SQLite calls them with the pointer that `install` has given it, on the thread that uses the
+//! connection. All unsafe code here relies on that.
+
+use std::cell::{Cell, RefCell};
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind};
+use rusqlite::ffi::{self, sqlite3};
+
+use crate::authorizer::{Access, Action, Origin, Scope};
+use crate::memory;
+
+/// Instructions between two checks of the deadline. It is low, since one instruction can be slow.
+const PROGRESS_INSTRUCTIONS: c_int = 200;
+/// How often the caller's own check runs, and the longest pause of a writer that waits for the lock.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+pub(crate) struct Hooks {
+    pub(crate) policy: Cell<(Scope, Origin)>,
+    /// What the statement does that is being compiled, if the connection has asked for that.
+    pub(crate) access: RefCell<Option<Access>>,
+    /// Why a callback has made the statement fail.
+    pub(crate) failure: RefCell<Option<Error>>,
+    call: RefCell<Option<Call>>,
+    /// `last_insert_rowid()` before the statement, until that inserts the same rowid again.
+    pub(crate) old_rowid: Cell<Option<i64>>,
+}
+
+struct Call {
+    deadline: Instant,
+    /// The deadline of waiting for the write lock.
+    lock_deadline: Instant,
+    cancel: Cancel,
+    next_poll: Option<Instant>,
+}
+
+impl Hooks {
+    /// # Safety
+    /// `db` must be an open connection, and `self` must not move while that is used.
+    pub(crate) unsafe fn install(&self, db: *mut sqlite3) {
+        let data = std::ptr::from_ref(self).cast_mut().cast();
+        // SAFETY: see above.
+        unsafe {
+            ffi::sqlite3_set_authorizer(db, Some(authorize), data);
+            ffi::sqlite3_progress_handler(db, PROGRESS_INSTRUCTIONS, Some(progress), data);
+            ffi::sqlite3_busy_handler(db, Some(busy), data);
+            ffi::sqlite3_update_hook(db, Some(updated), data);
+        }
+    }
+
+    /// Runs `work` until `deadline` or `cancel`.
+    pub(crate) fn during<T>(
+        &self,
+        (deadline, lock_deadline): (Instant, Instant),
+        cancel: &Cancel,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        let next_poll = cancel.has_check().then(|| env::now() + POLL_INTERVAL);
+        self.call.replace(Some(Call {
+            deadline,
+            lock_deadline,
+            cancel: cancel.clone(),
+            next_poll,
+        }));
+        self.failure.take();
+        let result = work();
+        self.call.take();
+        result
+    }
+
+    fn should_stop(&self) -> bool {
+        let mut call = self.call.borrow_mut();
+        let Some(call) = &mut *call else { return false };
+        let now = env::now();
+        if call.next_poll.is_some_and(|at| at <= now) {
+            call.next_poll = Some(now + POLL_INTERVAL);
+            call.cancel.run_check();
+        }
+        let reason = call.cancel.reason().or_else(|| (now >= call.deadline).then(timed_out));
+        reason.map(|reason| self.failure.replace(Some(reason))).is_some()
+    }
+}
+
+/// The error of a statement that has missed its deadline.
+pub fn timed_out() -> Error {
+    let message = "the statement timed out, and has no effect: make it cheaper, or allow more time";
+    Error::new(ErrorKind::Timeout, "TIMEOUT", message)
+}
+
+/// # Safety
+/// See the top of the file.
+unsafe fn hooks<'a>(data: *mut c_void) -> &'a Hooks {
+    // SAFETY: see above.
+    unsafe { &*data.cast() }
+}
+
+unsafe extern "C" fn authorize(
+    data: *mut c_void,
+    code: c_int,
+    first: *const c_char,
+    second: *const c_char,
+    database: *const c_char,
+    accessor: *const c_char,
+) -> c_int {
+    // SAFETY: SQLite passes C strings or null.
+    let text = |text: *const c_char| {
+        (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy())
+    };
+    // SAFETY: see the top of the file.
+    let (hooks, [first, second, database]) =
+        (unsafe { hooks(data) }, [first, second, database].map(text));
+    let mut access = hooks.access.borrow_mut();
+    let action = Action {
+        code,
+        // An expression in ATTACH has no text, and must not pass for an empty name.
+        first: first.as_deref().unwrap_or("?"),
+        second: second.as_deref(),
+        database: database.as_deref().unwrap_or_default(),
+        is_indirect: !accessor.is_null(),
+        is_running: access.is_none(),
+    };
+    access.iter_mut().for_each(|access| access.note(&action));
+    let (scope, origin) = hooks.policy.get();
+    let refusal = action.check(scope, origin).map_err(|error| hooks.failure.replace(Some(error)));
+    // Compiling has no other limit on its time.
+    if refusal.is_err() || code == ffi::SQLITE_SELECT && hooks.should_stop() {
+        ffi::SQLITE_DENY
+    } else {
+        ffi::SQLITE_OK
+    }
+}
+
+unsafe extern "C" fn progress(data: *mut c_void) -> c_int {
+    // SAFETY: see the top of the file.
+    (memory::is_exceeded() || unsafe { hooks(data) }.should_stop()).into()
+}
+
+/// Our VFS spends the pause in the queue for the lock.
+unsafe extern "C" fn busy(data: *mut c_void, _: c_int) -> c_int {
+    // SAFETY: see the top of the file.
+    let hooks = unsafe { hooks(data) };
+    let left = hooks
+        .call
+        .borrow()
+        .as_ref()
+        .map(|it| it.lock_deadline.min(it.deadline).saturating_duration_since(env::now()));
+    let Some(left) = left.filter(|left| !left.is_zero() && !hooks.should_stop()) else { return 0 };
+    // SAFETY: the VFS is registered, and has this method.
+    unsafe {
+        let vfs = ffi::sqlite3_vfs_find(quorumlite_vfs::NAME.as_ptr());
+        (*vfs).xSleep.map(|sleep| sleep(vfs, left.min(POLL_INTERVAL).as_micros() as c_int));
+    }
+    1
+}
+
+unsafe extern "C" fn updated(
+    data: *mut c_void,
+    operation: c_int,
+    _: *const c_char,
+    _: *const c_char,
+    rowid: i64,
+) {
+    // SAFETY: see the top of the file.
+    let old_rowid = &unsafe { hooks(data) }.old_rowid;
+    if operation == ffi::SQLITE_INSERT && old_rowid.get() == Some(rowid) {
+        old_rowid.set(None);
+    }
+}

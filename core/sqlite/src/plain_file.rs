@@ -1,0 +1,47 @@
+//! Prepares an application's own SQLite file for replication as pages.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::{Connection, ErrorCode, OpenFlags};
+
+/// How long to wait for another program that has locked the file.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Lets SQLite recover the file at `path`, switches it to WAL mode, and returns whether it was in that
+/// mode already. If it `checks`, a file that fails `PRAGMA quick_check` is refused first.
+///
+/// # Errors
+/// `SQLITE_NOTADB`, `CORRUPTION_PAGES`, or `DATABASE_UNAVAILABLE` if the file is locked or unreadable.
+pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
+    let failed = |kind, code, reason: &dyn std::fmt::Display| {
+        Error::new(kind, code, format!("cannot adopt {}: {reason}", path.display()))
+    };
+    let convert = |error: rusqlite::Error| match error.sqlite_error_code() {
+        Some(ErrorCode::NotADatabase) => failed(ErrorKind::Sql, "SQLITE_NOTADB", &error),
+        Some(ErrorCode::DatabaseCorrupt) => {
+            failed(ErrorKind::Corruption, "CORRUPTION_PAGES", &error)
+        }
+        _ => failed(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", &error),
+    };
+    crate::connection::initialize()?;
+    let vfs = if cfg!(windows) { "win32" } else { "unix" };
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let conn = Connection::open_with_flags_and_vfs(path, flags, vfs).map_err(convert)?;
+    conn.busy_timeout(BUSY_TIMEOUT).map_err(convert)?;
+    let pragma =
+        |sql: &str| conn.query_row(sql, [], |row| row.get::<_, String>(0)).map_err(convert);
+    // The application's SQLite may have collations and functions that this one lacks.
+    match checks.then(|| pragma("PRAGMA quick_check(1)")) {
+        Some(Ok(found)) if found != "ok" => {
+            return Err(failed(ErrorKind::Corruption, "CORRUPTION_PAGES", &found));
+        }
+        Some(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
+        _ => {}
+    }
+    // This lets SQLite continue if it cannot parse the schema.
+    conn.execute_batch("PRAGMA writable_schema = ON").map_err(convert)?;
+    let had_wal = pragma("PRAGMA journal_mode")? == "wal";
+    pragma("PRAGMA journal_mode = WAL").map(|_| had_wal)
+}

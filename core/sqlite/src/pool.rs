@@ -1,0 +1,280 @@
+//! [`Pool`]: the connections that queries, streams and transactions borrow.
+
+use std::hash::BuildHasher;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use foldhash::fast::FixedState;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSettings;
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_base::sync::Mutex;
+use quorumlite_vfs::{Mount, Options};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::authorizer::{Origin, Scope};
+use crate::connection::{Connection, Limits, MAX_RESULT_BYTES};
+
+/// A query that has taken at most this long may run on the thread of an event loop next time.
+const QUICK: Duration = Duration::from_micros(200);
+/// It is abandoned there after this time.
+const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
+/// Larger parameters, in bytes, can make a single instruction slow.
+const MAX_INLINE_BYTES: usize = 4 << 10;
+/// The limit on transactions and streams. Each may block a thread, of which Tokio has 512.
+const MAX_HOLDERS: usize = 256;
+
+/// The bounds of one query.
+#[derive(Clone)]
+pub struct Read {
+    pub origin: Origin,
+    pub deadline: Instant,
+    pub cancel: Cancel,
+    /// At most [`MAX_RESULT_BYTES`], which is the default.
+    pub max_bytes: Option<usize>,
+}
+
+/// Its connections read the files as they are, so the caller must first wait for its consistency level.
+pub struct Pool {
+    mount: Arc<Mount>,
+    /// The most recently used last. `None` after closing.
+    idle: Mutex<Option<Vec<Connection>>>,
+    max_queries: usize,
+    queries: Arc<Semaphore>,
+    holders: Arc<Semaphore>,
+    /// The hashes of SQL texts that were [`QUICK`].
+    quick: [AtomicU64; 512],
+}
+
+/// A borrowed connection. It returns to the pool unless it is in a transaction, or has failed.
+pub struct Pooled {
+    connection: Option<Connection>,
+    pool: Arc<Pool>,
+    is_broken: bool,
+}
+
+impl Pool {
+    pub fn new(mount: Arc<Mount>) -> Arc<Pool> {
+        let max_queries =
+            (4 * std::thread::available_parallelism().map_or(1, usize::from)).clamp(16, 128);
+        let [queries, holders] = [max_queries, MAX_HOLDERS].map(|it| Arc::new(Semaphore::new(it)));
+        let (idle, quick) = (Mutex::new(Some(Vec::new())), [const { AtomicU64::new(0) }; _]);
+        Arc::new(Pool { mount, idle, max_queries, queries, holders, quick })
+    }
+
+    pub fn mount(&self) -> &Arc<Mount> {
+        &self.mount
+    }
+
+    /// Closes the idle connections now, and the others when they return.
+    pub fn close(&self) {
+        let idle = self.idle.lock().take();
+        drop(idle);
+    }
+
+    /// Waits for the right to keep a connection between calls.
+    ///
+    /// # Errors
+    /// `BUSY_TRANSACTIONS`.
+    pub async fn admit_holder(&self, deadline: Instant) -> Result<OwnedSemaphorePermit> {
+        let advice = "transactions and streams at once: end them sooner, and close unused ones";
+        admit(&self.holders, deadline, || busy("BUSY_TRANSACTIONS", MAX_HOLDERS, advice)).await
+    }
+
+    /// Borrows a connection, or opens one. Blocks.
+    pub fn take(self: &Arc<Self>, database: &str, scope: Scope, origin: Origin) -> Result<Pooled> {
+        let options = Options { consistency: Consistency::None, ..Options::default() };
+        let idle = self.take_idle(database);
+        let mut connection =
+            idle.map_or_else(|| Connection::open(&self.mount, database, options), Ok)?;
+        *connection.native().options() = options;
+        Ok(self.lend(connection, scope, origin))
+    }
+
+    /// Runs `statement` on another thread. Dropping the future cancels it.
+    ///
+    /// # Errors
+    /// Those of [`Connection::execute`], and `BUSY_READ_QUEUE`.
+    pub async fn query(
+        self: &Arc<Self>,
+        database: &str,
+        statement: Arc<Statement>,
+        read: Read,
+    ) -> Result<Rows> {
+        let pool = self.clone();
+        self.inspect(database, read, move |connection, limits| {
+            pool.run(connection, &statement, statement.settings, limits)
+        })
+        .await
+    }
+
+    /// As [`Pool::query`], for any `work` that only reads. It runs again if the database was replaced.
+    pub async fn inspect<T: Send + 'static>(
+        self: &Arc<Self>,
+        database: &str,
+        read: Read,
+        work: impl Fn(&mut Connection, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let advice = "reads at once: send fewer, cancel unneeded ones, or allow more time";
+        let permit = admit(&self.queries, read.deadline, || {
+            busy("BUSY_READ_QUEUE", self.max_queries, advice)
+        })
+        .await?;
+        let limits = Limits { cancel: Cancel::child([&read.cancel]), ..read.limits() };
+        let (pool, database, _on_drop) =
+            (self.clone(), database.to_owned(), limits.cancel.on_drop());
+        let result = env::blocking::run(move || {
+            let _permit = permit;
+            loop {
+                let mut pooled = pool.take(&database, Scope::Query, read.origin)?;
+                pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
+                match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
+                    Err(error)
+                        if error.code() == "DATABASE_REPLACED" && env::now() < limits.deadline => {}
+                    result => return result,
+                }
+            }
+        });
+        result.await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
+    }
+
+    /// Runs `statement` on this thread if nothing has to be waited for. Unless it `may_be_slow`, it must
+    /// have been quick last time, and is abandoned if it is not.
+    pub fn try_query(
+        self: &Arc<Self>,
+        database: &str,
+        statement: &Statement,
+        settings: ConnectionSettings,
+        read: &Read,
+        may_be_slow: bool,
+    ) -> Option<Result<Rows>> {
+        let (slot, hash) = self.slot(&statement.sql);
+        let mut limits = read.limits();
+        if !may_be_slow {
+            (slot.load(Relaxed) == hash && statement.size() <= MAX_INLINE_BYTES).then_some(())?;
+            limits.deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
+        }
+        let _permit = self.queries.try_acquire().ok()?;
+        let mut pooled = self.lend(self.take_idle(database)?, Scope::Query, read.origin);
+        pooled.native().set_may_block(false);
+        let result = self.run(&mut pooled, statement, settings, &limits);
+        pooled.native().set_may_block(true);
+        let is_final = |error: &Error| {
+            may_be_slow
+                && matches!(
+                    error.kind(),
+                    ErrorKind::Sql | ErrorKind::Forbidden | ErrorKind::Timeout
+                )
+        };
+        Some(result).filter(|result| result.as_ref().map_or_else(is_final, |_| true))
+    }
+
+    fn run(
+        &self,
+        connection: &mut Connection,
+        statement: &Statement,
+        settings: ConnectionSettings,
+        limits: &Limits,
+    ) -> Result<Rows> {
+        let begun = env::now();
+        connection.configure(settings)?;
+        let result = connection.execute(&statement.sql, &statement.params, limits);
+        let (slot, hash) = self.slot(&statement.sql);
+        let value = if result.is_ok() && env::since(begun) <= QUICK { hash } else { 0 };
+        // A needless store would invalidate the cache line on other cores.
+        if slot.load(Relaxed) != value {
+            slot.store(value, Relaxed);
+        }
+        result.map(|outcome| outcome.rows)
+    }
+
+    fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
+        let hash = FixedState::default().hash_one(sql);
+        (&self.quick[hash as usize % self.quick.len()], hash)
+    }
+
+    fn take_idle(&self, database: &str) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        let idle = idle.as_mut()?;
+        Some(idle.remove(idle.iter().rposition(|it| it.database() == database)?))
+    }
+
+    fn lend(self: &Arc<Self>, mut connection: Connection, scope: Scope, origin: Origin) -> Pooled {
+        connection.set_policy(scope, origin);
+        // A reader must never be taken for a writer, and given the lock early.
+        connection.native().set_speculative(scope == Scope::Query);
+        Pooled { connection: Some(connection), pool: self.clone(), is_broken: false }
+    }
+}
+
+impl Read {
+    fn limits(&self) -> Limits {
+        let max_bytes = self.max_bytes.map_or(MAX_RESULT_BYTES, |it| it.min(MAX_RESULT_BYTES));
+        Limits { max_bytes, ..Limits::new(self.deadline, &self.cancel) }
+    }
+}
+
+impl Pooled {
+    /// Keeps the connection out of the pool if `error` may be its fault.
+    pub fn discard_after(&mut self, error: &Error) {
+        self.is_broken |= error.code() == "DATABASE_REPLACED"
+            || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Corruption);
+    }
+}
+
+impl Deref for Pooled {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        self.connection.as_ref().expect("only dropping takes it")
+    }
+}
+
+impl DerefMut for Pooled {
+    fn deref_mut(&mut self) -> &mut Connection {
+        self.connection.as_mut().expect("only dropping takes it")
+    }
+}
+
+impl Drop for Pooled {
+    fn drop(&mut self) {
+        let Some(connection) = self.connection.take().filter(|it| !self.is_broken && it.is_idle())
+        else {
+            return;
+        };
+        let mut idle = self.pool.idle.lock();
+        let excess = idle.as_mut().and_then(|idle| {
+            idle.push(connection);
+            (idle.len() > 2 * self.pool.max_queries).then(|| idle.remove(0))
+        });
+        drop((idle, excess));
+    }
+}
+
+async fn admit(
+    permits: &Arc<Semaphore>,
+    deadline: Instant,
+    busy: impl FnOnce() -> Error,
+) -> Result<OwnedSemaphorePermit> {
+    match permits.clone().try_acquire_owned() {
+        Ok(permit) => Ok(permit),
+        Err(_) => env::timeout_at(deadline, permits.clone().acquire_owned())
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(busy),
+    }
+}
+
+fn busy(code: &'static str, limit: usize, advice: &str) -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        code,
+        format!("the call timed out, because this process is at its limit of {limit} {advice}"),
+    )
+}

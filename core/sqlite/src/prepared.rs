@@ -1,0 +1,222 @@
+//! [`Prepared`]: a compiled statement. Unlike rusqlite's it does not borrow its connection, so it can
+//! stay open between calls, and keep what is known about it.
+//!
+//! Its connection must be open and used by one thread at a time. All unsafe code here relies on that.
+
+use std::ffi::{CStr, c_char, c_int};
+use std::ptr::null_mut;
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{DeclaredTypes, Rows};
+use quorumlite_base::value::Value;
+use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
+
+use crate::authorizer::Access;
+use crate::error::{from_code, last_error};
+
+/// A function of SQLite that describes a column.
+pub(crate) type ColumnText = unsafe extern "C" fn(*mut sqlite3_stmt, c_int) -> *const c_char;
+
+pub(crate) struct Prepared {
+    handle: *mut sqlite3_stmt,
+    pub(crate) access: Arc<Access>,
+    /// The names with their prefixes; `None` for `?`.
+    pub(crate) parameters: Vec<Option<String>>,
+    /// The columns, and how often SQLite had compiled the statement again when they were read.
+    head: Option<(Rows, c_int)>,
+}
+
+impl Prepared {
+    /// Compiles one statement. `access` is called afterwards.
+    ///
+    /// # Safety
+    /// `db` must outlive the result.
+    pub(crate) unsafe fn new(
+        db: *mut sqlite3,
+        sql: &str,
+        access: impl FnOnce() -> Access,
+    ) -> Result<Prepared> {
+        let length = c_int::try_from(sql.len())
+            .map_err(|_| from_code(ffi::SQLITE_TOOBIG, "statement too long".into()))?;
+        let mut handle = null_mut();
+        // SAFETY: see above.
+        unsafe {
+            let code = ffi::sqlite3_prepare_v3(
+                db,
+                sql.as_ptr().cast(),
+                length,
+                0,
+                &raw mut handle,
+                null_mut(),
+            );
+            let access = access();
+            if code != ffi::SQLITE_OK {
+                return Err(last_error(db));
+            }
+            let is_read_only =
+                ffi::sqlite3_stmt_readonly(handle) != 0 || ffi::sqlite3_stmt_isexplain(handle) != 0;
+            let control =
+                access.control.clone().filter(|_| ffi::sqlite3_stmt_isexplain(handle) == 0);
+            let numbers = 1..=ffi::sqlite3_bind_parameter_count(handle);
+            let parameters =
+                numbers.map(|it| text(ffi::sqlite3_bind_parameter_name(handle, it))).collect();
+            Ok(Prepared {
+                handle,
+                access: Access { is_read_only, control, ..access }.into(),
+                parameters,
+                head: None,
+            })
+        }
+    }
+
+    /// Binds a copy of `value` to the parameter with the zero-based `index`.
+    pub(crate) fn bind(&mut self, index: usize, value: &Value) -> Result<()> {
+        let (handle, number, copy) = (self.handle, index as c_int + 1, ffi::SQLITE_TRANSIENT());
+        // SAFETY: see the top of the file. The pointer of an empty slice is not null, which would bind NULL.
+        self.check(unsafe {
+            match value {
+                Value::Null => ffi::sqlite3_bind_null(handle, number),
+                Value::Integer(it) => ffi::sqlite3_bind_int64(handle, number, *it),
+                Value::Real(it) => ffi::sqlite3_bind_double(handle, number, *it),
+                Value::Text(it) => ffi::sqlite3_bind_text64(
+                    handle,
+                    number,
+                    it.as_ptr().cast(),
+                    it.len() as u64,
+                    copy,
+                    ffi::SQLITE_UTF8 as u8,
+                ),
+                Value::Blob(it) => ffi::sqlite3_bind_blob64(
+                    handle,
+                    number,
+                    it.as_ptr().cast(),
+                    it.len() as u64,
+                    copy,
+                ),
+            }
+        })
+    }
+
+    /// Returns the next row, or `None` at the end. `is_lossy` replaces text that is not UTF-8.
+    pub(crate) fn step(&mut self, is_lossy: bool) -> Result<Option<Vec<Value>>> {
+        // SAFETY: see the top of the file.
+        match unsafe { ffi::sqlite3_step(self.handle) } {
+            ffi::SQLITE_ROW => {}
+            ffi::SQLITE_DONE => return Ok(None),
+            code => return self.check(code).map(|()| None),
+        }
+        let mut row = Vec::with_capacity(self.column_count() as usize);
+        for column in 0..self.column_count() {
+            row.push(self.value(column, is_lossy)?);
+        }
+        Ok(Some(row))
+    }
+
+    fn value(&self, column: c_int, is_lossy: bool) -> Result<Value> {
+        let handle = self.handle;
+        // SAFETY: the statement is on a row that has this column. SQLite gives the length of the
+        // content to which it has just pointed.
+        unsafe {
+            let bytes = |start: *const u8| match ffi::sqlite3_column_bytes(handle, column) as usize
+            {
+                0 => Ok(&[][..]),
+                _ if start.is_null() => Err(from_code(ffi::SQLITE_NOMEM, "out of memory".into())),
+                length => Ok(std::slice::from_raw_parts(start, length)),
+            };
+            Ok(match ffi::sqlite3_column_type(handle, column) {
+                ffi::SQLITE_INTEGER => Value::Integer(ffi::sqlite3_column_int64(handle, column)),
+                ffi::SQLITE_FLOAT => Value::Real(ffi::sqlite3_column_double(handle, column)),
+                ffi::SQLITE_BLOB => {
+                    Value::Blob(bytes(ffi::sqlite3_column_blob(handle, column).cast())?.to_vec())
+                }
+                ffi::SQLITE_TEXT => match String::from_utf8(
+                    bytes(ffi::sqlite3_column_text(handle, column))?.to_vec(),
+                ) {
+                    Ok(text) => Value::Text(text),
+                    Err(error) if is_lossy => {
+                        Value::Text(String::from_utf8_lossy(error.as_bytes()).into_owned())
+                    }
+                    Err(_) => return Err(invalid_text(column)),
+                },
+                _ => Value::Null,
+            })
+        }
+    }
+
+    /// Ends the run, and releases the bound values. A write outside a transaction commits now.
+    pub(crate) fn reset(&mut self) {
+        // SAFETY: see the top of the file.
+        unsafe {
+            ffi::sqlite3_reset(self.handle);
+            ffi::sqlite3_clear_bindings(self.handle);
+        }
+    }
+
+    pub(crate) fn column_count(&self) -> c_int {
+        // SAFETY: see the top of the file.
+        unsafe { ffi::sqlite3_column_count(self.handle) }
+    }
+
+    pub(crate) fn column_text(&self, describe: ColumnText, column: c_int) -> Option<String> {
+        // SAFETY: see the top of the file.
+        unsafe { text(describe(self.handle, column)) }
+    }
+
+    /// `values` under the columns of the last step.
+    pub(crate) fn rows(&mut self, values: Vec<Vec<Value>>) -> Rows {
+        // SAFETY: see the top of the file.
+        let compilations =
+            unsafe { ffi::sqlite3_stmt_status(self.handle, ffi::SQLITE_STMTSTATUS_REPREPARE, 0) };
+        if self.column_count() == 0 {
+            return Rows::default();
+        } else if let Some((head, _)) =
+            self.head.as_ref().filter(|(_, known)| *known == compilations)
+        {
+            return head.like(values);
+        }
+        let (mut names, mut types) = (Vec::new(), DeclaredTypes::default());
+        for column in 0..self.column_count() {
+            names.push(self.column_text(ffi::sqlite3_column_name, column).unwrap_or_default());
+            types.add(
+                column as usize,
+                self.column_text(ffi::sqlite3_column_decltype, column).as_deref(),
+            );
+        }
+        self.head
+            .insert((Rows::new(names, Vec::new()).with_types(types), compilations))
+            .0
+            .like(values)
+    }
+
+    fn check(&self, code: c_int) -> Result<()> {
+        // SAFETY: see the top of the file.
+        if code == ffi::SQLITE_OK {
+            Ok(())
+        } else {
+            Err(unsafe { last_error(ffi::sqlite3_db_handle(self.handle)) })
+        }
+    }
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        // SAFETY: see the top of the file.
+        unsafe { ffi::sqlite3_finalize(self.handle) };
+    }
+}
+
+/// # Safety
+/// `text` must be a C string or null.
+unsafe fn text(text: *const c_char) -> Option<String> {
+    // SAFETY: see above.
+    (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned())
+}
+
+fn invalid_text(column: c_int) -> Error {
+    let message = format!(
+        "the TEXT in column {} of the result is not valid UTF-8: read it with CAST(... AS BLOB)",
+        column + 1
+    );
+    Error::new(ErrorKind::Sql, "SQL_INVALID_UTF8", message)
+}

@@ -1,0 +1,59 @@
+//! Applies [`ConnectionSettings`] to a connection, and reads them back.
+
+use quorumlite_base::error::Result;
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+
+use crate::error::convert;
+use crate::sql::mentions;
+
+/// Unlike their PRAGMAs, these also work within a transaction.
+const SWITCHES: [(ConnectionSetting, DbConfig); 4] = [
+    (ConnectionSetting::ForeignKeys, DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY),
+    (ConnectionSetting::DqsDml, DbConfig::SQLITE_DBCONFIG_DQS_DML),
+    (ConnectionSetting::DqsDdl, DbConfig::SQLITE_DBCONFIG_DQS_DDL),
+    (ConnectionSetting::LegacyAlterTable, DbConfig::SQLITE_DBCONFIG_LEGACY_ALTER_TABLE),
+];
+/// Each with its name, and a query for its value.
+const PRAGMAS: [(ConnectionSetting, &str, &str); 2] = [
+    (ConnectionSetting::RecursiveTriggers, "recursive_triggers", "PRAGMA recursive_triggers"),
+    (ConnectionSetting::CaseSensitiveLike, "case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"),
+];
+
+/// Changes the settings from `old` to `new`.
+pub(crate) fn apply(
+    sqlite: &Connection,
+    old: ConnectionSettings,
+    new: ConnectionSettings,
+) -> Result<()> {
+    let is_on = |settings: ConnectionSettings, setting| {
+        settings.get(setting).unwrap_or(setting == ConnectionSetting::ForeignKeys)
+    };
+    for (setting, switch) in SWITCHES {
+        sqlite.set_db_config(switch, is_on(new, setting)).map_err(convert)?;
+    }
+    for (setting, name, _) in PRAGMAS {
+        if is_on(old, setting) != is_on(new, setting) {
+            sqlite.pragma_update(None, name, is_on(new, setting)).map_err(convert)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the PRAGMA `sql` may change a setting.
+pub(crate) fn may_change(sql: &str) -> bool {
+    ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1]
+        .iter()
+        .any(|name| mentions(sql, name))
+}
+
+pub(crate) fn read(sqlite: &Connection) -> Result<ConnectionSettings> {
+    let switches = SWITCHES.map(|(setting, switch)| (setting, sqlite.db_config(switch)));
+    let pragmas =
+        PRAGMAS.map(|(setting, _, query)| (setting, sqlite.query_row(query, [], |row| row.get(0))));
+    let add = |all: ConnectionSettings, (setting, is_on): (_, rusqlite::Result<bool>)| {
+        Ok(all.with(setting, is_on.map_err(convert)?))
+    };
+    switches.into_iter().chain(pragmas).try_fold(ConnectionSettings::default(), add)
+}

@@ -1,0 +1,98 @@
+//! Commits a transaction: as pages if it holds the write lock, and otherwise through the leader.
+
+use bytes::Bytes;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::params;
+use quorumlite_cluster::databases::transaction_receipt;
+use quorumlite_sqlite::{Limits, deferred_violation};
+
+use super::record::Record;
+use super::state::{SET_ROWID, State};
+
+impl State {
+    /// Returns the log index of the commit, or of the snapshot if nothing was written. The transaction
+    /// ends, unless the error is that of a deferred foreign key.
+    pub(crate) fn commit(&mut self, limits: &Limits) -> Result<u64> {
+        if self.connection()?.violates_deferred() {
+            self.connection()?.native().settle().inspect_err(|_| _ = self.roll_back())?;
+            return Err(deferred_violation());
+        }
+        let has_extensions = self.status.has_extensions;
+        let record = self.open.as_ref().and_then(|open| open.record.as_ref());
+        if record.is_some_and(|it| it.has_writes && (it.needs_connection || has_extensions)) {
+            self.lock(limits)?;
+        }
+        let (began, has_lock) = (env::now(), self.has_lock());
+        let record = self.open.as_mut().and_then(|open| open.record.take());
+        let writes = has_lock || record.as_ref().is_some_and(|it| it.has_writes);
+        let committed = match record {
+            Some(record) if record.has_writes => self.send(record),
+            _ if has_lock => self.commit_pages(),
+            _ => self.end_locally().map(|index| index.max(self.node.position())),
+        };
+        _ = self.roll_back();
+        if writes {
+            self.node.count_write(began, &committed);
+        }
+        let index = committed.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
+        self.node.advance_to(index);
+        self.status.committed = committed.as_ref().ok().copied();
+        committed
+    }
+
+    /// Keeps the changes to temporary tables. Without the lock, the VFS discards all others.
+    fn end_locally(&mut self) -> Result<u64> {
+        let is_session = self.is_session();
+        let connection = self.connection()?;
+        match is_session && connection.in_transaction() {
+            true => connection.run("COMMIT", &Limits::none()).map(drop),
+            false => connection.roll_back(),
+        }?;
+        Ok(connection.native().index())
+    }
+
+    fn commit_pages(&mut self) -> Result<u64> {
+        // A client needs a request ID to learn the outcome from the next owner.
+        let (request, key) = (self.node.begin_request(), self.key);
+        let receipt = transaction_receipt(request.as_ref().map(|request| request.external_id()), key);
+        let connection = self.connection()?;
+        connection.native().attach(receipt, key.is_some());
+        let committed = connection.run("COMMIT", &Limits::none()).map(|_| connection.native().index());
+        connection.native().attach(Bytes::new(), false);
+        match (committed, request) {
+            (Err(error), Some(request)) if error.effect() == Effect::Unknown && error.kind() != ErrorKind::Timeout => {
+                let (node, deadline) = (self.node.clone(), self.node.deadline(self.options.timeout));
+                self.wait(async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
+                    let message = "the process that owned the node has stopped during the commit, and nothing was applied: run the transaction again";
+                    Error::new(ErrorKind::Conflict, "CONFLICT", message)
+                })
+            }
+            (committed, _) => committed,
+        }
+    }
+
+    fn send(&mut self, record: Record) -> Result<u64> {
+        // The WAL cannot start again while waiting writers hold their snapshots.
+        if !self.status.has_temporary {
+            self.connection()?.roll_back()?;
+        }
+        let (changes_schema, (statements, steps, counts)) = (record.changes_schema, record.into_request());
+        let (node, key, deadline) = (self.node.clone(), self.key, self.node.deadline(self.options.timeout));
+        let results = self.wait(async move { node.write_steps(statements.into(), steps, key, deadline).await })?;
+        for (counts, result) in counts.iter().zip(&results) {
+            counts.iter().for_each(|counts| counts.settle(result.rows_affected, result.last_insert_rowid));
+        }
+        if self.is_session() {
+            // The commit has succeeded, whatever becomes of this connection.
+            let (_, rowid) = (self.end_locally(), self.status.last_insert.counts.peek().1);
+            let connection = self.connection()?;
+            _ = connection.trusted(|it| it.execute(SET_ROWID, &params![rowid], &Limits::none()));
+            if changes_schema {
+                // The leader may have chosen other root pages.
+                _ = connection.run("PRAGMA writable_schema = RESET", &Limits::none());
+            }
+        }
+        Ok(results.last().map_or(0, |result| result.index))
+    }
+}

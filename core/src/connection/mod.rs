@@ -1,0 +1,134 @@
+//! [`SharedConnection`]: the SQLite connection behind a session, a transaction or a stream. It is in the
+//! caller's process, whether or not that owns the node.
+//!
+//! Each call runs on a thread that may block ([`state`]). A transaction either holds the write lock and
+//! commits its pages, or is optimistic and sends its [`record`] to the leader ([`commit`]).
+
+mod commit;
+mod options;
+mod record;
+mod result;
+mod spool;
+mod state;
+mod timeouts;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::Limits;
+
+pub use self::options::{TransactionMode, TransactionOptions};
+pub use self::result::TransactionResult;
+pub(crate) use self::state::{Purpose, State, Status};
+use crate::backend::Backend;
+use crate::row_stream::RowStream;
+
+/// Clones share the connection, which runs one call at a time. Dropping the last one rolls back.
+#[derive(Clone)]
+pub(crate) struct SharedConnection(Arc<Inner>);
+
+struct Inner {
+    node: Backend,
+    timeout: Option<Duration>,
+    state: Arc<tokio::sync::Mutex<State>>,
+    /// The state after the last call, for callers that cannot wait.
+    status: Mutex<Status>,
+    /// Cancelled when this or the node is closed.
+    closed: Cancel,
+}
+
+/// Ends the statement and the transaction of a caller that has stopped waiting.
+struct Abandon(Option<Cancel>);
+
+impl SharedConnection {
+    /// This opens nothing yet. Every snapshot will include the log index `after`.
+    pub(crate) fn new(node: &Backend, purpose: Purpose, options: TransactionOptions, after: u64) -> Result<SharedConnection> {
+        node.check_open()?;
+        let (timeout, closed) = (options.timeout, Cancel::child([node.closing()]));
+        let state = Arc::new(State::new(node, purpose, options, after)?.into());
+        Ok(SharedConnection(Arc::new(Inner { node: node.clone(), timeout, state, status: Mutex::default(), closed })))
+    }
+
+    pub(crate) fn node(&self) -> &Backend {
+        &self.0.node
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.0.status.lock().clone()
+    }
+
+    /// Runs `work` on a thread that may block, after the earlier calls.
+    pub(crate) async fn call<T: Send + 'static>(&self, work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static) -> Result<T> {
+        let (inner, in_flight) = (self.0.clone(), self.0.node.writes().token());
+        let mut state = inner.state.clone().lock_owned().await;
+        inner.closed.reason().map_or(Ok(()), Err)?;
+        // The holder of the write lock must not wait for those who wait for it.
+        let mut permit = None;
+        if state.needs_permit() {
+            permit = Some(inner.closed.unless(inner.node.sql().pool.admit_holder(inner.node.deadline(inner.timeout))).await?);
+        }
+        let limits = state.limits(&inner.closed);
+        let mut abandon = Abandon(Some(limits.cancel.clone()));
+        let result = env::blocking::run(move || {
+            let _permit = state.keep_permit(permit);
+            let result = work(&mut state, &limits);
+            inner.end_call(&mut state);
+            drop(in_flight);
+            result
+        });
+        let result = result.await.unwrap_or_else(|error| Err(Error::closed().with_source(error)));
+        abandon.0 = None;
+        result
+    }
+
+    /// Runs `work` on this thread, unless a call is running.
+    pub(crate) fn try_call<T>(&self, work: impl FnOnce(&mut State) -> Option<T>) -> Option<T> {
+        work(&mut *self.0.state.try_lock().ok().filter(|_| !self.0.closed.ended())?)
+    }
+
+    /// Starts a query in a transaction that only reads. Its rows are computed on demand.
+    pub(crate) async fn open_cursor(&self, statement: Statement, cancel: &Cancel) -> Result<RowStream> {
+        let (cursor, (first, is_last)) = self.call(move |state, limits| state.open_cursor(&statement, limits)).await?;
+        let rest = stream::try_unfold((!is_last).then(|| self.clone()), move |this| async move {
+            let Some(this) = this else { return Ok(None) };
+            let (rows, is_last) = this.call(move |state, limits| state.fetch(cursor, limits)).await?;
+            Ok((!rows.is_empty()).then(|| (rows, (!is_last).then_some(this))))
+        });
+        Ok(RowStream::new(first, rest.boxed(), cancel))
+    }
+
+    /// Cancels the running call, rolls back, and releases the connection.
+    pub(crate) async fn close(&self, reason: Error) {
+        self.0.closed.fail(reason);
+        let mut state = self.0.state.lock().await;
+        state.release();
+        *self.0.status.lock() = Status { in_transaction: false, ..state.status() };
+    }
+}
+
+impl Inner {
+    fn end_call(self: &Arc<Self>, state: &mut State) {
+        if let Some((cancel, ended)) = state.end_call() {
+            self.node.runtime().spawn(timeouts::watch(Arc::downgrade(&self.state), cancel, ended));
+        }
+        *self.status.lock() = state.status();
+    }
+}
+
+impl Drop for Abandon {
+    fn drop(&mut self) {
+        let message = "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one";
+        self.0.iter().for_each(|cancel| cancel.fail(Error::new(ErrorKind::Timeout, "CANCELLED", message)));
+    }
+}
+
+/// Whether running the transaction again may succeed.
+pub(crate) fn is_conflict(error: &Error) -> bool {
+    error.kind() == ErrorKind::Conflict && error.retryable()
+}

@@ -1,0 +1,113 @@
+//! [`TransactionResult`]: the result of a statement, and which of its counters the application has read.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use quorumlite_base::statement::Rows;
+use quorumlite_sqlite::{Observed, Outcome};
+
+/// The result of one statement in a transaction or a session.
+///
+/// With the write lock its counters are final. In an optimistic transaction they are provisional until
+/// the commit, and reading one makes the commit fail with a conflict if the value changes. So concurrent
+/// inserts do not conflict if they read their rowids only after the commit.
+///
+/// Values read during the commit are not validated. If the commit's outcome is unknown, they stay
+/// provisional.
+#[derive(Clone, Default)]
+pub struct TransactionResult {
+    rows: Rows,
+    pub(super) counts: Arc<Counts>,
+}
+
+/// `rows_affected` and `last_insert_rowid`.
+#[derive(Default)]
+pub(super) struct Counts {
+    provisional: (u64, i64),
+    settled: OnceLock<(u64, i64)>,
+    is_read: (AtomicBool, AtomicBool),
+    /// A commit neither validates nor updates it.
+    indirect: u64,
+}
+
+impl TransactionResult {
+    pub(crate) fn new(outcome: Outcome, is_settled: bool) -> TransactionResult {
+        let (provisional, indirect) = ((outcome.rows_affected, outcome.last_insert_rowid), outcome.indirect_changes);
+        let settled = if is_settled { provisional.into() } else { OnceLock::new() };
+        let counts = Counts { provisional, settled, is_read: Default::default(), indirect };
+        TransactionResult { rows: outcome.rows, counts: counts.into() }
+    }
+
+    pub(crate) fn of_rows(rows: Rows) -> TransactionResult {
+        TransactionResult::new(Outcome { rows, ..Outcome::default() }, true)
+    }
+
+    /// A copy that shares the counters.
+    pub(super) fn without_rows(&self) -> TransactionResult {
+        TransactionResult { rows: Rows::default(), counts: self.counts.clone() }
+    }
+
+    pub(crate) fn indirect_changes(&self) -> u64 {
+        self.counts.indirect
+    }
+
+    /// Whether the counters are final.
+    #[doc(hidden)]
+    pub fn is_settled(&self) -> bool {
+        self.counts.settled.get().is_some()
+    }
+
+    /// Rows inserted, updated or deleted by the statement itself.
+    pub fn rows_affected(&self) -> u64 {
+        self.counts.read(&self.counts.is_read.0).0
+    }
+
+    /// The rowid of the last row that the statement inserted, or 0. Using `last_insert_rowid()` in SQL
+    /// instead avoids conflicts.
+    pub fn last_insert_rowid(&self) -> i64 {
+        self.counts.read(&self.counts.is_read.1).1
+    }
+
+    /// The rows of a query or a RETURNING clause. They have to be the same when the transaction commits,
+    /// whether you read them or not.
+    pub fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    /// Moves the rows out of this result.
+    pub fn take_rows(&mut self) -> Rows {
+        std::mem::take(&mut self.rows)
+    }
+}
+
+impl Counts {
+    fn read(&self, is_read: &AtomicBool) -> (u64, i64) {
+        self.settled.get().copied().unwrap_or_else(|| {
+            is_read.store(true, Ordering::Release);
+            self.provisional
+        })
+    }
+
+    /// The values, without marking them as read.
+    pub(super) fn peek(&self) -> (u64, i64) {
+        self.settled.get().copied().unwrap_or(self.provisional)
+    }
+
+    /// Adds the counters that the application has read to `seen`.
+    pub(super) fn add_to(&self, seen: &mut Observed) {
+        seen.rows_affected = self.is_read.0.load(Ordering::Acquire).then_some(self.provisional.0);
+        seen.last_insert_rowid = self.is_read.1.load(Ordering::Acquire).then_some(self.provisional.1);
+    }
+
+    pub(super) fn settle(&self, rows_affected: u64, last_insert_rowid: i64) {
+        _ = self.settled.set((rows_affected, last_insert_rowid));
+    }
+}
+
+impl fmt::Debug for TransactionResult {
+    /// Omits the counters, because reading them can cause a conflict.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TransactionResult").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,69 @@
+//! Enforces a transaction's idle and total timeouts, by releasing its snapshot and its lock.
+
+use std::sync::Weak;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use tokio::sync::Mutex;
+
+use super::state::{Purpose, State};
+
+/// How often an idle holder of the write lock asks whether anybody is waiting.
+const HOLDER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs until the transaction has `ended`, and rolls it back if it is cancelled.
+pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Cancel) {
+    let enforce = async {
+        // A running call has a deadline of its own.
+        while let Some(state) = state.upgrade() {
+            let mut state = state.lock_owned().await;
+            let next = match state.due().filter(|_| !ended.ended()) {
+                Some(due) if due > env::now() && !cancel.ended() => {
+                    drop(state);
+                    Some(due)
+                }
+                Some(_) => env::blocking::run(move || state.expire()).await.ok().flatten(),
+                None => break,
+            };
+            let Some(next) = next else { break };
+            _ = cancel.unless(async { Ok(env::sleep_until(next).await) }).await;
+        }
+        Result::Ok(())
+    };
+    _ = ended.unless(enforce).await;
+}
+
+impl State {
+    fn due(&self) -> Option<Instant> {
+        let open = self.open.as_ref()?;
+        let [idle, total] = [self.options.idle_timeout, self.options.total_timeout].map(|it| it.min(env::FOREVER));
+        Some((open.idle_since + idle).min(open.began + total))
+    }
+
+    /// Returns when to check again.
+    fn expire(&mut self) -> Option<Instant> {
+        self.check().ok()?;
+        let is_idle = env::since(self.open.as_ref()?.began) < self.options.total_timeout;
+        let what = match is_idle {
+            true => format!("was idle for {} s (idle_timeout)", self.options.idle_timeout.as_secs_f64()),
+            false => format!("took {} s (total_timeout)", self.options.total_timeout.as_secs_f64()),
+        };
+        let has_lock = self.has_lock();
+        let (code, message) = match self.purpose {
+            _ if has_lock && is_idle && !self.opened()?.native().is_lock_wanted() => return Some(env::now() + HOLDER_INTERVAL),
+            _ if has_lock => ("BUSY_WRITE_LOCK_LOST", format!("the transaction lost the write lock, and nothing was applied: it {what}. Roll it back and run it again")),
+            Purpose::Stream => ("BUSY_STREAM_IDLE", format!("the stream {what}, so its snapshot was released: read it without long pauses")),
+            _ => ("BUSY_TRANSACTION_TIME", format!("the transaction {what}, so its snapshot was released to allow WAL checkpoints: commit the work so far, or run it again and keep it short")),
+        };
+        let error = Error::new(ErrorKind::Busy, code, message);
+        if has_lock || self.status.has_temporary {
+            self.abort(error);
+        } else {
+            self.open.as_mut()?.expiry = Some(error);
+            _ = self.opened()?.roll_back();
+        }
+        None
+    }
+}

@@ -1,0 +1,85 @@
+//! What the native API needs from a connection of the bundled SQLite, beyond what a driver can say.
+
+use bytes::Bytes;
+use quorumlite_base::error::Result;
+use quorumlite_pages::proto::Empty;
+use quorumlite_pages::proto::request::Call;
+use rusqlite::ffi::{self, sqlite3};
+
+use crate::connection::Connection;
+use crate::methods::Handle;
+use crate::mount::Options;
+
+/// The main database of a connection. It must not be used while SQLite runs on that connection.
+pub struct Native(*mut Connection);
+
+// SAFETY: it moves between threads together with its connection.
+unsafe impl Send for Native {}
+
+impl Native {
+    /// Adds our functions to `db`. Returns `None` if its main database is not replicated.
+    ///
+    /// # Safety
+    /// `db` must be an open connection of the bundled SQLite that outlives the result.
+    pub unsafe fn new(db: *mut sqlite3, options: Options) -> Option<Native> {
+        // SAFETY: see above.
+        unsafe {
+            let api = crate::vfs::api_of(ffi::sqlite3_vfs_find)?;
+            (crate::vfs::extend(api, db) == ffi::SQLITE_OK).then_some(())?;
+            let connection = Handle::main_of(api.file_control, db)?;
+            connection.options = options;
+            Some(Native(connection))
+        }
+    }
+
+    fn connection(&mut self) -> &mut Connection {
+        // SAFETY: the file is boxed, lives as long as the connection, and is not in a call.
+        unsafe { &mut *self.0 }
+    }
+
+    /// The options of later transactions.
+    pub fn options(&mut self) -> &mut Options {
+        &mut self.connection().options
+    }
+
+    /// Whether transactions write without the lock. Their commits then only appear to succeed.
+    pub fn set_speculative(&mut self, is_speculative: bool) {
+        self.connection().is_speculative = is_speculative;
+    }
+
+    /// Whether the connection may wait for the node. If not, such a call fails instead.
+    pub fn set_may_block(&mut self, may_block: bool) {
+        self.connection().client.never_blocks = !may_block;
+    }
+
+    /// Sets the receipts of the next commit. If they `are_required`, it goes to the log even without pages.
+    pub fn attach(&mut self, receipts: Bytes, are_required: bool) {
+        let attachment = &mut self.connection().attachment;
+        (attachment.receipts, attachment.is_required) = (receipts, are_required);
+    }
+
+    /// The log index of the last commit that the connection has made or read.
+    pub fn index(&mut self) -> u64 {
+        self.connection().index()
+    }
+
+    /// Whether the transaction holds the write lock.
+    pub fn has_lock(&mut self) -> bool {
+        let connection = self.connection();
+        connection.is_writing() && !connection.is_speculative
+    }
+
+    /// Whether another writer waits for the lock that this connection holds.
+    pub fn is_lock_wanted(&mut self) -> bool {
+        let reply = self.connection().call(Call::IsLockWanted(Empty {}));
+        reply.map_or(true, |reply| reply.is_lock_wanted)
+    }
+
+    /// Waits for the outcome of the pending commits that the transaction has read.
+    ///
+    /// # Errors
+    /// `COMMIT_CONFLICT` if one has failed.
+    pub fn settle(&mut self) -> Result<()> {
+        self.connection().settle()
+    }
+}
