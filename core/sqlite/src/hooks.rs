@@ -108,8 +108,8 @@ unsafe extern "C" fn authorize(
     database: *const c_char,
     accessor: *const c_char,
 ) -> c_int {
-    // SAFETY: SQLite passes C strings or null.
     let text = |text: *const c_char| {
+        // SAFETY: SQLite passes C strings or null.
         (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy())
     };
     // SAFETY: see the top of the file.

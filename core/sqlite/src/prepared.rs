@@ -191,11 +191,8 @@ impl Prepared {
 
     fn check(&self, code: c_int) -> Result<()> {
         // SAFETY: see the top of the file.
-        if code == ffi::SQLITE_OK {
-            Ok(())
-        } else {
-            Err(unsafe { last_error(ffi::sqlite3_db_handle(self.handle)) })
-        }
+        let error = || unsafe { last_error(ffi::sqlite3_db_handle(self.handle)) };
+        (code == ffi::SQLITE_OK).then_some(()).ok_or_else(error)
     }
 }
 

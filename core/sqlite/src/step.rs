@@ -97,7 +97,10 @@ impl Step {
     ) -> Result<Outcome> {
         let (seen, mut digest) = (&self.seen, Digest::new(&statement.sql));
         let now = with_recorded(self.timestamp_us, self.seed, || {
-            let mut add = |rows| Ok(digest.add(&rows));
+            let mut add = |rows| {
+                digest.add(&rows);
+                Ok(())
+            };
             connection.execute_into(&statement.sql, &statement.params, limits, Some(&mut add))
         });
         let difference = match now {

@@ -14,8 +14,6 @@ pub(crate) const NAMES: &[&str] = &["median", "percentile", "percentile_cont", "
 
 /// How far the fractions of a group's rows may differ.
 const TOLERANCE: f64 = 0.001;
-/// Moving this many values of a sorted window takes the time of one instruction.
-const MOVES_PER_STEP: usize = 32;
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     NAMES.iter().try_for_each(|&name| {

@@ -8,10 +8,6 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::calls::{Call, define, reserve};
 
-/// Bytes hashed and bytes copied per budget step.
-const HASHED_PER_STEP: usize = 4;
-const MOVED_PER_STEP: usize = 8;
-
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define(conn, "lpad", 3, |call| pad(call, true))?;
     define(conn, "rpad", 3, |call| pad(call, false))?;

@@ -1,7 +1,5 @@
 //! Classifies a statement by its text, without a schema.
 
-use quorumlite_base::statement::Statement;
-
 use super::names::{identifier, is_one_of};
 use super::tokenizer::{after_blanks, tokens};
 
@@ -23,17 +21,6 @@ impl Verb {
             _ => Verb::Other,
         }
     }
-}
-
-/// Whether a query can run outside the open transaction: EXPLAIN, or a SELECT without tables.
-pub fn is_independent_of_transaction(sql: &str) -> bool {
-    let keyword = first_keyword(sql);
-    if keyword.eq_ignore_ascii_case("EXPLAIN") {
-        return true;
-    }
-    // `x IN t` reads a table, too.
-    let names = |token: &str| is_one_of(token, &["FROM", "IN"]);
-    keyword.eq_ignore_ascii_case("SELECT") && !tokens(sql).any(names)
 }
 
 /// The table that `sql` drops, if it drops one.
@@ -88,17 +75,6 @@ pub fn mentions(sql: &str, word: &str) -> bool {
     false
 }
 
-/// Whether a statement has only whitespace and comments.
-pub(crate) fn is_blank(statement: &Statement) -> bool {
-    after_blanks(&statement.sql).is_empty() && statement.params.is_empty()
-}
-
-/// `statements` without consecutive repeats of a text.
-pub(crate) fn distinct_texts(statements: &[Statement]) -> impl Iterator<Item = &Statement> {
-    let repeats = |i: usize| i > 0 && statements[i - 1].sql == statements[i].sql;
-    statements.iter().enumerate().filter(move |(i, _)| !repeats(*i)).map(|(_, statement)| statement)
-}
-
 /// Whether `sql` only reads rows, even if it does not compile.
 pub fn is_query(sql: &str) -> bool {
     is_one_of(verb(sql), &["SELECT", "VALUES"])
@@ -107,11 +83,6 @@ pub fn is_query(sql: &str) -> bool {
 /// Whether the first keyword of `sql` is one of `keywords`.
 pub(crate) fn begins_with(sql: &str, keywords: &[&str]) -> bool {
     is_one_of(first_keyword(sql), keywords)
-}
-
-/// Whether `sql` is a SELECT, or inserts, updates or deletes rows.
-pub(crate) fn is_dml(sql: &str) -> bool {
-    begins_with(sql, &["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"])
 }
 
 /// Whether `keyword` is a token of `sql`.

@@ -116,13 +116,3 @@ fn is_word(byte: u8) -> bool {
 
 /// SQLite's whitespace characters.
 const BLANKS: [char; 5] = [' ', '\t', '\n', '\x0c', '\r'];
-
-/// `sql` without surrounding whitespace.
-pub(crate) fn trim(sql: &str) -> &str {
-    sql.trim_matches(BLANKS)
-}
-
-/// Whether `sql` ends with Unicode whitespace that SQLite does not treat as such.
-pub(crate) fn ends_with_unicode_space(sql: &str) -> bool {
-    sql.trim_end_matches(BLANKS).ends_with(char::is_whitespace)
-}
