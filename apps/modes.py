@@ -42,14 +42,16 @@ def content(path):
     with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as db:
         names = db.execute(
             "SELECT name FROM sqlite_master WHERE type = 'table' AND rootpage > 0"
-            " AND name NOT GLOB '_quorumlite_*' AND name NOT GLOB 'sqlite_*'"
+            " AND name NOT GLOB 'sqlite_*'"
         ).fetchall()
         hashes = {n: list(map(hash, db.execute(f'SELECT * FROM "{n}"'))) for (n,) in names}
     return {name: (len(rows), sum(rows)) for name, rows in hashes.items()}
 
 
 def replica(directory):
-    return content(directory / "state/quorumlite.replica")
+    """The content of a node's database, which under `quorumlite run` is the application's file."""
+    is_beside = (directory / "quorumlite.places").exists()
+    return content(directory.with_suffix("") if is_beside else directory / "main.db")
 
 
 def row_counts(tables):
@@ -111,7 +113,6 @@ class Run(contextlib.ExitStack):
     def compare(self, result, tables, expected):
         expected_result, counts = expected
         check(result == expected_result, f"the result differs\n{result}\n{expected_result}")
-        check(not content(self.database), "the plain SQLite file has tables")
         different = sorted(row_counts(tables) ^ counts)
         check(not different, f"the replica's row counts differ\n{different}")
 

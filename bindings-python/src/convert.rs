@@ -32,8 +32,6 @@ enum Parameter<'a> {
     /// From 0; shown from 1, as SQLite counts.
     Position(usize),
     Name(&'a str),
-    /// The result of a callback.
-    Result,
 }
 
 impl fmt::Display for Location<'_> {
@@ -44,7 +42,6 @@ impl fmt::Display for Location<'_> {
         match self.parameter {
             Parameter::Position(i) => write!(f, "parameter {}", i + 1),
             Parameter::Name(name) => write!(f, "parameter '{name}'"),
-            Parameter::Result => write!(f, "the result"),
         }
     }
 }
@@ -113,7 +110,7 @@ fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
 }
 
 /// Parameters: a sequence binds by position, a mapping by name, `None` is none.
-pub(crate) fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
+fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
     if p.is_none() {
         return Ok(Params::default());
     }
@@ -162,38 +159,10 @@ pub(crate) fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Param
     )))
 }
 
-/// Converts the result of a callback.
-pub(crate) fn result(v: Any<'_, '_>) -> PyResult<Value> {
-    let location = Location { statement: None, parameter: Parameter::Result };
-    value(v, location).map_err(|e| e.cause(v.py()).unwrap_or(e))
-}
-
-/// The approximate size in bytes of a value whose exact type is built in and needs no adapter.
-pub(crate) fn plain_size(v: Any<'_, '_>) -> Option<usize> {
-    if v.is_exact_instance_of::<PyString>() || v.is_exact_instance_of::<PyBytes>() {
-        return v.len().ok();
-    }
-    (v.is_exact_instance_of::<PyInt>() || v.is_exact_instance_of::<PyFloat>() || v.is_none())
-        .then_some(8)
-}
-
-/// The values of a tuple or list, if none needs an adapter.
-pub(crate) fn plain_values(p: Any<'_, '_>) -> Option<Vec<Value>> {
-    let plain = |v: Bound<'_, PyAny>| plain_size(&v).and_then(|_| result(&v).ok());
-    match p.cast_exact::<PyTuple>() {
-        Ok(tuple) => tuple.iter().map(plain).collect(),
-        Err(_) => p.cast_exact::<PyList>().ok()?.iter().map(plain).collect(),
-    }
-}
-
 /// The values of a row.
 pub(crate) fn values(row: &Bound<'_, PyTuple>) -> PyResult<Vec<Value>> {
-    row.iter().enumerate().map(|(i, v)| parameter(&v, i)).collect()
-}
-
-/// The value at a location in a row, from 0.
-pub(crate) fn parameter(v: Any<'_, '_>, location: usize) -> PyResult<Value> {
-    value(v, Location { statement: None, parameter: Parameter::Position(location) })
+    let at = |i| Location { statement: None, parameter: Parameter::Position(i) };
+    row.iter().enumerate().map(|(i, v)| value(&v, at(i))).collect()
 }
 
 fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params> {

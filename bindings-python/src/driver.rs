@@ -1,37 +1,50 @@
 //! The core's driver support, for `dbapi2`.
 
+use std::ffi::OsString;
+use std::path::PathBuf;
+
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyList};
+use pyo3::types::PyDict;
 use quorumlite::driver::{self, UrlValue};
 
 use crate::errors::to_py;
 use crate::gc::converting;
+use crate::node::{NativeNode, consistency_option};
+use crate::operation::Operation;
+use crate::outcome::Success;
+use crate::process::{Process, detached};
 
-/// Return whether the text ends with a complete SQL statement. The SQL is not validated.
+/// The path at which SQLite opens the node's database, and the PRAGMA that it must run first.
 #[pyfunction]
-pub(crate) fn complete_statement(statement: &str) -> bool {
-    driver::is_complete(statement)
+pub(crate) fn driver_file(
+    py: Python<'_>,
+    node: &NativeNode,
+    consistency: &Bound<'_, PyAny>,
+) -> PyResult<(OsString, String)> {
+    let (call, node) = node.begin(py)?;
+    let consistency = consistency_option(py, consistency)?;
+    let file = detached(py, &call, || driver::file(&node, consistency, None))?;
+    Ok((file.path.into(), file.pragma))
 }
 
-/// The first keyword in upper case, or None if the text holds no statement.
+/// Adds the VFS to the SQLite that `library` exports or links to. Returns false if it has none.
 #[pyfunction]
-pub(crate) fn first_keyword(sql: &str) -> Option<String> {
-    (!driver::is_blank(sql)).then(|| driver::first_keyword(sql).to_ascii_uppercase())
+pub(crate) fn register_vfs(py: Python<'_>, library: PathBuf) -> PyResult<bool> {
+    quorumlite::pages::register_in(&library).map_err(|e| to_py(py, e))
 }
 
+/// Starts to close the shared nodes that no connection uses.
 #[pyfunction]
-pub(crate) fn split_script<'py>(py: Python<'py>, sql: &str) -> PyResult<Bound<'py, PyList>> {
-    converting(py, || PyList::new(py, driver::split_script(sql).collect::<Vec<_>>()))
-}
-
-#[pyfunction]
-pub(crate) fn split_at_parameters<'py>(py: Python<'py>, sql: &str) -> PyResult<Bound<'py, PyList>> {
-    converting(py, || PyList::new(py, driver::split_at_parameters(sql)))
-}
-
-#[pyfunction]
-pub(crate) fn limit(category: i32) -> Option<i32> {
-    driver::limit(category)
+pub(crate) fn close_lingering(py: Python<'_>) -> PyResult<Operation> {
+    let process = Process::current();
+    if process.stopping() || process.running_runtime().is_none() {
+        return Ok(Operation::ended(process, Ok(Success::Done)));
+    }
+    let work = async {
+        driver::close_lingering().await;
+        Ok(Success::Done)
+    };
+    Operation::start(process, work).map_err(|f| f.into_py(py))
 }
 
 /// The arguments of `open` that a `quorumlite:` URL specifies, including `dir`.

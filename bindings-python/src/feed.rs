@@ -9,11 +9,11 @@ use quorumlite::{Commit, Feed, FeedOptions, Value, Webhook};
 
 use crate::errors::to_py;
 use crate::inbox::Inbox;
+use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::tuple_of;
-use crate::transaction::ProcessLocal;
 use crate::{convert, generated, options};
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
@@ -144,7 +144,7 @@ impl NativeFeed {
     /// Whether the caller is a child of the process that opened it.
     #[getter]
     fn forked(&self) -> bool {
-        self.0.process().forked()
+        self.0.process.forked()
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<Operation> {

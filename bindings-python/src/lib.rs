@@ -3,19 +3,18 @@
 
 mod arrow;
 mod backup;
-mod bulk;
 mod calls;
 mod convert;
 mod delivery;
 mod directory;
 mod driver;
 mod errors;
-mod events;
 mod feed;
 mod gc;
 mod generated;
 mod handle;
 mod inbox;
+mod local;
 mod lock;
 mod locks;
 mod logging;
@@ -28,8 +27,6 @@ mod outcome;
 mod poll;
 mod process;
 mod queue;
-mod redirect;
-mod relay;
 mod rows;
 mod session;
 mod signals;
@@ -37,7 +34,6 @@ mod stream;
 mod tokens;
 mod tool;
 mod transaction;
-mod tuples;
 mod watch;
 
 use pyo3::prelude::*;
@@ -48,15 +44,9 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::backup::{NativeBackup, NativeUpload};
     #[pymodule_export]
-    use crate::bulk::plain_size;
-    #[pymodule_export]
     use crate::directory::{check, recover_lost_quorum};
     #[pymodule_export]
-    use crate::driver::{
-        complete_statement, first_keyword, limit, parse_url, split_at_parameters, split_script,
-    };
-    #[pymodule_export]
-    use crate::events::NativeEvents;
+    use crate::driver::{close_lingering, driver_file, parse_url, register_vfs};
     #[pymodule_export]
     use crate::feed::{NativeFeed, create_feed, drop_feed, list_feeds, open_feed, resume_feed};
     #[pymodule_export]
@@ -66,9 +56,7 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::migrations::{NativeMigrator, migrator};
     #[pymodule_export]
-    use crate::node::redirect_open;
-    #[pymodule_export]
-    use crate::node::{NativeNode, close_lingering, open};
+    use crate::node::{NativeNode, open};
     #[pymodule_export]
     use crate::operation::Operation;
     #[pymodule_export]
@@ -78,25 +66,17 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::queue::NativeQueuedWrite;
     #[pymodule_export]
-    use crate::redirect::{
-        redirect_finish, redirect_install, redirect_must_start, redirect_resolve,
-    };
-    #[pymodule_export]
-    use crate::relay::{Relay, can_override, unraisable};
-    #[pymodule_export]
     use crate::rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows};
     #[pymodule_export]
     use crate::session::NativeSession;
     #[pymodule_export]
-    use crate::stream::NativeStream;
+    use crate::stream::{NativeEvents, NativeStream};
     #[pymodule_export]
     use crate::tokens::{issue_token, list_tokens, revoke_token};
     #[pymodule_export]
     use crate::tool::run_tool;
     #[pymodule_export]
     use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
-    #[pymodule_export]
-    use crate::tuples::Tuples;
     #[pymodule_export]
     use crate::watch::{NativeWatch, open_watch};
 
@@ -109,7 +89,6 @@ mod _quorumlite {
         // Initialize under the import lock, so that a fork never sees partial state.
         crate::process::Process::current();
         crate::errors::prepare(module.py())?;
-        module.add("__version__", env!("CARGO_PKG_VERSION"))?;
-        module.add("sqlite_version", quorumlite::sqlite_version())
+        module.add("__version__", env!("CARGO_PKG_VERSION"))
     }
 }

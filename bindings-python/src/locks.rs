@@ -4,10 +4,10 @@ use pyo3::prelude::*;
 use quorumlite::{Lock, LockOptions};
 
 use crate::convert;
+use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::transaction::ProcessLocal;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
@@ -95,7 +95,7 @@ impl NativeLock {
     /// Whether the caller is a child of the process that took it.
     #[getter]
     fn forked(&self) -> bool {
-        self.lock.process().forked()
+        self.lock.process.forked()
     }
 
     /// Returns whether it is no longer held, within `timeout`.

@@ -5,10 +5,11 @@ use quorumlite::host::absolute;
 use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator};
 
 use crate::convert;
+use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::transaction::{NativeTransaction, ProcessLocal};
+use crate::transaction::NativeTransaction;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
@@ -60,12 +61,10 @@ impl NativeMigrator {
 
     /// Continues even if the caller stops waiting.
     fn close(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, migrator) = self.0.begin(py)?;
-        let work = async move {
+        self.0.finish(py, async |migrator| {
             migrator.close().await;
             Ok(Success::Done)
-        };
-        Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
+        })
     }
 }
 

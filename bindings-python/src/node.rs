@@ -1,13 +1,9 @@
 //! [`NativeNode`]: the core's `Node` behind checks for `fork()`, exit and `close()`. Each verb
 //! converts its arguments and starts an [`Operation`].
 
-use std::future::Future;
-use std::sync::{Arc, Mutex};
-
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quorumlite::ConnectionSetting::{DqsDdl, DqsDml, ForeignKeys};
-use quorumlite::driver::{self, SharedNode};
+use quorumlite::driver::SharedNode;
 use quorumlite::host::absolute;
 use quorumlite::{
     BackupFormat, BackupOptions, Cancel, Consistency, LoadOptions, Node, ReadOptions,
@@ -17,10 +13,9 @@ use quorumlite::{
 use crate::backup::{NativeBackup, NativeUpload, load_summary};
 use crate::convert;
 use crate::errors::{Failure, to_py};
-use crate::events::NativeEvents;
 use crate::generated;
 use crate::handle::Handle;
-use crate::lock::lock;
+use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::process::{Call, Process, detached};
@@ -28,7 +23,7 @@ use crate::queue;
 use crate::rows::{self, Rows};
 use crate::session::NativeSession;
 use crate::signals;
-use crate::stream::NativeStream;
+use crate::stream::{NativeEvents, NativeStream};
 use crate::transaction::NativeAttempts;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
@@ -62,40 +57,7 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResu
     .map_err(|f| f.into_py(py))
 }
 
-/// Starts to open the node of a redirected file.
-#[pyfunction]
-pub(crate) fn redirect_open(
-    py: Python<'_>,
-    file: std::path::PathBuf,
-    position: usize,
-    is_connecting: bool,
-) -> PyResult<Operation> {
-    let process = Process::current();
-    let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
-    #[cfg(feature = "http")]
-    quorumlite_http::install();
-    Operation::start_abandonable(process, async move {
-        let node = quorumlite_cli::redirect::open(&file, position, is_connecting).await?;
-        Ok(Success::new(NativeNode { handle: Handle::shared(process, node) }))
-    })
-    .map_err(|f| f.into_py(py))
-}
-
-/// Starts to close the shared nodes that no connection uses.
-#[pyfunction]
-pub(crate) fn close_lingering(py: Python<'_>) -> PyResult<Operation> {
-    let process = Process::current();
-    if process.stopping() || process.running_runtime().is_none() {
-        return Ok(Operation::ended(process, Ok(Success::Done)));
-    }
-    Operation::start_unless_ready(process, async {
-        driver::close_lingering().await;
-        Ok(Success::Done)
-    })
-    .map_err(|f| f.into_py(py))
-}
-
-fn consistency_option(py: Python<'_>, v: Any<'_, '_>) -> PyResult<Option<Consistency>> {
+pub(crate) fn consistency_option(py: Python<'_>, v: Any<'_, '_>) -> PyResult<Option<Consistency>> {
     convert::optional_text("consistency", v)?
         .map(|level| level.parse().map_err(|e| to_py(py, e)))
         .transpose()
@@ -175,11 +137,6 @@ impl NativeNode {
     #[getter]
     fn closed(&self) -> bool {
         !self.handle.process.forked() && self.handle.node().is_err()
-    }
-
-    #[getter]
-    fn driver_consistency(&self, py: Python<'_>) -> PyResult<&'static str> {
-        self.begin(py).map(|(_call, node)| driver::default_consistency(&node).as_str())
     }
 
     #[getter]
@@ -270,22 +227,11 @@ impl NativeNode {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
         let options = read_options(py, consistency, max_staleness, timeout)?;
-        let process = self.handle.process;
-        let raised = Arc::new(Mutex::new(None));
-        let cancellable = ReadOptions {
-            cancel: Some(signals::cancel_on_signal(
-                process,
-                self.handle.key,
-                raised.clone(),
-                || true,
-            )),
-            ..options.clone()
+        let read = |cancel| {
+            let options = ReadOptions { cancel: Some(cancel), ..options.clone() };
+            node.try_query_blocking(&statement, &options)
         };
-        let now = detached(py, &call, || node.try_query_blocking(&statement, &cancellable));
-        if let Some(raised) = lock(&raised).take() {
-            return Err(raised);
-        }
-        match now? {
+        match signals::interruptible(py, &call, self.handle.key, read)? {
             Some(rows) => Ok(Py::new(py, Rows::new(rows))?.into_any()),
             None => self
                 .start_read(py, options, async move |options| {
@@ -316,7 +262,6 @@ impl NativeNode {
     }
 
     #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
-    #[pyo3(signature = (consistency, timeout, idle_timeout, total_timeout, after, transaction_mode, sqlite_defaults=false))]
     fn session(
         &self,
         py: Python<'_>,
@@ -326,7 +271,6 @@ impl NativeNode {
         total_timeout: Any<'_, '_>,
         after: u64,
         transaction_mode: Any<'_, '_>,
-        sqlite_defaults: bool,
     ) -> PyResult<NativeSession> {
         let (_call, node) = self.begin(py)?;
         let mut options = SessionOptions {
@@ -335,10 +279,6 @@ impl NativeNode {
             after,
             ..SessionOptions::default()
         };
-        if sqlite_defaults {
-            options.settings =
-                options.settings.with(ForeignKeys, false).with(DqsDml, true).with(DqsDdl, true);
-        }
         if let Some(idle) = convert::seconds("idle_timeout", idle_timeout)? {
             options.idle_timeout = idle;
         }
@@ -349,7 +289,7 @@ impl NativeNode {
             options.transaction_mode = mode.parse().map_err(|e| to_py(py, e))?;
         }
         let session = node.session(options).map_err(|e| to_py(py, e))?;
-        Ok(NativeSession::new(session, self.handle.key))
+        Ok(NativeSession { own: ProcessLocal::new(session), node: self.handle.key })
     }
 
     fn execute_script(
@@ -415,17 +355,12 @@ impl NativeNode {
             after,
             ..BackupOptions::default()
         };
-        Ok(NativeBackup::new(node.begin_backup(path, options)))
+        Ok(NativeBackup(ProcessLocal::new(node.begin_backup(path, options))))
     }
 
     fn upload(&self, py: Python<'_>) -> PyResult<NativeUpload> {
         let (_call, node) = self.begin(py)?;
-        Ok(NativeUpload::new(node.begin_load()))
-    }
-
-    fn serialize(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        self.start(py, async move { node.serialize().await.map(Success::new) })
+        Ok(NativeUpload(ProcessLocal::new(node.begin_load())))
     }
 
     fn load(&self, py: Python<'_>, path: Any<'_, '_>) -> PyResult<Operation> {
@@ -469,7 +404,7 @@ impl NativeNode {
         if let Some(total) = convert::seconds("total_timeout", total_timeout)? {
             options.total_timeout = total;
         }
-        Ok(NativeAttempts::new(node.attempts(options)))
+        Ok(NativeAttempts(ProcessLocal::new(node.attempts(options))))
     }
 
     fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
@@ -479,7 +414,7 @@ impl NativeNode {
 
     fn events(&self, py: Python<'_>) -> PyResult<NativeEvents> {
         let (call, node) = self.begin(py)?;
-        detached(py, &call, || node.events()).map(NativeEvents::new)
+        detached(py, &call, || node.events()).map(ProcessLocal::new).map(NativeEvents)
     }
 
     fn metrics_text(&self, py: Python<'_>) -> PyResult<String> {
@@ -512,9 +447,6 @@ impl NativeNode {
         let mut command = quorumlite::AdminCommand { name, ..Default::default() };
         if let Some(id) = arguments.get_item("node_id")? {
             command.node_id = convert::required_text("node_id", &id)?;
-        }
-        if let Some(index) = arguments.get_item("index")? {
-            command.index = index.extract()?;
         }
         if let Some(force) = arguments.get_item("force")? {
             command.force = convert::boolean("force", &force)?;

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
@@ -21,22 +21,7 @@ const SIGNAL_SLICE: Duration = Duration::from_millis(100);
 
 /// How long the calling thread drives an operation before the runtime takes over. Signal handlers
 /// run only after that, because they may wait for something that the operation holds.
-pub(crate) const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
-
-/// How much of an operation runs on the calling thread.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Inline {
-    /// The first poll, without the GIL.
-    Poll,
-    /// As `Poll`, repeated up to [`BLOCKING_LIMIT`]. A callback has to wait for that long.
-    Wait,
-    /// Everything up to [`BLOCKING_LIMIT`], without the GIL.
-    Block,
-    /// As `Block`, but the first poll keeps the GIL. It takes microseconds, whereas the holder of
-    /// the write lock could wait milliseconds to get the GIL back. The duration limits how long
-    /// that poll waits for another process.
-    PollWithGilThenBlock(Duration),
-}
+const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 
 enum State {
     Running,
@@ -50,18 +35,11 @@ struct Slot {
     process: &'static Process,
     state: Mutex<State>,
     ended: Condvar,
-    /// Wakes a thread that also waits for callbacks.
-    notify: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 impl Slot {
     fn new(process: &'static Process, state: State) -> Arc<Slot> {
-        Arc::new(Slot {
-            process,
-            state: Mutex::new(state),
-            ended: Condvar::new(),
-            notify: Mutex::default(),
-        })
+        Arc::new(Slot { process, state: Mutex::new(state), ended: Condvar::new() })
     }
 
     fn complete(&self, outcome: Outcome) {
@@ -71,9 +49,6 @@ impl Slot {
                 *state = State::Ended(outcome);
                 drop(state);
                 self.ended.notify_all();
-                if let Some(notify) = lock(&self.notify).take() {
-                    notify();
-                }
             }
             State::Deliver(target) => {
                 drop(state);
@@ -147,20 +122,6 @@ impl Operation {
         Self::spawn(process, work).map(|(operation, _)| operation)
     }
 
-    /// Like [`Operation::start`], for `work` that is usually ready at once. Its first poll keeps
-    /// the GIL, and must not block.
-    pub(crate) fn start_unless_ready<F>(process: &'static Process, work: F) -> Result<Self, Failure>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        let mut poller = Poller::new(process, work);
-        if let Some(outcome) = poller.poll() {
-            return Ok(Self::ended(process, outcome));
-        }
-        let work = poller.into_future();
-        Self::start(process, async move { work.await.map_err(Failure::from) })
-    }
-
     /// Like [`Operation::start`], but cancellation drops `work`.
     pub(crate) fn start_abandonable<F>(process: &'static Process, work: F) -> Result<Self, Failure>
     where
@@ -176,14 +137,15 @@ impl Operation {
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
-        Self::start_with(py, call, Inline::Poll, work)
+        Self::start_with(py, call, false, work)
     }
 
-    /// Like [`Operation::start_inline`], with a choice of how much runs on the calling thread.
+    /// Like [`Operation::start_inline`]. If it `blocks`, the calling thread keeps polling for up to
+    /// [`BLOCKING_LIMIT`].
     pub(crate) fn start_with<F>(
         py: Python<'_>,
         call: &Call,
-        inline: Inline,
+        blocks: bool,
         work: F,
     ) -> PyResult<Self>
     where
@@ -194,26 +156,9 @@ impl Operation {
             return Err(Failure::closed().into_py(py));
         }
         let mut poller = Poller::new(process, work);
-        if let Inline::PollWithGilThenBlock(limit) = inline
-            && let Some(outcome) = poller.poll_blocking(limit)
-        {
-            return Ok(Self::ended(process, outcome));
-        }
         // Spawn without the GIL too: other transactions may be waiting for this future.
         let started = call.without_gil(py, move || {
-            let outcome = match inline {
-                Inline::Poll => poller.poll(),
-                Inline::Wait => {
-                    poller.poll().or_else(|| poller.wait(Instant::now() + BLOCKING_LIMIT, false))
-                }
-                Inline::Block => {
-                    let deadline = Instant::now() + BLOCKING_LIMIT;
-                    poller.poll_blocking(BLOCKING_LIMIT).or_else(|| poller.wait(deadline, true))
-                }
-                Inline::PollWithGilThenBlock(_) => {
-                    poller.wait(Instant::now() + BLOCKING_LIMIT, true)
-                }
-            };
+            let outcome = if blocks { poller.block(BLOCKING_LIMIT) } else { poller.poll() };
             if let Some(outcome) = outcome {
                 return Ok(Self::ended(process, outcome));
             }
@@ -221,7 +166,7 @@ impl Operation {
             Self::start_abandonable(process, async move { work.await.map_err(Failure::from) })
         });
         let operation = started.map_err(|f| f.into_py(py))?;
-        if inline != Inline::Poll && operation.end.is_some() {
+        if blocks && operation.end.is_some() {
             // Python would raise before the caller has the operation and can cancel it.
             py.check_signals().inspect_err(|_| operation.cancel())?;
         }
@@ -252,11 +197,6 @@ impl Operation {
     /// An operation that has ended already.
     pub(crate) fn ended(process: &'static Process, outcome: Outcome) -> Self {
         Operation { slot: Slot::new(process, State::Ended(outcome)), end: None }
-    }
-
-    /// Calls `notify` on completion, unless the operation is already done.
-    pub(crate) fn when_done(&self, notify: impl FnOnce() + Send + 'static) {
-        *lock(&self.slot.notify) = Some(Box::new(notify));
     }
 
     fn taken() -> PyErr {

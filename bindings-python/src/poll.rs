@@ -55,24 +55,18 @@ impl<T, F: Future<Output = quorumlite::Result<T>>> Poller<F> {
         }
     }
 
-    /// Polls once. A call to another process may wait up to `limit` for its reply.
-    pub(crate) fn poll_blocking(&mut self, limit: Duration) -> Option<Result<T, Failure>> {
-        driver::blocking(limit, || self.poll())
-    }
-
-    /// Polls a pending future whenever it is woken, until `deadline`. `blocking` selects
-    /// [`Poller::poll_blocking`].
-    pub(crate) fn wait(&mut self, deadline: Instant, blocking: bool) -> Option<Result<T, Failure>> {
+    /// Polls the future whenever it is woken, for up to `limit`. Calls to another process wait for
+    /// their replies on this thread.
+    pub(crate) fn block(&mut self, limit: Duration) -> Option<Result<T, Failure>> {
+        let deadline = Instant::now() + limit;
         loop {
             let left = deadline.checked_duration_since(Instant::now())?;
-            let woken = lock(&self.signal.woken);
-            let waited = self.signal.changed.wait_timeout_while(woken, left, |woken| !*woken);
-            let (mut woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
-            *woken = false;
-            drop(woken);
-            if let Some(result) = if blocking { self.poll_blocking(left) } else { self.poll() } {
+            if let Some(result) = driver::blocking(left, || self.poll()) {
                 return Some(result);
             }
+            let woken = lock(&self.signal.woken);
+            let waited = self.signal.changed.wait_timeout_while(woken, left, |woken| !*woken);
+            *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
         }
     }
 

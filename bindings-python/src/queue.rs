@@ -6,11 +6,11 @@ use pyo3::prelude::*;
 use quorumlite::{Node, QueuedWrite, Statement, WriteOptions};
 
 use crate::errors::Failure;
+use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::process::Process;
 use crate::rows;
-use crate::transaction::ProcessLocal;
 
 /// Queues a write. If the queue has space, the returned operation is already complete.
 pub(crate) fn enqueue(

@@ -7,25 +7,35 @@ use pyo3::prelude::*;
 use quorumlite::Cancel;
 
 use crate::lock::lock;
-use crate::process::Process;
+use crate::process::{Call, Process, detached};
 
 thread_local! {
     /// The nodes that this thread reads from while it runs handlers, by their keys.
     static READING: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Cancels this thread's read of the node `key` if `should_continue` returns false, or if a signal
-/// handler raises. The exception is stored in `raised`.
-pub(crate) fn cancel_on_signal(
+/// Runs a `read` of the node `key` on this thread, without the GIL. An exception from a signal
+/// handler cancels it, and is the result.
+pub(crate) fn interruptible<T: Send>(
+    py: Python<'_>,
+    call: &Call,
+    key: u64,
+    read: impl FnOnce(Cancel) -> quorumlite::Result<T> + Send,
+) -> PyResult<T> {
+    let raised = Arc::new(Mutex::new(None));
+    let cancel = cancel_on_signal(call.process(), key, raised.clone());
+    let result = detached(py, call, || read(cancel));
+    lock(&raised).take().map_or(result, Err)
+}
+
+/// Cancels this thread's read of the node `key` if a signal handler raises. The exception is
+/// stored in `raised`.
+fn cancel_on_signal(
     process: &'static Process,
     key: u64,
     raised: Arc<Mutex<Option<PyErr>>>,
-    should_continue: impl Fn() -> bool + Send + Sync + 'static,
 ) -> Cancel {
     Cancel::with_check(move || {
-        if !should_continue() {
-            return false;
-        }
         // At exit the node is being closed, which ends the read.
         if process.stopping() {
             return true;

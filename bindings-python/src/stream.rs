@@ -1,48 +1,26 @@
-//! [`NativeStream`]: the core's `RowStream`, behind the same checks as a node.
+//! [`NativeStream`] and [`NativeEvents`]: the core's streams of rows and of events.
 
-use std::mem::ManuallyDrop;
-use std::sync::Arc;
+use std::task::Poll;
 
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
-use quorumlite::RowStream;
+use pyo3::types::{PyDict, PyTuple};
+use quorumlite::{EventStream, RowStream};
 
-use crate::errors::Failure;
 use crate::gc::converting;
+use crate::generated::Event;
+use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::process::{Call, Process};
 use crate::rows::Rows;
-use crate::tuples::Tuples;
 
 /// The native side of a stream of rows. When dropped, it ends the read.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeStream {
-    process: &'static Process,
-    /// None only while it is dropped.
-    rows: Option<Arc<RowStream>>,
-}
+pub(crate) struct NativeStream(ProcessLocal<RowStream>);
 
 impl NativeStream {
     /// A stream of this process.
     pub(crate) fn new(rows: RowStream) -> Self {
-        NativeStream { process: Process::current(), rows: Some(Arc::new(rows)) }
-    }
-
-    fn rows(&self, py: Python<'_>) -> PyResult<&Arc<RowStream>> {
-        if self.process.forked() {
-            return Err(Failure::Forked.into_py(py));
-        }
-        self.rows.as_ref().ok_or_else(|| Failure::closed().into_py(py))
-    }
-}
-
-impl Drop for NativeStream {
-    fn drop(&mut self) {
-        if self.process.forked() {
-            // After a fork, leak it: it belongs to the parent's threads.
-            let _ = ManuallyDrop::new(self.rows.take());
-        }
+        NativeStream(ProcessLocal::new(rows))
     }
 }
 
@@ -51,40 +29,54 @@ impl NativeStream {
     /// The names of the columns, in order.
     #[getter]
     fn columns<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
-        converting(py, || PyTuple::new(py, self.rows(py)?.columns().iter()))
+        let rows = self.0.get().map_err(|f| f.into_py(py))?;
+        converting(py, || PyTuple::new(py, rows.columns().iter()))
     }
 
     /// The next rows, at most `most`, or None at the end.
     fn next_rows(&self, py: Python<'_>, most: usize) -> PyResult<Operation> {
-        let _call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
-        let rows = self.rows(py)?.clone();
+        let (_call, abandoned) = self.0.begin(py)?;
+        let operation = self.0.finish(py, async move |rows| {
+            rows.next_rows(most).await.map(|rows| Success::new(rows.map(Rows::new)))
+        })?;
         // Cancellation closes the stream, because the rows in flight are lost.
-        let abandoned = rows.clone();
-        let work = async move {
-            rows.next_rows(most)
-                .await
-                .map(|rows| Success::new(rows.map(Rows::new)))
-                .map_err(Failure::from)
-        };
-        let operation = Operation::start(self.process, work).map_err(|f| f.into_py(py))?;
         Ok(operation.ending_with(move || abandoned.close()))
-    }
-
-    /// The next batch as plain tuples, or None at the end.
-    fn next_tuples(&self, py: Python<'_>) -> PyResult<Operation> {
-        let call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
-        let rows = self.rows(py)?.clone();
-        let work =
-            async move { rows.next_batch().await.map(|rows| Success::new(rows.map(Tuples::new))) };
-        Operation::start_inline(py, &call, work)
     }
 
     /// Ends the read. Further calls do nothing, also in a child of the process.
     fn close(&self) {
-        if !self.process.forked()
-            && let Some(rows) = &self.rows
-        {
-            rows.close();
+        _ = self.0.get().map(RowStream::close);
+    }
+}
+
+/// The native side of a stream of events.
+#[pyclass(frozen, module = "quorumlite._quorumlite")]
+pub(crate) struct NativeEvents(pub(crate) ProcessLocal<EventStream>);
+
+#[pymethods]
+impl NativeEvents {
+    /// Waits until `take` has a result. Cancelling the wait loses no event.
+    fn ready(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (_call, events) = self.0.begin(py)?;
+        self.0.run(py, async move {
+            events.ready().await;
+            Ok(Success::Done)
+        })
+    }
+
+    /// Whether it is known what comes next, and the fields of a `quorumlite.Event`, or None at the end.
+    fn take<'py>(&self, py: Python<'py>) -> PyResult<(bool, Option<Bound<'py, PyDict>>)> {
+        match self.0.get().map_err(|f| f.into_py(py))?.try_next() {
+            Poll::Pending => Ok((false, None)),
+            Poll::Ready(None) => Ok((true, None)),
+            Poll::Ready(Some(event)) => {
+                converting(py, || Ok((true, Some(Event::from(event).into_pyobject(py)?))))
+            }
         }
+    }
+
+    /// Ends the stream. Further calls do nothing, also in a child of the process.
+    fn close(&self) {
+        _ = self.0.get().map(EventStream::close);
     }
 }

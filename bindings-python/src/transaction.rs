@@ -1,63 +1,18 @@
 //! [`NativeTransaction`], [`NativeAttempts`] and [`TransactionResult`]: the core's transactions, behind the same
 //! checks as a node.
 
-use std::future::Future;
-use std::mem::ManuallyDrop;
-use std::sync::Arc;
-
 use pyo3::prelude::*;
 use quorumlite::{Attempts, Transaction};
 
 use crate::convert;
-use crate::errors::{Failure, to_py};
-use crate::operation::{Inline, Operation};
+use crate::errors::to_py;
+use crate::local::ProcessLocal;
+use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::process::{Call, Process};
 use crate::rows::Rows;
 use crate::stream::NativeStream;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
-
-/// A core object that a forked child must not use or drop: its threads exist only in the parent.
-pub(crate) struct ProcessLocal<T> {
-    pub(crate) process: &'static Process,
-    /// None only while it is dropped.
-    value: Option<Arc<T>>,
-}
-
-impl<T> ProcessLocal<T> {
-    pub(crate) fn new(value: T) -> Self {
-        ProcessLocal { process: Process::current(), value: Some(Arc::new(value)) }
-    }
-
-    /// Begins a call.
-    pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(Call, Arc<T>)> {
-        let call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
-        let value = self.value.clone().ok_or_else(|| Failure::closed().into_py(py))?;
-        Ok((call, value))
-    }
-
-    /// Starts a statement. Cancelling it abandons its transaction.
-    pub(crate) fn run<F>(&self, py: Python<'_>, work: F) -> PyResult<Operation>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        let work = async move { work.await.map_err(Failure::from) };
-        Operation::start_abandonable(self.process, work).map_err(|f| f.into_py(py))
-    }
-
-    pub(crate) fn process(&self) -> &'static Process {
-        self.process
-    }
-}
-
-impl<T> Drop for ProcessLocal<T> {
-    fn drop(&mut self) {
-        if self.process.forked() {
-            let _ = ManuallyDrop::new(self.value.take());
-        }
-    }
-}
 
 /// The native side of a transaction. When dropped, it is rolled back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
@@ -81,8 +36,7 @@ impl NativeTransaction {
     ) -> PyResult<Operation> {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let inline = if blocking { Inline::Block } else { Inline::Poll };
-        Operation::start_with(py, &call, inline, async move {
+        Operation::start_with(py, &call, blocking, async move {
             tx.query(statement.sql, statement.params).await.map(Rows::new).map(Success::new)
         })
     }
@@ -112,8 +66,7 @@ impl NativeTransaction {
     ) -> PyResult<Operation> {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let inline = if blocking { Inline::Block } else { Inline::Poll };
-        Operation::start_with(py, &call, inline, async move {
+        Operation::start_with(py, &call, blocking, async move {
             tx.execute(statement.sql, statement.params).await.map(statement_result)
         })
     }
@@ -136,18 +89,14 @@ impl NativeTransaction {
     }
 
     fn commit(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        let work = async move { tx.commit().await.map(Success::new).map_err(Failure::from) };
-        Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
+        self.0.finish(py, async |tx| tx.commit().await.map(Success::new))
     }
 
     fn rollback(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        let work = async move {
+        self.0.finish(py, async |tx| {
             tx.rollback().await;
             Ok(Success::Done)
-        };
-        Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
+        })
     }
 
     /// Whether the caller is a child of the process that began it.
@@ -159,14 +108,7 @@ impl NativeTransaction {
 
 /// Tracks the retries of a transaction.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeAttempts(ProcessLocal<Attempts>);
-
-impl NativeAttempts {
-    /// Those of a node of this process.
-    pub(crate) fn new(attempts: Attempts) -> Self {
-        NativeAttempts(ProcessLocal::new(attempts))
-    }
-}
+pub(crate) struct NativeAttempts(pub(crate) ProcessLocal<Attempts>);
 
 #[pymethods]
 impl NativeAttempts {
@@ -181,17 +123,15 @@ impl NativeAttempts {
         py: Python<'_>,
         ended: &Bound<'_, NativeTransaction>,
     ) -> PyResult<Operation> {
-        let (_call, attempts) = self.0.begin(py)?;
-        let (_other, ended) = ended.get().0.begin(py)?;
-        let work = async move { Ok(Success::new(attempts.prepare_retry(&ended).await)) };
-        Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
+        let (_call, ended) = ended.get().0.begin(py)?;
+        self.0.finish(py, async move |it| Ok(Success::new(it.prepare_retry(&ended).await)))
     }
 }
 
 /// The result of a statement. In an optimistic transaction, reading a counter before the commit can
 /// cause a conflict; after it, the counters hold the committed values.
 #[pyclass(frozen, module = "quorumlite")]
-pub(crate) struct TransactionResult(pub(crate) quorumlite::TransactionResult);
+pub(crate) struct TransactionResult(quorumlite::TransactionResult);
 
 pub(crate) fn statement_result(result: quorumlite::TransactionResult) -> Success {
     Success::new(TransactionResult(result))

@@ -5,11 +5,11 @@ use quorumlite::Watch;
 
 use crate::convert;
 use crate::inbox::Inbox;
+use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
-use crate::transaction::ProcessLocal;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 

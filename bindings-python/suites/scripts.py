@@ -1,4 +1,4 @@
-"""Databases and migrations of others, loaded by `execute_script`: the suite `scripts` of run.py.
+"""Databases and migrations of others, loaded by `execute_script`: `python scripts.py [WORD]`.
 
 What comes of them is compared with what SQLite has, table by table and row by row. A database is
 loaded as the `.dump` of the `sqlite3` shell. They are downloaded; nothing of theirs is in here.
@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import quorumlite
+from run import DOWNLOADS
 
 PIP = (sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--only-binary", ":all:")
 NPM = ("npm", "pack", "--silent")
@@ -168,23 +169,24 @@ def results(source: Source, folder: Path) -> Iterator[tuple[str, str]]:
         yield from differences(expected, node)
 
 
-def run(downloads: Path, word: str, verbose: bool) -> tuple[set[str], set[str]]:
-    """Load the sources matching `word`; return the names of applicable and failed checks."""
-    applicable, failed = set(), set()
+def main(word: str = "") -> int:
+    """Load the sources whose names contain `word`."""
+    passed = failed = 0
     for name, source in SOURCES.items():
         if word not in name:
             continue
         try:
-            folder = downloaded(source.download, downloads / name)
+            folder = downloaded(source.download, DOWNLOADS / "scripts" / name)
         except (OSError, subprocess.CalledProcessError) as error:
             print(f"scripts: NOT TESTED: {name}: {error}")
             continue
         for part, problem in results(source, folder):
-            applicable.add(f"{name}.{part}")
+            passed, failed = passed + (not problem), failed + bool(problem)
             if problem:
-                failed.add(f"{name}.{part}")
-            if problem and verbose:
-                print(f"{name}.{part}: {problem}", file=sys.stderr)
-    if not applicable:
-        raise SystemExit("scripts: nothing could be downloaded, or -k leaves none")
-    return applicable, failed
+                print(f"  {name}.{part}: {problem}")
+    print(f"scripts: {passed} of {passed + failed} pass")
+    return 0 if passed and not failed else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,6 +1,6 @@
 """Generates programs, and runs each step on plain SQLite and on the VFS.
 
-    quorumlite run --pages --database replicated/ -- python differential.py DRIVER FIRST_SEED COUNT
+    quorumlite run --database replicated/ -- python differential.py DRIVER FIRST_SEED COUNT
 
 A program that gives different results is shrunk and printed. There are three kinds, because
 the VFS has WAL mode's concurrency in every journal mode:

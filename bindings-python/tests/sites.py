@@ -1,4 +1,4 @@
-"""Applications under `quorumlite run --pages` that execute the code which a test sends them."""
+"""Applications under `quorumlite run` that execute the code which a test sends them."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class Site:
         """Start the application without waiting for it."""
         with open(self.folder / "errors", "a") as errors:
             self.process = subprocess.Popen(
-                [*TOOL, "run", "--pages", *self.flags, "--", sys.executable, "-c", AGENT],
+                [*TOOL, "run", *self.flags, "--", sys.executable, "-c", AGENT],
                 cwd=self.folder,
                 env=os.environ | self.variables,
                 stdin=subprocess.PIPE,

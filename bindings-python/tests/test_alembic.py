@@ -139,6 +139,14 @@ def test_foreign_keys_are_off_only_during_a_migration(
         assert connection.exec_driver_sql("PRAGMA foreign_keys").scalar() == 1
 
 
+def test_a_rebuild_that_would_delete_rows_is_refused(connect: Callable[[], Any]) -> None:
+    with connect() as connection:
+        connection.exec_driver_sql("INSERT INTO person VALUES (2, 'bob')")
+        with pytest.raises(CommandError, match="could delete rows of pet"):
+            migrate(connection, rename)
+        assert connection.exec_driver_sql("SELECT * FROM pet").all() == [(1,)]
+
+
 def test_after_an_error_nothing_is_migrated(connect: Callable[[], Any]) -> None:
     def fail(operations: Operations) -> None:
         rename(operations)

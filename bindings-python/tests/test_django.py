@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import random
-import sqlite3
 import textwrap
 from pathlib import Path
 from typing import Any
@@ -12,11 +10,8 @@ from typing import Any
 import pytest
 import quorumlite
 from conftest import HANG, RunPython, check
-from quorumlite import dbapi2
 
-functions = pytest.importorskip(
-    "django.db.backends.sqlite3._functions", reason="install the dev extra"
-)
+pytest.importorskip("django", reason="install the dev extra")
 
 SETTINGS = """
 import django
@@ -141,11 +136,11 @@ def test_a_conflict_is_an_operational_error(shop: Any) -> None:
                 author.name += "e"
                 author.save()
         except OperationalError as e:
-            print(type(e.__cause__).__name__, e.__cause__.retryable)
+            print(e)
         print(Author.objects.get().name)
         """
     )
-    assert printed.split() == ["ConflictError", "True", "bob"]
+    assert printed.splitlines() == ["database is locked", "bob"]
 
 
 def test_threads_get_or_create_distinct_keys(shop: Any) -> None:
@@ -280,134 +275,11 @@ def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> Non
     assert printed.split() == ["False", "1", "ann", "ann", "n1", "0"]
 
 
-ZONES = [
-    *(None, "", "UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe"),
-    *("America/Port-au-Prince", "Etc/GMT+10", "UTC+05:30", "-03:30", "+3:00", "Europe/London+02"),
-]
-LOOKUPS = [
-    *("year", "iso_year", "quarter", "month", "week", "week_day", "iso_week_day", "day", "hour"),
-    *("minute", "second", "microsecond", "century", None),
-]
-
-
-class Arguments:
-    """Generates random arguments of each kind, some invalid."""
-
-    def __init__(self) -> None:
-        self.random = random.Random(20)
-
-    def date(self) -> str:
-        r = self.random
-        year = r.choice([r.randint(1971, 2036), r.randint(2, 9998)])
-        return f"{year:04}-{r.randint(1, 12):02}-{r.randint(1, 29):02}"
-
-    def time(self) -> str:
-        r = self.random
-        fraction = r.choice(["", "", f".{r.randrange(10**6):06}", ".5"])
-        return f"{r.randrange(24):02}:{r.randrange(60):02}:{r.randrange(60):02}{fraction}"
-
-    def moment(self) -> str:
-        return f"{self.date()} {self.time()}{self.random.choice(['', '', '+02:00', '-05'])}"
-
-    def wrong(self) -> Any:
-        return self.random.choice([None, 0, 1.5, "", "x", " ", "2020-13-01", "1:2", b"2020-01-01"])
-
-    def any(self) -> Any:
-        kinds = [self.date, self.time, self.moment, self.moment, self.wrong, self.number]
-        return self.random.choice(kinds)()
-
-    def number(self) -> Any:
-        r = self.random
-        return r.choice([r.randint(-5, 12), r.randint(-(2**40), 2**40), r.uniform(-9, 9), 0, None])
-
-    def text(self) -> Any:
-        return self.random.choice(["", "a", "Äpfel", "a\nb", "日本語", "foo bar 12", None])
-
-    def of(self, name: str) -> list[Any]:
-        r, any_, text, number = self.random, self.any, self.text, self.number
-        lookup, zone = (lambda: r.choice(LOOKUPS)), (lambda: r.choice(ZONES))
-        stored = r.choice(["UTC", "UTC", "Europe/Paris", None])
-        small = r.choice([None, *range(-3, 12)])
-        # Mostly valid arguments.
-        time = r.choice([self.time, self.time, any_])
-        moment = r.choice([self.moment, self.moment, any_])
-        date = r.choice([self.date, moment])
-        kinds = {
-            "django_date_extract": lambda: [lookup(), date()],
-            "django_time_extract": lambda: [lookup(), time()],
-            "django_date_trunc": lambda: [lookup(), moment(), zone(), stored],
-            "django_datetime_extract": lambda: [lookup(), moment(), zone(), stored],
-            "django_datetime_trunc": lambda: [lookup(), moment(), zone(), stored],
-            "django_time_trunc": lambda: [r.choice(LOOKUPS[8:11]), time(), zone(), stored],
-            "django_datetime_cast_date": lambda: [moment(), zone(), stored],
-            "django_datetime_cast_time": lambda: [moment(), zone(), stored],
-            "django_time_diff": lambda: [time(), time()],
-            "django_timestamp_diff": lambda: [date(), date()],
-            "django_format_dtdelta": lambda: r.choice(
-                [[r.choice("+-"), moment(), any_()], [r.choice("*/"), number(), number()]]
-            ),
-            "bitxor": lambda: [number(), number()],
-            "cot": lambda: [number()],
-            "sign": lambda: [number()],
-            "lpad": lambda: [text(), small, text()],
-            "rpad": lambda: [text(), small, text()],
-            "repeat": lambda: [text(), small],
-            "reverse": lambda: [text()],
-            "regexp": lambda: [
-                r.choice(["a", "^a$", r"\w+ \w+", r"(?i)ä", r"\d{2}$", "^$", "[", r"b\b", None]),
-                r.choice([text, number])(),
-            ],
-        }
-        return kinds.get(name, lambda: [text()])()
-
-
-def outcome(connection: Any, sql: str, values: list[Any]) -> Any:
-    try:
-        return connection.execute(sql, values).fetchone()[0]
-    except (sqlite3.Error, quorumlite.DatabaseError):
-        return None
-
-
-def test_functions_match_django(tmp_path: Path) -> None:
-    """The built-in functions may return NULL where Django's raise."""
-    theirs = sqlite3.connect(":memory:")
-    functions.register(theirs)
-    ours = dbapi2.connect(":memory:")
-    names = """
-        django_date_extract django_date_trunc django_datetime_cast_date django_datetime_cast_time
-        django_datetime_extract django_datetime_trunc django_time_extract django_time_trunc
-        django_time_diff django_timestamp_diff django_format_dtdelta regexp bitxor cot lpad md5
-        repeat reverse rpad sha1 sha224 sha256 sha384 sha512 sign
-    """.split()  # noqa: SIM905
-    arguments = Arguments()
-    answered = dict.fromkeys(names, 0)
-    for _ in range(400):
-        for name in names:
-            values = arguments.of(name)
-            sql = f"SELECT {name}({', '.join('?' * len(values))})"
-            expected = outcome(theirs, sql, values)
-            if expected is not None:
-                answered[name] += 1
-                got = outcome(ours, sql, values)
-                assert got == pytest.approx(expected) if name == "cot" else got == expected, values
-    assert min(answered.values()) > 50, answered
-    theirs.close()
-    ours.close()
-
-
-def test_variances_match_python(tmp_path: Path) -> None:
-    theirs = sqlite3.connect(":memory:")
-    functions.register(theirs)
-    numbers = [random.Random(i).uniform(1e9, 1e9 + 10) for i in range(500)]
-    results = []
-    with dbapi2.connect(":memory:") as ours:
-        for connection in (theirs, ours):
-            connection.execute("CREATE TABLE t(a)")
-            connection.executemany("INSERT INTO t VALUES (?)", [(n,) for n in numbers])
-            sql = "SELECT var_pop(a), var_samp(a), stddev_pop(a), stddev_samp(a) FROM t"
-            results.append(connection.execute(sql).fetchone())
-        assert results[1] == pytest.approx(results[0])
-        few = "SELECT var_pop(a), var_samp(a), stddev_samp(b) FROM (SELECT 3 AS a, NULL AS b)"
-        assert ours.execute(few).fetchone() == (0.0, None, None)
-    theirs.close()
-    ours.close()
+def test_dbshell_opens_the_directory(shop: Any) -> None:
+    printed = shop(
+        """
+        connection.cursor().execute("CREATE TABLE t AS SELECT 7")
+        call_command("dbshell", "SELECT * FROM t")
+        """
+    )
+    assert printed == "7\n"

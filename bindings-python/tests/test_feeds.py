@@ -64,9 +64,8 @@ def test_a_dbapi_transaction_acknowledges_exactly_once(node: quorumlite.Node) ->
                 connection.execute(feed.ack_statement(position))
 
         process()
-        with pytest.raises(quorumlite.Error) as caught:
+        with pytest.raises(dbapi2.OperationalError, match="CONFLICT_FEED"):
             process()
-        assert caught.value.code == "CONFLICT_FEED"
         assert connection.execute("SELECT * FROM audit").fetchall() == [(position,)]
 
 

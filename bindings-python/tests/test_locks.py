@@ -89,7 +89,7 @@ def test_a_guard_begins_the_transaction_of_a_connection() -> None:
         node.execute("CREATE TABLE t(a)")
         with node.lock("x", ttl=600) as lock:
             connection.execute(lock.guard)
-        with pytest.raises(quorumlite.ConflictError), connection:
+        with pytest.raises(dbapi2.OperationalError), connection:
             connection.execute("INSERT INTO t VALUES (1)")
         assert not node.query("SELECT * FROM t")
 

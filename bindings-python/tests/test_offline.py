@@ -40,12 +40,14 @@ def start_application(node: quorumlite.Node) -> None:
     assert node.run_in_transaction(lambda tx: tx.query("SELECT v FROM t"))[0][0] == 7
     with node.watch("SELECT v FROM t") as watch:
         assert next(watch)[0][0] == 7
+    with node.session() as session:
+        for sql in ("PRAGMA journal_mode = WAL", "BEGIN IMMEDIATE", SCHEMA[0], "COMMIT"):
+            session.execute(sql)
     with contextlib.closing(dbapi2.connect(node)) as connection:
-        connection.execute("PRAGMA journal_mode = WAL")
         connection.execute("PRAGMA foreign_keys = ON")
         connection.execute("PRAGMA user_version")
         connection.executescript(";".join(SCHEMA))
-        for begin in ("SELECT 1", "BEGIN", "BEGIN IMMEDIATE"):
+        for begin in ("SELECT 1", "BEGIN"):
             connection.execute(begin)
             connection.execute(SCHEMA[0])
             assert connection.execute("SELECT v FROM t").fetchall() == [(7,)]
@@ -71,7 +73,9 @@ def test_migrations_come_from_the_cluster(fleet: Fleet, token: str | None) -> No
         assert list(device.migrate(NEWER).present) == [1, 2]
 
 
-def test_calls_that_need_the_cluster_point_to_the_outbox(fleet: Fleet) -> None:
+def test_calls_that_need_the_cluster_point_to_the_outbox(
+    fleet: Fleet, capfd: pytest.CaptureFixture[str]
+) -> None:
     fleet.device().close()
     with fleet.offline(), fleet.device() as device:
         for call in (
@@ -85,10 +89,10 @@ def test_calls_that_need_the_cluster_point_to_the_outbox(fleet: Fleet) -> None:
             with pytest.raises(quorumlite.UnavailableError, match="outbox") as caught:
                 call()
             assert caught.value.code == "OFFLINE"
-        with contextlib.closing(dbapi2.connect(device)) as connection:
+        connection = dbapi2.connect(device)
+        with contextlib.closing(connection), pytest.raises(dbapi2.OperationalError):
             connection.execute("DELETE FROM t")
-            with pytest.raises(dbapi2.OperationalError, match="outbox"):
-                connection.commit()
+        assert "outbox" in capfd.readouterr().err
 
 
 def test_another_process_reads(fleet: Fleet, run_python: RunPython) -> None:

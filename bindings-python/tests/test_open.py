@@ -352,7 +352,7 @@ def test_public_names_are_documented() -> None:
         assert printed is not None
         assert "may still be applied" in printed
     assert quorumlite.open.__doc__ is not None
-    assert "another SQLite" in quorumlite.open.__doc__
+    assert "main.db" in quorumlite.open.__doc__
 
 
 def test_help_shows_every_option() -> None:

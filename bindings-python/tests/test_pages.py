@@ -1,4 +1,4 @@
-"""`run --pages` on one machine: transactions, and what other programs do to the files."""
+"""`run` on one machine: transactions, and what other programs do to the files."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def plain_file(path: Path, value: int) -> None:
         db.executescript(f"CREATE TABLE t(v); INSERT INTO t VALUES ({value})")
 
 
-def test_statements_that_the_old_engine_refuses(site: Site) -> None:
+def test_all_of_sqlite_works(site: Site) -> None:
     site.start().sql(
         "CREATE TABLE t(id INTEGER PRIMARY KEY, v, at DEFAULT (datetime('now','localtime')))"
     )

@@ -1,4 +1,4 @@
-"""`run --pages` on three machines. The simulation injects the faults that need timing."""
+"""`run` on three machines. The simulation injects the faults that need timing."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def test_programs_agree_with_plain_sqlite(driver: str, tmp_path: Path) -> None:
     script = Path(__file__).with_name("differential.py")
     command = [sys.executable, script, driver, first or "0", str(count)]
     done = subprocess.run(
-        [*TOOL, "run", "--pages", "--database", "replicated/", "--", *command],
+        [*TOOL, "run", "--database", "replicated/", "--", *command],
         cwd=tmp_path,
         capture_output=True,
         text=True,

@@ -1,4 +1,4 @@
-"""Real processes under `quorumlite run --pages` are killed, and their files damaged, at random.
+"""Real processes under `quorumlite run` are killed, and their files damaged, at random.
 
 QUORUMLITE_FAULTS=500 sets the number of kills in each test, and half the number of bit flips.
 """

@@ -179,10 +179,9 @@ def test_a_blocked_signal_stays_blocked(run_python: RunPython) -> None:
             async def through_a_loop():
                 async with await quorumlite.aio.open("n") as node:
                     await node.execute("CREATE TABLE t(a)")
-                return await quorumlite.aio.connect("other")
 
             node = quorumlite.open("n")
-            connection = asyncio.run(through_a_loop())  # it has a thread
+            asyncio.run(through_a_loop())
             signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
             os.kill(os.getpid(), signal.SIGTERM)
             node.execute("INSERT INTO t VALUES (1)")

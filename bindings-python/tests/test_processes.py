@@ -61,7 +61,8 @@ def test_short_connections_do_not_restart_the_node(tmp_path: Path) -> None:
     for _ in range(3):
         with closing(dbapi2.connect(tmp_path)) as db:
             db.execute("CREATE TABLE IF NOT EXISTS t(a)")
-            terms.add(db._node.status().term)
+            with quorumlite.open(tmp_path) as node:
+                terms.add(node.status().term)
     assert len(terms) == 1
 
 
@@ -84,18 +85,6 @@ def test_a_lingering_node_does_not_delay_exit(run_python: RunPython) -> None:
     assert time.time() - closed_at < 1.9
 
 
-def test_the_timeout_applies_after_reads_and_is_hidden_from_hooks(node: quorumlite.Node) -> None:
-    with closing(dbapi2.connect(node, timeout=7)) as db:
-        db.execute("SELECT 1")
-        assert db.execute("PRAGMA busy_timeout").fetchone() == (7000,)
-    with closing(dbapi2.connect(node, timeout=7)) as db:
-        actions = []
-        db.set_authorizer(lambda action, *_: actions.append(action) or dbapi2.SQLITE_OK)
-        db.execute("DELETE FROM t")
-        assert dbapi2.SQLITE_DELETE in actions
-        assert dbapi2.SQLITE_PRAGMA not in actions
-
-
 @needs_fork
 def test_a_child_can_own_a_node_that_lingered_in_its_parent(run_python: RunPython) -> None:
     script = """
@@ -112,7 +101,7 @@ def test_a_child_can_own_a_node_that_lingered_in_its_parent(run_python: RunPytho
 
 
 @needs_fork
-def test_an_inherited_connection_reconnects_with_its_settings(run_python: RunPython) -> None:
+def test_an_inherited_connection_continues(run_python: RunPython) -> None:
     script = """
         import os
         from quorumlite import dbapi2
@@ -133,31 +122,6 @@ def test_an_inherited_connection_reconnects_with_its_settings(run_python: RunPyt
         db.close()
     """
     assert check(run_python(script, options=QUIET)).split() == ["7000", "1", "4"]
-
-
-@needs_fork
-@pytest.mark.parametrize(
-    ("database", "sql"),
-    [("n", "BEGIN"), ("n", "CREATE TEMP TABLE t(a)"), (":memory:", "CREATE TABLE t(a)")],
-)
-def test_a_connection_with_private_state_does_not_reconnect(
-    run_python: RunPython, database: str, sql: str
-) -> None:
-    script = """
-        import os, sys
-        from quorumlite import dbapi2
-        db = dbapi2.connect(sys.argv[1])
-        db.execute(sys.argv[2])
-        if os.fork() == 0:
-            try:
-                db.execute("SELECT 1")
-            except dbapi2.InterfaceError as error:
-                print(error.code, flush=True)
-            os._exit(0)
-        os.wait()
-        db.close()
-    """
-    assert check(run_python(script, database, sql, options=QUIET)) == "FORKED\n"
 
 
 @needs_fork

@@ -120,7 +120,6 @@ def test_a_standby_replaces_a_run_that_ends(machines: list[Machine], number: int
     eventually(lambda: not is_alive(command_pid(active)))
     find_active(standbys).wait_for("acknowledged")
     check_history(machines, standbys[0], instances=2)
-    assert "still runs on" in active.call(*TOOL, "eject", "app.db", **active.variables).stderr
 
 
 def test_every_kind_of_write_is_fenced(machines: list[Machine]) -> None:
@@ -155,12 +154,14 @@ for write in [
         write()
         print("written")
     except Exception as error:
-        print("replaced" if "no longer the active" in str(error) else repr(error))
+        # sqlite3 has only SQLite's message. The reason goes to standard error.
+        is_replaced = "no longer the active" in str(error) or str(error) == "disk I/O error"
+        print("replaced" if is_replaced else repr(error))
 """
 
     def write() -> list[str]:
         done = active.call(sys.executable, "-c", program, QUORUMLITE_RUN=fence)
-        assert done.stderr == ""
+        assert all("INSTANCE_REPLACED" in line for line in done.stderr.splitlines())
         return done.stdout.splitlines()
 
     standby.query("CREATE TABLE t(v)")
@@ -221,7 +222,6 @@ def test_a_command_that_keeps_ending_is_retried_and_its_node_stays(machines: lis
         joiner.wait_for("use --once")
         assert "has ended (exit status: 3)" in joiner.output()
         assert "again in 2 s" in joiner.output()
-        assert "has not been redirected" not in joiner.output()
     eventually(lambda: first.status()["failures_tolerated"] == 1)
     assert "behind" not in first.output()
 
@@ -255,7 +255,6 @@ def test_a_forgotten_join_is_reported(alone: Machine, machines: list[Machine]) -
     other.start(WRITER)
     assert other.process.wait(HANG) != 0
     assert "quorumlite backup" in other.output()
-    assert "has not been redirected" not in other.output()
     other.tool("backup", "copy.db")
 
 
@@ -343,7 +342,6 @@ subprocess.run([sys.executable, "-uc", {WRITER!r}], env={{"PYTHONPATH": os.envir
 """)
     alone.wait_for("acknowledged")
     assert alone.query("SELECT min(id) FROM event") == ["1"]
-    assert (alone.folder / "app.db").read_bytes() == b""
 
 
 @pytest.mark.slow
@@ -431,20 +429,6 @@ time.sleep(600)
     eventually(lambda: re.search("finished|ending the command", active.output()), 4 * HANG)
     assert "finished" in active.output()
     assert "".join(machine.output() for machine in machines).count("started") == 1
-
-
-@pytest.mark.slow
-def test_an_instance_holds_the_locks_of_all_its_clusters(machines: list[Machine]) -> None:
-    addresses = [f"127.0.0.1:{find_free_port()}" for _ in machines]
-    for machine, address in zip(machines, addresses, strict=True):
-        machine.variables["QUORUMLITE_2_LISTEN"] = address
-        machine.variables["QUORUMLITE_2_PEERS"] = ",".join(addresses)
-    active, standbys = start(machines, WRITER.replace("app.db", "b.db"), "--database", "b.db")
-    active.wait_for("acknowledged")
-    active.process.kill()
-    successor = find_active(standbys)
-    successor.wait_for("acknowledged")
-    assert f"active   {successor.name}" in successor.call(*TOOL, "status", "b.db.quorumlite").stdout
 
 
 @linux

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG
 
 sqlalchemy = pytest.importorskip("sqlalchemy", reason="install the dev extra")
 
@@ -30,25 +29,6 @@ def test_an_engine_is_made_of_a_url_with_options(tmp_path: Path) -> None:
         assert node.status().node_id == "n7"
         assert node.query("SELECT count(*) FROM person")[0][0] == 1
     assert sqlalchemy.inspect(engine).get_table_names() == ["person"]
-    engine.dispose()
-
-
-def test_a_conflict_is_wrapped_in_an_operational_error(tmp_path: Path) -> None:
-    engine = sqlalchemy.create_engine(
-        f"sqlite+quorumlite:///{tmp_path}/app?transaction_mode=optimistic"
-    )
-    with engine.begin() as connection:
-        connection.exec_driver_sql("CREATE TABLE t(v)")
-        connection.exec_driver_sql("INSERT INTO t VALUES (1)")
-    with engine.connect() as first, engine.connect() as second:
-        for connection in (first, second):
-            connection.exec_driver_sql("UPDATE t SET v = v + 1 RETURNING v").all()
-        first.commit()
-        with pytest.raises(sqlalchemy.exc.OperationalError) as caught:
-            second.commit()
-    assert isinstance(caught.value.orig, quorumlite.ConflictError)
-    with engine.connect() as first, engine.connect() as second:
-        assert [c.exec_driver_sql("SELECT v FROM t").scalar() for c in (first, second)] == [2, 2]
     engine.dispose()
 
 
@@ -90,24 +70,6 @@ def test_threads_add_and_commit(tmp_path: Path, threads: int) -> None:
     with engine.connect() as connection:
         assert connection.exec_driver_sql("SELECT id, number FROM note ORDER BY id").all() == added
     engine.dispose()
-
-
-def test_an_asynchronous_engine_reads_many_batches() -> None:
-    asyncio_ = pytest.importorskip("sqlalchemy.ext.asyncio")
-    query = sqlalchemy.text(
-        "WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 2999) "
-        "SELECT i, zeroblob(2000) FROM n"
-    )
-
-    async def main() -> None:
-        engine = asyncio_.create_async_engine("sqlite+quorumlite://")
-        async with engine.connect() as connection:
-            assert [row.i for row in await connection.execute(query)] == list(range(3000))
-            async with connection.stream(query) as rows:
-                assert [row.i async for row in rows] == list(range(3000))
-        await engine.dispose()
-
-    asyncio.run(main())
 
 
 def test_the_secret_is_the_password_of_the_url(tmp_path: Path) -> None:
@@ -152,40 +114,6 @@ def test_an_asynchronous_engine(tmp_path: Path) -> None:
     asyncio.run(main(f"sqlite+quorumlite_aio:///{tmp_path}/app?node_id=n7"))
     # The name of the other one does as well.
     asyncio.run(main("sqlite+quorumlite://"))
-
-
-def test_a_cancelled_task_leaves_no_thread_behind(tmp_path: Path) -> None:
-    asyncio_ = pytest.importorskip("sqlalchemy.ext.asyncio")
-    endless = "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s) SELECT sum(i) FROM s"
-
-    async def main() -> None:
-        engine = asyncio_.create_async_engine(f"sqlite+quorumlite_aio:///{tmp_path}/app")
-        async with engine.begin() as connection:
-            await connection.exec_driver_sql("CREATE TABLE t(a)")
-        begun = asyncio.Event()
-        threads = []
-
-        async def work() -> None:
-            async with engine.connect() as connection:
-                await connection.exec_driver_sql("INSERT INTO t VALUES (1)")
-                threads.append(
-                    (await connection.get_raw_connection()).driver_connection._tx._thread
-                )
-                begun.set()
-                await connection.exec_driver_sql(endless)
-
-        task = asyncio.create_task(work())
-        await begun.wait()
-        task.cancel()
-        with pytest.raises(asyncio.CancelledError):
-            await task
-        await asyncio.to_thread(threads[0].join, HANG)
-        assert not threads[0].is_alive()
-        async with engine.connect() as connection:
-            assert (await connection.exec_driver_sql("SELECT a FROM t")).all() == []
-        await engine.dispose()
-
-    asyncio.run(main())
 
 
 def test_url_options_get_their_types() -> None:

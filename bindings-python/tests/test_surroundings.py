@@ -37,7 +37,7 @@ def test_odd_paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -
         node.execute("CREATE TABLE t(a)")
     with quorumlite.open(tmp_path / name) as node:
         assert node.execute("INSERT INTO t VALUES (1)").rows_affected == 1
-    assert (tmp_path / name / "state" / "quorumlite.replica").is_file()
+    assert (tmp_path / name / "main.db").is_file()
     assert quorumlite.check(name).ok
 
 

@@ -80,11 +80,15 @@ def test_a_device_changes_rows_and_nothing_else(member: Node, device: Node) -> N
 
 def test_an_open_transaction_blocks_no_member(member: Node, tmp_path: Path) -> None:
     options = dial(member, member.issue_token("till", "write"))
-    with closing(dbapi2.connect(tmp_path / "till", **options)) as connection:
-        connection.execute("BEGIN IMMEDIATE")
-        connection.execute(INSERT)
+    with quorumlite.open(tmp_path / "till", **options) as till, till.session() as session:
+        session.execute("BEGIN IMMEDIATE")
+        session.execute(INSERT)
         member.execute("CREATE TABLE other(a)")
-        connection.commit()
+        session.execute("COMMIT")
+        with closing(dbapi2.connect(till)) as connection:
+            assert len(connection.execute("SELECT * FROM t").fetchall()) == 1
+            with pytest.raises(dbapi2.OperationalError):
+                connection.execute(INSERT)
     assert len(member.query("SELECT * FROM t")) == 1
 
 
@@ -225,13 +229,16 @@ def test_the_transactions_of_one_device_do_not_conflict(
     options = dial(member, member.issue_token("till", "write"))
 
     def sell(_: int) -> int:
-        with closing(dbapi2.connect(tmp_path / "till", timeout=60, **options)) as db, db:
+        with till.session() as session:
             if reads_first:
-                db.execute("BEGIN")
-                assert db.execute("SELECT cents FROM price").fetchall() == [(5,)]
-            return db.execute(INSERT).lastrowid or 0
+                session.execute("BEGIN")
+                assert session.execute("SELECT cents FROM price").rows == [(5,)]
+            result = session.execute(INSERT)
+            if reads_first:
+                session.execute("COMMIT")
+            return result.last_insert_rowid
 
-    with quorumlite.open(tmp_path / "till", **options), ThreadPoolExecutor(4) as pool:
+    with quorumlite.open(tmp_path / "till", **options) as till, ThreadPoolExecutor(4) as pool:
         assert sorted(pool.map(sell, range(24))) == list(range(1, 25))
 
 

@@ -10,8 +10,7 @@
 Start with ``open`` and ``Node``. ``quorumlite.aio`` has the same API for asyncio and trio. Database
 errors derive from ``quorumlite.Error``. Timeouts are in seconds.
 
-While a node is open, its database file is locked against other SQLite libraries, including
-Python's ``sqlite3``. Read through the node instead.
+``quorumlite.dbapi2.connect`` opens the same database with Python's own ``sqlite3``.
 
 A write that is interrupted, is cancelled or times out **may still be applied**.
 """
@@ -51,7 +50,6 @@ from ._generated import (
     Event,
     FeedInfo,
     Finding,
-    Halted,
     Member,
     Recovery,
     Restore,
@@ -65,7 +63,6 @@ from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
-from ._redirect import install
 from ._results import ColumnInfo, LockHolder, OutboxWrite, ScriptSummary, StatementInfo
 from ._sync.feed import Feed
 from ._sync.lock import Lock
@@ -112,7 +109,6 @@ __all__ = [
     "FeedInfo",
     "Finding",
     "ForbiddenError",
-    "Halted",
     "IntegrityError",
     "InterfaceError",
     "InternalError",
@@ -156,7 +152,6 @@ __all__ = [
     "__version__",
     "aio",
     "check",
-    "install",
     "open",
     "recover_lost_quorum",
     "start_logging",

@@ -1,10 +1,10 @@
 """The command line tool: ``quorumlite --help``, or ``python -m quorumlite --help``."""
 
+import os
 import signal
 import sys
 
 from . import _quorumlite
-from ._redirect import export_package
 
 
 def main() -> int:
@@ -14,7 +14,8 @@ def main() -> int:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     if sys.platform != "win32":
         signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
-    export_package()
+    # Under `run`, an interpreter that lacks this package uses this copy.
+    os.environ["QUORUMLITE_PYTHON_PACKAGE"] = os.path.dirname(__file__)
     return _quorumlite.run_tool(sys.argv[1:])
 
 

@@ -55,7 +55,7 @@ class Commit(Record):
     snapshot: bool
     """Whether these are the schema and rows that existed when the feed was created."""
     changes: list[Change]
-    """In the order of execution."""
+    """The net changes, in an order in which SQLite can replay them."""
 
 
 def make_commit(fields: tuple[Any, ...]) -> Commit:

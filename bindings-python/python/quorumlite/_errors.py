@@ -32,12 +32,6 @@ class Error(standard.Error):
     sqlite_code: int | None
     """SQLite's extended result code, where SQLite failed."""
 
-    sqlite_errorcode: int
-    """Set only by ``quorumlite.dbapi2``, which also maps other errors to SQLite codes."""
-
-    sqlite_errorname: str
-    """The name of ``sqlite_errorcode``."""
-
     def __init__(
         self,
         message: str = "",
@@ -117,7 +111,7 @@ class NotSupportedError(DatabaseError, standard.NotSupportedError):
 
 
 class ForbiddenError(NotSupportedError):
-    """The statement cannot be replicated, or the peer is not authorized."""
+    """The statement is not allowed in this call, or the peer is not authorized."""
 
 
 # Native code looks the classes up here, and makes exceptions without calling `__init__`

@@ -22,8 +22,8 @@ def open(dir: Path, **options: Unpack[Options]) -> Node:
     has the directory open, the result is another handle on the same node. When the process that
     runs the node exits, another one takes over.
 
-    While the node is open, another SQLite library, including Python's ``sqlite3``, finds the
-    database file locked: read through the node.
+    The database is the plain file ``main.db`` in that directory. Any SQLite can read it, but
+    only the node and ``dbapi2.connect`` can write to it.
 
     Raises:
         ConfigError: An option is invalid, or the directory cannot be used.

@@ -1,17 +1,11 @@
-"""The classes and registries that this package shares with the standard library's `sqlite3`.
-
-Python can be built without that module. Private substitutes are used then.
-"""
+"""The exception classes of ``sqlite3``, or substitutes if Python was built without it."""
 
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 __all__ = ["standard"]
 
-_EXCEPTIONS = (
-    *("Warning", "Error", "InterfaceError", "DatabaseError", "DataError", "OperationalError"),
-    *("IntegrityError", "InternalError", "ProgrammingError", "NotSupportedError"),
-)
+_KINDS = "Interface Database Data Operational Integrity Internal Programming NotSupported"
 
 if TYPE_CHECKING:
     import sqlite3 as standard
@@ -20,12 +14,5 @@ else:
         # The extension module imports faster than the package, which applications may also replace.
         import _sqlite3 as standard
     except ImportError:
-        standard = SimpleNamespace(
-            **{name: type(name, (Exception,), {}) for name in _EXCEPTIONS},
-            **{name: type(name, (), {}) for name in ("PrepareProtocol", "Row")},
-            adapters={},
-            converters={},
-        )
-        standard.register_adapter = lambda kind, adapter: standard.adapters.update(
-            {(kind, standard.PrepareProtocol): adapter}
-        )
+        _names = [f"{kind}Error" for kind in ("", *_KINDS.split())]
+        standard = SimpleNamespace(**{name: type(name, (Exception,), {}) for name in _names})

@@ -8,13 +8,10 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ._errors import InterfaceError
 from ._quorumlite import Operation
-
-if TYPE_CHECKING:
-    from ._worker import Call
 
 _T = TypeVar("_T")
 
@@ -74,7 +71,7 @@ def _in_trio() -> bool:
 
 
 def run(
-    start: Callable[..., Operation[_T] | Call[_T]],
+    start: Callable[..., Operation[_T]],
     *arguments: object,
     even_if_cancelled: bool = False,
     shielded: bool = False,
@@ -100,7 +97,7 @@ def run(
             code="NO_EVENT_LOOP",
         ) from None
     operation = start(*arguments)
-    if quick and isinstance(operation, Operation) and operation.done:
+    if quick and operation.done:
         return _yield_then_return(operation)
     future: asyncio.Future[_T] = loop.create_future()
     operation.deliver(loop, future)

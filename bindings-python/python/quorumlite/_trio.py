@@ -10,7 +10,6 @@ import trio
 
 if TYPE_CHECKING:
     from ._quorumlite import Operation
-    from ._worker import Call
 
 _T = TypeVar("_T")
 
@@ -58,7 +57,7 @@ _loop: trio.lowlevel.RunVar[_Loop] = trio.lowlevel.RunVar("quorumlite")
 
 
 async def run(
-    start: Callable[..., Operation[_T] | Call[_T]],
+    start: Callable[..., Operation[_T]],
     arguments: tuple[object, ...],
     even_if_cancelled: bool,
     shielded: bool,

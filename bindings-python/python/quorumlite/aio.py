@@ -3,12 +3,15 @@
 Cancellation (``task.cancel()``, ``asyncio.timeout``, a cancel scope) stops a read immediately. For
 a write it only stops the wait, so the write **may still be applied**.
 
-``connect`` and its classes follow aiosqlite's API: see docs/python.md.
+``connect`` returns a connection of aiosqlite, whose other names are here too: see docs/python.md.
 """
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
+from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from . import _exit, _quorumlite
@@ -20,41 +23,32 @@ from ._async.queue import AsyncQueuedWrite
 from ._async.session import AsyncSession
 from ._async.streams import AsyncEventStream, AsyncRowStream, AsyncWatch
 from ._async.transaction import AsyncTransaction
-from ._errors import Error as Error
 from ._generated import Options, expand_options
 from ._request import Request
 from ._tasks import run
 from ._types import Path
 
 if TYPE_CHECKING:
+    from aiosqlite import Connection as Connection
+    from aiosqlite import Cursor as Cursor
+    from aiosqlite import DatabaseError as DatabaseError
+    from aiosqlite import Error as Error
+    from aiosqlite import IntegrityError as IntegrityError
+    from aiosqlite import NotSupportedError as NotSupportedError
+    from aiosqlite import OperationalError as OperationalError
+    from aiosqlite import ProgrammingError as ProgrammingError
+    from aiosqlite import Row as Row
     from typing_extensions import Unpack
 
-    from ._async_connection import Connection as Connection
-    from ._async_connection import Cursor as Cursor
-    from ._async_connection import connect as connect
-    from .dbapi2 import DatabaseError as DatabaseError
-    from .dbapi2 import IntegrityError as IntegrityError
-    from .dbapi2 import NotSupportedError as NotSupportedError
-    from .dbapi2 import OperationalError as OperationalError
-    from .dbapi2 import ProgrammingError as ProgrammingError
-    from .dbapi2 import Row as Row
-    from .dbapi2 import Warning as Warning  # noqa: A004
-    from .dbapi2 import paramstyle as paramstyle
-    from .dbapi2 import register_adapter as register_adapter
-    from .dbapi2 import register_converter as register_converter
-    from .dbapi2 import sqlite_version as sqlite_version
-    from .dbapi2 import sqlite_version_info as sqlite_version_info
+    from ._driver import Database
 else:
 
     def __getattr__(name: str) -> Any:
-        """Import the aiosqlite-style API lazily, because few programs use it."""
-        if name in ("Connection", "Cursor", "connect"):
-            from . import _async_connection as module
-        elif name in _DBAPI2_NAMES:
-            from . import dbapi2 as module
-        else:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(module, name)
+        """Import aiosqlite lazily, because it is optional."""
+        with suppress(ImportError):
+            if not name.startswith("_") or name == "__version__":
+                return getattr(import_module("aiosqlite"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 __all__ = [
@@ -68,28 +62,9 @@ __all__ = [
     "AsyncSession",
     "AsyncTransaction",
     "AsyncWatch",
-    "Connection",
-    "Cursor",
     "connect",
     "open",
 ]
-
-_DBAPI2_NAMES = frozenset(
-    (
-        "DatabaseError",
-        "IntegrityError",
-        "NotSupportedError",
-        "OperationalError",
-        "ProgrammingError",
-        "Row",
-        "Warning",
-        "paramstyle",
-        "register_adapter",
-        "register_converter",
-        "sqlite_version",
-        "sqlite_version_info",
-    )
-)
 
 
 @expand_options
@@ -110,3 +85,21 @@ def open(dir: Path, **options: Unpack[Options]) -> Request[AsyncNode]:
         return AsyncNode._of(await run(_quorumlite.open, {"dir": dir, **options}), os.fspath(dir))
 
     return Request(opened())
+
+
+def connect(database: Database, *, iter_chunk_size: int = 64, **options: Any) -> Connection:
+    """Return an ``aiosqlite.Connection``: ``await`` it, or use it with ``async with``.
+
+    Args:
+        database: As for ``dbapi2.connect``.
+        iter_chunk_size: The number of rows that ``async for`` fetches at a time.
+        options: The other arguments of ``dbapi2.connect``.
+
+    Raises:
+        ImportError: The package aiosqlite is not installed.
+    """
+    import aiosqlite
+
+    from . import dbapi2
+
+    return aiosqlite.Connection(partial(dbapi2.connect, database, **options), iter_chunk_size)

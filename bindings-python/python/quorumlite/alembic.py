@@ -25,6 +25,11 @@ if TYPE_CHECKING:
 # Alembic knows databases by their name, and not by their driver.
 _of_others = DefaultImpl.get_by_dialect(SQLiteDialect())
 
+_ENFORCED_REFERENCE = """
+    SELECT s.name FROM pragma_foreign_keys, sqlite_master s, pragma_foreign_key_list(s.name) f
+    WHERE foreign_keys AND s.type = 'table' AND f."table" = ? COLLATE NOCASE
+"""
+
 
 class QuorumliteImpl(SQLiteImpl):
     """SQLite's operations, in a transaction without foreign keys."""
@@ -45,9 +50,15 @@ class QuorumliteImpl(SQLiteImpl):
         self._begin()
 
     def prep_table_for_batch(self, batch_impl: ApplyBatchImpl, table: Table) -> None:
-        """Keep ``DROP TABLE`` from deleting referring rows, even in an open transaction."""
-        if self.connection is not None:
-            self.connection.exec_driver_sql("PRAGMA foreign_keys = OFF")
+        """Refuse a ``DROP TABLE`` that would delete or change referring rows."""
+        self._begin()
+        if self.as_sql or self.connection is None:
+            return
+        if child := self.connection.exec_driver_sql(_ENFORCED_REFERENCE, (table.name,)).scalar():
+            raise CommandError(
+                f"rebuilding {table.name} could delete rows of {child}, because foreign keys "
+                "cannot be turned off in a transaction: migrate on a connection without one"
+            )
 
     def emit_begin(self) -> None:
         """Emit the SQL equivalent of ``_begin``."""
@@ -63,12 +74,12 @@ class QuorumliteImpl(SQLiteImpl):
     def _begin(self) -> None:
         """Begin a transaction without foreign keys, if none is open."""
         connection = self.connection
-        if self.as_sql or connection is None or connection.connection.in_transaction:
+        if self.as_sql or connection is None or _driver(connection).in_transaction:
             return
         if connection.exec_driver_sql("PRAGMA foreign_keys").scalar():
             connection.exec_driver_sql("PRAGMA foreign_keys = OFF")
             self._restore_after(connection)
-        if self.transactional_ddl and connection.connection.isolation_level is not None:
+        if self.transactional_ddl and _driver(connection).isolation_level is not None:
             connection.exec_driver_sql("BEGIN IMMEDIATE")
 
     def _restore_after(self, connection: Connection) -> None:
@@ -82,7 +93,7 @@ class QuorumliteImpl(SQLiteImpl):
             try:
                 if self._changes:
                     _check_foreign_keys(connection)
-                if connection.connection.in_transaction:
+                if _driver(connection).in_transaction:
                     connection.exec_driver_sql("COMMIT")
             finally:
                 rollback(connection)
@@ -96,6 +107,11 @@ class QuorumliteImpl(SQLiteImpl):
 
         event.listen(connection, "commit", commit)
         event.listen(connection, "rollback", rollback)
+
+
+def _driver(connection: Connection) -> Any:
+    """Return the connection of ``sqlite3`` or aiosqlite."""
+    return connection.connection.driver_connection
 
 
 def _check_foreign_keys(connection: Connection) -> None:

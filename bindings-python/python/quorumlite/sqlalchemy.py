@@ -1,4 +1,4 @@
-"""SQLAlchemy's dialect `sqlite+quorumlite`, found by its entry point.
+"""SQLAlchemy's dialects for `sqlite3` and aiosqlite, on the database of a node.
 
 create_engine("sqlite+quorumlite:///data/app")
 create_engine("sqlite+quorumlite://:secret@/data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002")
@@ -8,33 +8,25 @@ The secret stands where others have a password, as SQLAlchemy keeps that out of 
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
+from sqlalchemy.dialects.sqlite.aiosqlite import AsyncAdapt_aiosqlite_dbapi, SQLiteDialect_aiosqlite
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.engine import URL
 
-from ._errors import ConfigError, Error
-from .dbapi2._database import OPTIONS, SESSION_OPTIONS, url_options
+from . import aio, dbapi2
+from ._driver import url_options
+from ._errors import ConfigError
 
-# The other arguments of `connect`.
 _SQLITE3_OPTIONS = frozenset(
-    (
-        "autocommit",
-        "cached_statements",
-        "check_same_thread",
-        "detect_types",
-        "isolation_level",
-        "timeout",
-        "uri",
-    )
+    ("cached_statements", "check_same_thread", "detect_types", "isolation_level", "timeout", "uri")
 )
 
 
 class Dialect(SQLiteDialect_pysqlite):
-    """SQLite's dialect, on ``quorumlite.dbapi2``."""
+    """The dialect ``sqlite+quorumlite``."""
 
     driver = "quorumlite"
     supports_statement_cache = True
@@ -42,41 +34,31 @@ class Dialect(SQLiteDialect_pysqlite):
     @classmethod
     def import_dbapi(cls) -> Any:
         """Return the module that connects."""
-        from . import dbapi2
-
         return dbapi2
 
     @classmethod
     def get_async_dialect_cls(cls, url: URL) -> Any:
         """Return the dialect that ``create_async_engine`` uses for the same URL."""
-        return url.set(drivername="sqlite+quorumlite_aio").get_dialect()
+        return AsyncDialect
 
     def create_connect_args(self, url: URL) -> Any:
         """Take the options of ``quorumlite.open`` out of the URL."""
-        if "secret" in url.query:
+        if secrets := ", ".join(url.query.keys() & {"secret", "accepted_secrets", "token"}):
             raise ConfigError(
-                "SQLAlchemy shows the options of a URL in logs: write the secret as its password, "
-                "sqlite+quorumlite://:secret@/directory"
+                f"SQLAlchemy shows the options of a URL in logs: pass {secrets} in connect_args. "
+                "The secret can also be the password: sqlite+quorumlite://:secret@/directory"
             )
-        for name in ("accepted_secrets", "token"):
-            if name in url.query:
-                raise ConfigError(
-                    f"SQLAlchemy shows the options of a URL in logs: pass {name} in connect_args"
-                )
-        ours = {
-            name: value for name, value in url.query.items() if name in OPTIONS | SESSION_OPTIONS
-        }
-        rest = url.difference_update_query(ours).query
-        unknown = sorted(set(rest) - _SQLITE3_OPTIONS)
-        if unknown:
-            raise ConfigError(f"the URL has an unknown option: {', '.join(unknown)}")
-        plain = URL.create(url.drivername, database=url.database, query=rest)
         if url.host or url.port or url.username:
             raise ConfigError("the URL must name a local directory, without a host or user")
+        theirs = {name: value for name, value in url.query.items() if name in _SQLITE3_OPTIONS}
+        plain = URL.create(url.drivername, database=url.database, query=theirs)
         arguments, options = super().create_connect_args(plain)
+        ours = url_options(
+            "quorumlite:?" + urlencode(url.difference_update_query(theirs).query, True)
+        )
+        del ours["dir"]
         secret = {} if url.password is None else {"secret": str(url.password)}
-        parsed = url_options(f"quorumlite:?{urlencode(ours, doseq=True)}")
-        return arguments, dict(options) | {name: parsed[name] for name in ours} | secret
+        return arguments, dict(options) | ours | secret
 
     def do_commit(self, dbapi_connection: Any) -> None:
         """Commit, or roll back if that fails.
@@ -86,11 +68,21 @@ class Dialect(SQLiteDialect_pysqlite):
         """
         try:
             dbapi_connection.commit()
-        except Error:
-            with suppress(Error):
+        except dbapi2.Error:
+            with suppress(dbapi2.Error):
                 dbapi_connection.rollback()
             raise
 
-    def on_connect(self) -> Callable[[Any], None]:
-        """Define no functions: `regexp` and `floor` are there, the same on all nodes."""
-        return lambda connection: None
+
+class AsyncDialect(Dialect, SQLiteDialect_aiosqlite):
+    """The dialect ``sqlite+quorumlite_aio``."""
+
+    driver = "quorumlite_aio"
+    supports_statement_cache = True
+
+    @classmethod
+    def import_dbapi(cls) -> Any:
+        """Return the module that connects."""
+        import aiosqlite  # noqa: F401  # Its absence would show as a missing attribute.
+
+        return AsyncAdapt_aiosqlite_dbapi(aio, dbapi2)

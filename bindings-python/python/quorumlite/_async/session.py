@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 @final
 class AsyncSession(Handle[NativeSession]):
-    """A SQLite-style connection, created by ``AsyncNode.session``.
+    """A SQLite connection of its own, created by ``AsyncNode.session``.
 
-    It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL. Outside a transaction, each
-    statement commits by itself. A transaction takes the cluster's write lock at its first write,
-    and other writers wait in order. ``BEGIN CONCURRENT`` is optimistic instead.
+    All of SQLite's SQL works, including BEGIN, COMMIT, savepoints, temporary tables and ATTACH.
+    Outside a transaction, each statement commits by itself. A transaction takes the write lock at
+    its first write, and other writers wait in order. ``BEGIN CONCURRENT`` is optimistic instead.
 
     ``last_insert_rowid()``, ``changes()`` and ``total_changes()`` are per session, also in SQL.
     Statements run one at a time. Cancelling a statement rolls the open transaction back, and the
@@ -39,15 +39,12 @@ class AsyncSession(Handle[NativeSession]):
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
             IntegrityError: The data violates a constraint.
-            ForbiddenError: The statement cannot be replicated.
             BusyError: The write lock was not free within ``PRAGMA busy_timeout`` (``SQLITE_BUSY``).
             ConflictError: Another write changed what the transaction read. Roll back and retry.
         """
         if IS_ASYNC:
-            start = self._native.execute
-        else:
-            start = self._native.execute_inline
-        return await run(start, sql, params)
+            return await run(self._native.execute, sql, params, False, quick=True)
+        return self._native.execute(sql, params, True).wait()
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, with one result each.

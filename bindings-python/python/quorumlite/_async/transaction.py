@@ -27,7 +27,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
     """An interactive transaction, created by ``AsyncNode.transaction``.
 
     It is optimistic by default. Statements run on a local snapshot taken at the first one, see
-    the transaction's own writes, and block no other writer. At commit, every node runs them again.
+    the transaction's own writes, and block no other writer. At commit, the leader runs them again.
     If any result differs, nothing is applied and ``ConflictError`` is raised; other writes that
     change no result are not conflicts. ``rows_affected`` and ``last_insert_rowid`` are compared
     only if read before the commit. After it, they hold the committed values.
@@ -54,9 +54,8 @@ class AsyncTransaction(Handle[NativeTransaction]):
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            ForbiddenError: The statement writes, or its result could differ between nodes.
+            ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
-            ConflictError: The transaction lost its snapshot, for example to a checkpoint.
         """
         return await run(self._native.query, sql, params, _BLOCKING, quick=True)
 
@@ -77,7 +76,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
             IntegrityError: The data violates a constraint.
-            ForbiddenError: The statement cannot be replicated.
+            ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
         return await run(self._native.execute, sql, params, _BLOCKING, quick=True)

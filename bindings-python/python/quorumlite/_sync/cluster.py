@@ -161,34 +161,3 @@ class ClusterMethods(Handle[NativeNode]):
             ConfigError: The values are invalid (``CONFIG_VOTERS``).
         """
         self._native.keep_voters(voters, replace_after, remove_after, timeout).wait()
-
-    def void_command(
-        self, index: int, *, force: bool = False, timeout: float | None = None
-    ) -> None:
-        """Make all nodes skip a log entry that none could apply, and wait until this node has.
-
-        Args:
-            index: The log index from ``status().halted``.
-            force: Ignore what the other members report as applied.
-            timeout: In seconds.
-
-        Raises:
-            ConfigError: A node has applied that entry, or none has halted at it (``CONFIG_VOID``).
-        """
-        self._native.admin("void_command", {"index": index, "force": force}, timeout).wait()
-
-    def retry_apply(self, *, timeout: float | None = None) -> None:
-        """Retry, on this node only, the command that halted it. ``timeout`` is in seconds.
-
-        Raises:
-            Error: The command stops the node again.
-        """
-        self._native.admin("retry_apply", {}, timeout).wait()
-
-    def reset_clock(self, *, timeout: float | None = None) -> None:
-        """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds.
-
-        Raises:
-            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
-        """
-        self._native.admin("reset_clock", {}, timeout).wait()

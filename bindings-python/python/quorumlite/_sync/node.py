@@ -95,7 +95,7 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
             IntegrityError: The data violates a constraint.
-            ForbiddenError: The statement cannot be replicated.
+            ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: A transaction held the write lock too long, or the statement exceeds 16 MiB.
             UnavailableError: There is no leader or no quorum.
             TimeoutError: The deadline passed. The error code says whether the write may still be
@@ -236,12 +236,10 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
         ``idle_timeout`` seconds without a fetch, 300 by default. Other arguments are as for
         ``query``.
 
-        Avoid long pauses: SQLite's write-ahead log grows while a stream is open, and a stream that
-        delays a checkpoint too long fails with ``BusyError``.
+        Avoid long pauses: SQLite's write-ahead log grows while a stream is open.
 
         Raises:
-            BusyError: Too many streams are open, or this one was idle or delayed a checkpoint for
-                too long.
+            BusyError: Too many streams are open, or this one was idle for too long.
             Error: As for ``query``.
 
         Examples:
@@ -467,7 +465,6 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
         Raises:
             ConfigError: The file exists without ``overwrite``, or cannot be created.
             UnavailableError: The disk is full or has failed (``BACKUP_FAILED``).
-            BusyError: Reads or writes prevented a snapshot (``BUSY_IMAGE``).
             CorruptionError: The local database is damaged.
 
         Examples:
@@ -481,8 +478,7 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
         """Replace the database on all nodes with the contents of a SQLite file.
 
-        The old contents stay readable and writable until the switch. A file that cannot be
-        replicated is refused before anything changes.
+        It is one transaction. Until it commits, readers see the old contents and writers wait.
 
         Args:
             path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
@@ -490,8 +486,6 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
 
         Raises:
             ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
-            BusyError: A node lacks the disk space, about four times the file size (``BUSY_DISK``).
-            ConflictError: Another file was loaded at the same time (``LOAD_SUPERSEDED``).
             Error: As for ``execute``.
 
         Examples:

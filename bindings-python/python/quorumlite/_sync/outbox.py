@@ -28,7 +28,7 @@ class Outbox(Handle[NativeNode]):
         """Add a write, and return its ID once it is on this node's disk. Needs no network.
 
         Raises:
-            ForbiddenError: The statement cannot be replicated.
+            ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             UnavailableError: The disk is full or has failed (``OUTBOX_STORAGE``).
 
         Examples:

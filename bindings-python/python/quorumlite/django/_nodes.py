@@ -15,7 +15,7 @@ from .._sync.node import Node
 _open: dict[tuple[int, str], Node] = {}
 
 
-def opened(name: str, options: dict[str, Any]) -> Node:
+def opened(name: str, **options: Any) -> Node:
     """Return the node of the directory `name`. The first call opens it with `options`."""
     key = os.getpid(), name
     node = _open.get(key)

@@ -7,17 +7,18 @@ import os
 import shutil
 import sys
 import tempfile
+from contextlib import closing
 from typing import Any
 
 from django.db.backends.base.base import BaseDatabaseWrapper  # type: ignore[import-untyped]
 from django.db.backends.sqlite3 import creation as sqlite3  # type: ignore[import-untyped]
 
-from .._node import open
-from ..dbapi2._database import OPTIONS
+from .. import dbapi2
+from .._driver import NODE_OPTIONS
 from . import _nodes
 
 # Options that would connect a test node to the application's cluster.
-_CLUSTER_OPTIONS = OPTIONS - {"check_interval", "consistency", "max_log_bytes", "socket"}
+_CLUSTER_OPTIONS = NODE_OPTIONS - {"check_interval", "max_log_bytes", "socket"}
 
 
 class DatabaseCreation(sqlite3.DatabaseCreation):
@@ -86,10 +87,9 @@ class DatabaseCreation(sqlite3.DatabaseCreation):
                 return
             self._remove(name)
         self.connection.ensure_connection()
-        dump = "".join(self.connection.connection.iterdump())
-        # Closed before the processes begin: one of them will open it.
-        with open(name) as node:
-            node.execute_script(dump)
+        # An exclusive node closes at once, so that a process which runs the tests can own it.
+        with closing(dbapi2.connect(name, exclusive=True)) as clone:
+            self.connection.connection.backup(clone)
 
     def setup_worker_connection(self, _worker_id: str) -> None:
         """Take a copy, in a process that runs tests."""

@@ -7,15 +7,14 @@ import os
 import unittest
 from typing import Any
 
-DATABASES: dict[str, dict[str, Any]] = {
-    "default": {"ENGINE": "quorumlite.django"},
-    "other": {"ENGINE": "quorumlite.django"},
+DATABASES = {
+    alias: {
+        "ENGINE": os.environ["SUITE_ENGINE"],
+        "NAME": f"{os.environ['SUITE_FILES']}/{alias}",
+        "TEST": {"NAME": f"{os.environ['SUITE_FILES']}/test_{alias}"},
+    }
+    for alias in ("default", "other")
 }
-if "SUITE_FILES" in os.environ:
-    DATABASES = {alias: {"ENGINE": "django.db.backends.sqlite3"} for alias in DATABASES}
-if folder := os.environ.get("SUITE_FILES") or os.environ.get("SUITE_OTHER_STORAGE"):
-    for alias, database in DATABASES.items():
-        database.update(NAME=f"{folder}/{alias}", TEST={"NAME": f"{folder}/test_{alias}"})
 SECRET_KEY = "none"
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
@@ -54,7 +53,9 @@ def __getattr__(name: str) -> Any:
             skipped = {_name(test) for test, _ in result.skipped}
             failed = {_name(test) for test, _ in result.failures + result.errors}
             failed |= {_name(test) for test in result.unexpectedSuccesses}
-            report = {"applicable": sorted(result.names - skipped), "failed": sorted(failed)}
+            report = dict.fromkeys(result.names - skipped, "passes") | dict.fromkeys(
+                failed, "fails"
+            )
             with open(os.environ["SUITE_REPORT"], "w") as file:
                 json.dump(report, file)
             return result

@@ -1,0 +1,145 @@
+"""Opens a node, and hands its database file over to ``sqlite3``."""
+
+from __future__ import annotations
+
+import _sqlite3
+import os
+import sqlite3
+from contextlib import closing, suppress
+from functools import cache
+from pathlib import Path
+from typing import Any, TypeAlias
+from urllib.parse import unquote, urlsplit
+
+from . import _quorumlite
+from ._async.node import AsyncNode
+from ._errors import ConfigError, Error, NotSupportedError, OperationalError
+from ._node import open, open_shared
+from ._sync.node import Node
+
+Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node | AsyncNode
+"""A directory, ``":memory:"``, a URL, or a node that is open."""
+
+NODE_OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout", "consistency"}
+"""The options that ``connect`` passes to ``open`` under the same name."""
+
+
+class _Share:
+    """Keeps a node open for one connection.
+
+    It is registered as a SQL function, which SQLite releases right after it has closed the file.
+    That works with any ``factory``, and also if a cursor outlives ``close()``.
+    """
+
+    def __init__(self, node: Node | AsyncNode, is_borrowed: bool) -> None:
+        self.node, self._is_borrowed = node, is_borrowed
+
+    def __call__(self) -> None:
+        pass
+
+    def __del__(self) -> None:
+        if not self._is_borrowed and not self.node._native.forked:
+            self.node._native.close().wait()
+
+
+def connect(
+    database: Database, arguments: dict[str, Any], options: dict[str, Any]
+) -> sqlite3.Connection:
+    """Implement ``dbapi2.connect``. ``arguments`` are for ``sqlite3``, and ``options`` are ours."""
+    query = ""
+    try:
+        if not isinstance(database, (Node, AsyncNode)):
+            database = os.fsdecode(database) or ":memory:"
+            if database.startswith("quorumlite:"):
+                options = url_options(database) | options
+                database = str(options.pop("dir"))
+            elif arguments["uri"] and database.startswith("file:"):
+                database, query = _split_uri(database)
+        consistency = options.pop("consistency", None)
+        _apply_mode(arguments, options)
+        share = _share(database, options)
+        path, pragma = _quorumlite.driver_file(share.node._native, consistency)
+    except ConfigError as error:
+        # Programs that were written for sqlite3 expect this class.
+        raise OperationalError(str(error), kind=error.kind, code=error.code) from None
+    _load_vfs()
+    connection: sqlite3.Connection
+    connection = sqlite3.connect(f"{Path(path).as_uri()}?{query}" if query else path, **arguments)
+    # Any other VFS ignores the PRAGMA, and would write without replication.
+    if not sqlite3.Cursor(connection).execute(pragma).fetchall():
+        connection.close()
+        raise _refused(
+            f"SQLite has opened {path!r} without Quorumlite: use a UTF-8 path and no vfs"
+        )
+    connection.create_function("quorumlite_node", 0, share)
+    return connection
+
+
+def url_options(url: str) -> dict[str, Any]:
+    """Return the options of ``connect`` that a ``quorumlite:`` URL has, and its ``dir``."""
+    base, _, query = url.partition("?")
+    pairs = [pair.partition("=") for pair in query.split("&")]
+    own = {name: text for name, _, text in pairs if name in ("consistency", "transaction_mode")}
+    rest = "&".join("".join(pair) for pair in pairs if pair[0] not in own)
+    return _quorumlite.parse_url(f"{base}?{rest}") | own
+
+
+def _split_uri(uri: str) -> tuple[str, str]:
+    """Return the directory of a ``file:`` URI, and its parameters for SQLite."""
+    if uri.startswith("file::memory:") or "mode=memory" in uri:
+        return uri, ""
+    parts = urlsplit(uri)
+    name = unquote(parts.path, errors="surrogateescape")
+    if {"mode=ro", "mode=rw"} & set(parts.query.split("&")) and not os.path.isdir(name):
+        raise _refused(f"unable to open database file: there is no directory {name}")
+    return name, parts.query
+
+
+def _apply_mode(arguments: dict[str, Any], options: dict[str, Any]) -> None:
+    mode = options.pop("transaction_mode", "deferred")
+    if mode not in ("deferred", "immediate") or {"idle_timeout", "total_timeout"} & options.keys():
+        raise _refused(
+            'sqlite3 has the transaction modes "deferred" and "immediate", and no idle_timeout or '
+            "total_timeout: use Node.session for the others"
+        )
+    if mode == "immediate" and arguments["isolation_level"] == "":
+        arguments["isolation_level"] = "IMMEDIATE"
+
+
+def _share(database: str | Node | AsyncNode, options: dict[str, Any]) -> _Share:
+    if isinstance(database, str):
+        timeout = options.pop("node_timeout", None)
+        return _Share(open_shared(database, timeout=timeout, **options), False)
+    if options:
+        raise TypeError(f"the node is already open: omit {', '.join(options)}")
+    return _Share(database, True)
+
+
+def _refused(message: str) -> OperationalError:
+    return OperationalError(message, kind="Config", code="CONFIG_DATABASES")
+
+
+@cache
+def _load_vfs() -> None:
+    """Make our VFS the default of the interpreter's SQLite. It passes other files on."""
+    if hasattr(sqlite3.Connection, "load_extension"):
+        with closing(sqlite3.connect(":memory:")) as connection:
+            connection.enable_load_extension(True)
+            connection.load_extension(_quorumlite.__file__)
+    elif not _quorumlite.register_vfs(getattr(_sqlite3, "__file__", "")):
+        raise NotSupportedError(
+            "this interpreter's SQLite cannot load extensions: use quorumlite.open, or a Python "
+            "that was built with --enable-loadable-sqlite-extensions",
+            kind="Config",
+            code="CONFIG_DATABASES",
+        )
+
+
+def _before_fork() -> None:
+    # The child of a node's owner can never own that node.
+    with suppress(Error):
+        _quorumlite.close_lingering().wait()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork)

@@ -1,3 +1,0 @@
-"""SQLAlchemy's own suite for dialects."""
-
-from sqlalchemy.testing.suite import *  # noqa: F403

@@ -1,0 +1,30 @@
+"""sqlite-vec is built into the native API."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from conftest import RunPython, check
+
+
+@pytest.mark.skipif(
+    not Path("/usr/share/i18n/locales/de_DE").exists(), reason="needs glibc's locale sources"
+)
+def test_vectors_ignore_the_locale(
+    tmp_path: Path, run_python: RunPython, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    subprocess.run(["localedef", "-i", "de_DE", "-f", "ISO-8859-1", tmp_path / "de"], check=True)
+    monkeypatch.setenv("LOCPATH", str(tmp_path))
+    script = """
+        import locale, quorumlite
+
+        with quorumlite.open("node") as node, node.session() as session:
+            locale.setlocale(locale.LC_NUMERIC, "de")
+            node.execute("CREATE VIRTUAL TABLE v USING vec0(e float[3], chunk_size=8)")
+            for writer in node, session:
+                writer.execute("INSERT INTO v(e) VALUES ('[1,2,0.5]')")
+            print(*node.query("SELECT DISTINCT vec_to_json(e) FROM v")[0], locale.str(0.5))
+    """
+    assert check(run_python(script)) == "[1.000000,2.000000,0.500000] 0,5\n"
