@@ -5,7 +5,7 @@ DRIVERS_POM := -f bindings-uniffi/pom.xml
 drivers-build: kotlin-build
 	$(MVN) $(DRIVERS_POM) compile
 
-# DRIVERS_TEST_FLAGS='-Dquorumlite.seeds=1000' compares more call sequences with sqlite-jdbc.
+# DRIVERS_TEST_FLAGS=-Dtest=ClusterTest selects a test.
 drivers-test: DRIVERS := jdbc
 kotlin-drivers-test: DRIVERS := room,sqldelight
 drivers-test kotlin-drivers-test: kotlin-build

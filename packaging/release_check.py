@@ -25,7 +25,6 @@ PLACES = {
     "bindings-node/package*.json": rf'"name": "quorumlite",\s*"version": "{VERSION}"',
     "bindings-uniffi/pom.xml": IN_MAVEN,
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
-    "bindings-uniffi/jdbc/src/**/QuorumliteDriver.java": f'VERSION = "{VERSION}"',
     "examples/kotlin/pom.xml": IN_MAVEN,
     "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
 }

@@ -11,15 +11,19 @@
   </parent>
   <artifactId>quorumlite-jdbc</artifactId>
   <name>quorumlite-jdbc</name>
-  <description>A JDBC driver for Quorumlite that behaves like sqlite-jdbc</description>
+  <description>Runs sqlite-jdbc on a Quorumlite node</description>
 
   <properties>
     <quorumlite.module>io.quorumlite.jdbc</quorumlite.module>
-    <!-- In UTC, the tests could not tell local times from universal ones. -->
-    <argLine>-Xmx256m -XX:TieredStopAtLevel=1 -Duser.timezone=America/New_York</argLine>
+    <argLine>-Xmx256m -XX:TieredStopAtLevel=1</argLine>
   </properties>
 
   <dependencies>
+    <dependency>
+      <groupId>org.xerial</groupId>
+      <artifactId>sqlite-jdbc</artifactId>
+      <version>3.55.0.0</version>
+    </dependency>
     <!-- For the classes that these two load as plugins. Applications do not inherit them. -->
     <dependency>
       <groupId>org.flywaydb</groupId>
@@ -32,12 +36,6 @@
       <artifactId>spring-context</artifactId>
       <version>7.1.1</version>
       <scope>provided</scope>
-    </dependency>
-    <dependency>
-      <groupId>org.xerial</groupId>
-      <artifactId>sqlite-jdbc</artifactId>
-      <version>3.55.0.0</version>
-      <scope>test</scope>
     </dependency>
   </dependencies>
 </project>

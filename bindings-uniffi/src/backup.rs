@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorumlite::host::absolute;
-use quorumlite::{Backup, BackupProgress, LoadOptions, Upload};
+use quorumlite::{Backup, BackupProgress, BackupSummary, LoadOptions, Upload};
 
 use crate::cancellation::Cancellation;
 use crate::node::NativeNode;
@@ -24,23 +24,6 @@ impl From<BackupFormat> for quorumlite::BackupFormat {
             BackupFormat::Sqlite => quorumlite::BackupFormat::Sqlite,
             BackupFormat::Sql => quorumlite::BackupFormat::Sql,
         }
-    }
-}
-
-/// The result of a backup or load.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
-pub struct BackupSummary {
-    /// The log index that the content corresponds to exactly.
-    pub index: u64,
-    /// The file size.
-    pub bytes: u64,
-    /// After a load: how the schema behaves differently here than with the defaults of SQLite.
-    pub warnings: Vec<String>,
-}
-
-impl From<quorumlite::BackupSummary> for BackupSummary {
-    fn from(s: quorumlite::BackupSummary) -> Self {
-        BackupSummary { index: s.index, bytes: s.bytes, warnings: s.warnings }
     }
 }
 
@@ -97,7 +80,7 @@ impl From<quorumlite::BackupStep> for BackupStep {
                 BackupStep::Progress { stage: stage.to_owned(), done, total }
             }
             quorumlite::BackupStep::Bytes(bytes) => BackupStep::Chunk { bytes },
-            quorumlite::BackupStep::Done(done) => BackupStep::Done { summary: done.into() },
+            quorumlite::BackupStep::Done(summary) => BackupStep::Done { summary },
         }
     }
 }
@@ -128,7 +111,7 @@ impl NativeNode {
     ) -> Result<Option<BackupSummary>> {
         let (node, path) = (self.node.clone(), absolute(path.into()));
         let work = async move { node.load(path, LoadOptions::default()).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
+        cancellation.run(cancellable(work)).await
     }
 
     /// Backs up to `path`, or else to chunks. The first `next_step` starts the backup.
@@ -173,7 +156,7 @@ impl NativeUpload {
     pub async fn finish(&self, cancellation: Arc<Cancellation>) -> Result<Option<BackupSummary>> {
         let upload = self.upload.clone();
         let work = async move { upload.finish(LoadOptions::default()).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
+        cancellation.run(cancellable(work)).await
     }
 
     /// Discards the upload. Idempotent.

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use quorumlite::ChangeOp;
+
 use crate::value::Value;
 
 /// The changes of one transaction, or a chunk of a large one.
@@ -17,7 +19,7 @@ pub struct Commit {
     pub last: bool,
     /// Whether this content existed when the feed was created.
     pub snapshot: bool,
-    /// The changes in the order of execution.
+    /// The net changes, in an order in which they can be replayed.
     pub changes: Vec<Change>,
 }
 
@@ -55,13 +57,7 @@ pub struct Change {
 impl From<quorumlite::Change> for Change {
     fn from(change: quorumlite::Change) -> Self {
         Change {
-            op: match change.op {
-                quorumlite::ChangeOp::Insert => ChangeOp::Insert,
-                quorumlite::ChangeOp::Update => ChangeOp::Update,
-                quorumlite::ChangeOp::Delete => ChangeOp::Delete,
-                quorumlite::ChangeOp::Schema => ChangeOp::Schema,
-                quorumlite::ChangeOp::Reset => ChangeOp::Reset,
-            },
+            op: change.op,
             table: change.table.to_string(),
             columns: change.columns.to_vec(),
             before: change.before.map(|row| row.into_iter().map(Into::into).collect()),
@@ -72,19 +68,4 @@ impl From<quorumlite::Change> for Change {
             sql: change.sql,
         }
     }
-}
-
-/// The kind of a [`Change`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
-pub enum ChangeOp {
-    /// A row was inserted.
-    Insert,
-    /// A row was updated.
-    Update,
-    /// A row was deleted.
-    Delete,
-    /// The schema changed.
-    Schema,
-    /// Rows changed that cannot be reported.
-    Reset,
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorumlite::driver::{self, SharedNode};
-use quorumlite::{ConnectionSetting, Error, Node, SessionOptions};
+use quorumlite::{Cancel, ConnectionSetting, Consistency, Error, Node, Session, SessionOptions};
 
-use crate::direct::{Connection, Registration, Target};
+use crate::direct::{Registration, Target};
 use crate::node::{NativeNode, install_http};
 use crate::operation::{Result, detachable};
 use crate::runtime::{is_exiting, runtime};
@@ -16,10 +16,22 @@ use crate::runtime::{is_exiting, runtime};
 /// rolls back any open transaction and releases the node.
 #[derive(uniffi::Object)]
 pub struct NativeConnection {
-    connection: Arc<Connection>,
+    node: Node,
+    session: Session,
+    consistency: Option<Consistency>,
+    closed: Cancel,
     registration: Registration,
     /// `None` on the application's own node, and after closing.
     share: Mutex<Option<SharedNode>>,
+}
+
+/// How another copy of SQLite opens the node's database.
+#[derive(uniffi::Record)]
+pub struct DatabaseFile {
+    /// The file.
+    pub path: String,
+    /// The statement to run first.
+    pub pragma: String,
 }
 
 /// Connects to the node of a directory or `quorumlite:` URL, and opens it if necessary. Blocks.
@@ -58,7 +70,10 @@ impl NativeConnection {
     ) -> Result<Arc<Self>> {
         options.consistency.get_or_insert_with(|| driver::default_consistency(&node));
         Ok(Arc::new(NativeConnection {
-            connection: Arc::new(Connection::new(runtime()?, node, options)?),
+            consistency: options.consistency,
+            session: node.session(options)?,
+            node,
+            closed: Cancel::new(),
             registration: Registration::default(),
             share: Mutex::new(share),
         }))
@@ -69,24 +84,26 @@ impl NativeConnection {
 impl NativeConnection {
     /// The key for direct calls.
     pub fn direct_key(&self) -> u64 {
-        self.registration.key(Target::Connection(self.connection.clone()))
+        self.registration.key(Target::Connection(self.session.clone(), self.closed.clone()))
     }
 
     /// A handle that cannot close the node.
     pub fn node(&self) -> Arc<NativeNode> {
-        NativeNode::borrowed(self.connection.node.clone())
+        NativeNode::borrowed(self.node.clone())
     }
 
-    /// Cancels the running call, unless it may commit.
-    pub fn interrupt(&self) {
-        self.connection.interrupt();
+    /// The database's file, with this connection's consistency level.
+    pub fn file(&self) -> Result<DatabaseFile> {
+        let driver::File { path, pragma } = driver::file(&self.node, self.consistency, None)?;
+        Ok(DatabaseFile { path: path.to_string_lossy().into_owned(), pragma })
     }
 
     /// Rolls back and releases the node. Blocks. (UniFFI reserves the name `close`.)
     pub fn end(&self) -> Result<()> {
-        let (connection, share) = (self.connection.clone(), self.share.lock().take());
+        self.closed.cancel();
+        let share = self.share.lock().take();
         runtime()?.block_on(async move {
-            connection.close().await;
+            self.session.close().await;
             if let Some(closing) = share.and_then(SharedNode::release) {
                 closing.await?;
             }

@@ -81,7 +81,7 @@ native_error! {
     Corruption,
     /// The node was closed.
     Closed,
-    /// The statement cannot be replicated, or the peer is not authorized.
+    /// The statement is not allowed here, or the peer is not authorized.
     Forbidden,
 }
 

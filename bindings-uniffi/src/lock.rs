@@ -2,33 +2,18 @@
 
 use std::sync::Arc;
 
-use quorumlite::{Lock, LockOptions};
+use quorumlite::{Lock, LockHolder, LockOptions};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 
-/// The holder of a lock.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
-pub struct LockHolder {
-    /// The node that acquired the lock.
-    pub node_id: String,
-    /// Its fencing token.
-    pub token: u64,
-}
-
 /// The observed state of a lock.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct LockState {
     /// `None` if the lock is free.
     pub holder: Option<LockHolder>,
-}
-
-impl From<Option<quorumlite::LockHolder>> for LockState {
-    fn from(holder: Option<quorumlite::LockHolder>) -> Self {
-        LockState { holder: holder.map(|h| LockHolder { node_id: h.node_id, token: h.token }) }
-    }
 }
 
 /// The result of trying to acquire a lock.
@@ -63,7 +48,7 @@ impl NativeNode {
     /// The holder of a lock.
     pub async fn lock_holder(&self, name: String) -> Result<LockState> {
         let node = self.node.clone();
-        cancellable(async move { node.lock_holder(&name).await }).await.map(Into::into)
+        Ok(LockState { holder: cancellable(async move { node.lock_holder(&name).await }).await? })
     }
 
     /// Waits until the holder's token differs from `known`, and returns the new state.
@@ -75,7 +60,7 @@ impl NativeNode {
     ) -> Result<Option<LockState>> {
         let node = self.node.clone();
         let work = async move { node.next_lock_holder(&name, known).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(|holder| LockState { holder }))
     }
 }
 

@@ -230,18 +230,6 @@ impl NativeNode {
         detachable(async move { node.keep_voters(policy, timeout).await }).await
     }
 
-    /// Voids, on all nodes, the commands at a log index that no node could apply.
-    pub async fn void_command(&self, index: u64, force: bool, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.void_command(index, force, timeout).await }).await
-    }
-
-    /// Retries the command at which this node halted. Affects only this node.
-    pub async fn retry_apply(&self, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.retry_apply(timeout).await }).await
-    }
-
     /// Resets command timestamps to the leader's clock if they have run ahead.
     pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);

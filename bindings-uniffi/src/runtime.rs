@@ -81,9 +81,3 @@ pub fn close_all(seconds: f64) -> bool {
     // Nothing is ever sent: it ends when the last node has dropped its sender.
     all_done.recv_timeout(timeout) == Err(mpsc::RecvTimeoutError::Disconnected)
 }
-
-/// The fingerprint and the engine ID, by which packaging compares builds without opening a node.
-#[uniffi::export]
-pub fn build_fingerprint() -> String {
-    format!("{}-{:016x}", quorumlite_sqlite::fingerprint(), quorumlite_sqlite::engine().id)
-}

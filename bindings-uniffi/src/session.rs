@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumlite::Session;
+use quorumlite::{ScriptSummary, Session, StatementInfo, TransactionMode};
 
 use crate::cancellation::Cancellation;
 use crate::config::{seconds, write_options};
@@ -10,8 +10,6 @@ use crate::direct::{Registration, Target};
 use crate::generated::Consistency;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable, inline};
-use crate::statement_info::StatementInfo;
-use crate::transaction::TransactionMode;
 use crate::transaction_result::NativeTransactionResult;
 use crate::value::Statement;
 
@@ -50,7 +48,7 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
             total_timeout: seconds("total_timeout", o.total_timeout)?
                 .unwrap_or(default.total_timeout),
             after: o.after,
-            transaction_mode: o.transaction_mode.map_or(default.transaction_mode, Into::into),
+            transaction_mode: o.transaction_mode.unwrap_or(default.transaction_mode),
             ..default
         })
     }
@@ -116,7 +114,7 @@ impl NativeSession {
     ) -> Result<Option<StatementInfo>> {
         let session = self.session.clone();
         let work = async move { session.describe(sql).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
+        cancellation.run(cancellable(work)).await
     }
 
     /// Whether a transaction is open.
@@ -155,30 +153,6 @@ impl NativeSession {
     }
 }
 
-/// The result of a script.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
-pub struct ScriptSummary {
-    /// The statements that were run.
-    pub statements: u64,
-    /// The rows that they inserted, updated or deleted.
-    pub rows_affected: u64,
-    /// The log index of the last write.
-    pub index: u64,
-    /// The number of writes: one per transaction, unless it had to be split.
-    pub commands: u64,
-}
-
-impl From<quorumlite::ScriptSummary> for ScriptSummary {
-    fn from(s: quorumlite::ScriptSummary) -> Self {
-        ScriptSummary {
-            statements: s.statements,
-            rows_affected: s.rows_affected,
-            index: s.index,
-            commands: s.commands,
-        }
-    }
-}
-
 #[uniffi::export]
 impl NativeNode {
     /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements.
@@ -194,7 +168,7 @@ impl NativeNode {
         timeout: Option<f64>,
     ) -> Result<ScriptSummary> {
         let (node, options) = (self.node.clone(), write_options(timeout, None)?);
-        detachable(async move { node.execute_script(script, options).await }).await.map(Into::into)
+        detachable(async move { node.execute_script(script, options).await }).await
     }
 
     /// Runs an SQL script from a file.
@@ -205,6 +179,6 @@ impl NativeNode {
     ) -> Result<ScriptSummary> {
         let (node, options) = (self.node.clone(), write_options(timeout, None)?);
         let work = async move { node.execute_script_file(path, options).await };
-        detachable(work).await.map(Into::into)
+        detachable(work).await
     }
 }

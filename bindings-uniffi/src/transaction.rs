@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorumlite::{Attempts, Transaction};
+use quorumlite::{Attempts, Transaction, TransactionMode};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
@@ -15,27 +15,6 @@ use crate::rows::Rows;
 use crate::stream::NativeStream;
 use crate::transaction_result::NativeTransactionResult;
 use crate::value::Statement;
-
-/// How a transaction handles concurrent writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
-pub enum TransactionMode {
-    /// Blocks no one. The commit fails if a concurrent write changed what was read.
-    Optimistic,
-    /// Takes the write lock before the first statement. Other writers wait until it ends.
-    Immediate,
-    /// Takes the write lock at the first write, which fails if earlier reads have changed.
-    Deferred,
-}
-
-impl From<TransactionMode> for quorumlite::TransactionMode {
-    fn from(mode: TransactionMode) -> Self {
-        match mode {
-            TransactionMode::Optimistic => Self::Optimistic,
-            TransactionMode::Immediate => Self::Immediate,
-            TransactionMode::Deferred => Self::Deferred,
-        }
-    }
-}
 
 /// The options of `attempts`. Durations are in seconds.
 #[derive(Debug, Clone, Default, uniffi::Record)]
@@ -73,7 +52,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
         let default = quorumlite::TransactionOptions::default();
         Ok(quorumlite::TransactionOptions {
             retries: o.retries.unwrap_or(default.retries),
-            mode: o.mode.map_or(default.mode, Into::into),
+            mode: o.mode.unwrap_or(default.mode),
             read_only: o.read_only,
             consistency: o.consistency.map(Into::into),
             timeout: seconds("timeout", o.timeout)?,

@@ -4,11 +4,13 @@
 
 use std::sync::Arc;
 
+use quorumlite::StatementInfo;
+
+use super::blocking::NativeCursor;
 use crate::read_options::ReadOptions;
 use crate::rows::Rows;
-use crate::statement_info::StatementInfo;
 use crate::transaction_result::NativeTransactionResult;
-use crate::value::{ExecuteResult, Params, Statement, Value};
+use crate::value::{ExecuteResult, Statement};
 
 /// A direct call.
 #[derive(uniffi::Enum)]
@@ -25,10 +27,10 @@ pub enum DirectRequest {
     TakeCompleted,
     /// Reads a counter of a session or connection: `Counted`.
     Count { counter: SessionCounter },
-    /// Splits a script into statements: `Texts`.
-    Split { script: String },
-    /// Runs a call of a connection on this thread.
-    Block { call: BlockingCall, timeout: Option<f64> },
+    /// Runs any statement of a connection, and blocks: `Batch`.
+    Execute { statement: Statement },
+    /// Compiles a statement of a connection, and blocks: `Described`.
+    Describe { sql: String },
 }
 
 /// A call that may suspend.
@@ -42,25 +44,6 @@ pub enum AsyncCall {
     Execute { statement: Statement },
     /// On a transaction: `Done`.
     CommitTransaction,
-}
-
-/// A call of a blocking connection.
-#[derive(uniffi::Enum)]
-pub enum BlockingCall {
-    /// Runs any statement: `Batch`.
-    Execute { statement: Statement },
-    /// Runs a statement for each parameter set: `Counted`.
-    ExecuteMany { sql: String, rows: Vec<Params> },
-    /// As `ExecuteMany`: `Counts`.
-    ExecuteEach { sql: String, rows: Vec<Params> },
-    /// Compiles a statement: `Described`.
-    Describe { sql: String },
-    /// Continues a result: `Batch`.
-    Fetch { cursor: u64 },
-    /// Discards the rest of a result: `Done`.
-    CloseCursor { cursor: u64 },
-    /// Casts a value to INTEGER, REAL and TEXT: `Queried`.
-    Cast { value: Value },
 }
 
 /// A part of a session's state. Each is read separately, because reading one can cause a conflict.
@@ -93,23 +76,16 @@ pub enum DirectReply {
     Provisional {
         result: Arc<NativeTransactionResult>,
     },
-    /// A part of a result. `cursor` is 0 in the last part.
+    /// The first part of a result.
     Batch {
         rows: Rows,
-        cursor: u64,
+        rest: Option<Arc<NativeCursor>>,
         rows_affected: u64,
-        in_transaction: bool,
     },
     Described {
         info: StatementInfo,
     },
     Counted {
         count: i64,
-    },
-    Counts {
-        counts: Vec<i64>,
-    },
-    Texts {
-        texts: Vec<String>,
     },
 }

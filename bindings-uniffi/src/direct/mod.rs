@@ -2,9 +2,8 @@
 //! microseconds and an asynchronous method needs about ten calls. Here, one JNI call carries one
 //! buffer each way, and UniFFI still generates the code that reads and writes the buffers.
 
-mod connection;
+mod blocking;
 mod jni;
-mod limits;
 mod messages;
 mod pending;
 mod targets;
@@ -12,16 +11,17 @@ mod targets;
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
-pub(crate) use connection::Connection;
-pub use messages::{AsyncCall, BlockingCall, DirectReply, DirectRequest, SessionCounter};
-use quorumlite::{Statement, TransactionResult, driver};
+pub use blocking::NativeCursor;
+pub use messages::{AsyncCall, DirectReply, DirectRequest, SessionCounter};
+use quorumlite::{Session, Statement, TransactionResult};
 pub(crate) use targets::{Registration, Target};
 use uniffi::{Lift, Lower};
 
 use crate::UniFfiTag;
-use crate::config::{seconds, write_options};
+use crate::config::write_options;
 use crate::error::NativeError;
 use crate::operation::Result;
+use crate::runtime::runtime;
 use crate::transaction_result::NativeTransactionResult;
 
 /// Answers a serialized [`DirectRequest`] for the target `key`. The answer is 0 and a
@@ -63,13 +63,19 @@ fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
             pending::cancel(id);
             Ok(DirectReply::Done)
         }
-        DirectRequest::Count { counter } => count(&*Target::find(key)?, counter),
-        DirectRequest::Split { script } => Ok(DirectReply::Texts {
-            texts: driver::split_script(&script).map(Into::into).collect(),
-        }),
-        DirectRequest::Block { call, timeout } => match &*Target::find(key)? {
-            Target::Connection(connection) => {
-                Ok(connection.run(call, seconds("timeout", timeout)?)?)
+        DirectRequest::Count { counter } => match &*Target::find(key)? {
+            Target::Session(session) | Target::Connection(session, _) => {
+                Ok(count(session, counter))
+            }
+            _ => Err(NativeError::invalid_request()),
+        },
+        DirectRequest::Execute { statement } => match &*Target::find(key)? {
+            Target::Connection(session, closed) => blocking::execute(session, closed, statement),
+            _ => Err(NativeError::invalid_request()),
+        },
+        DirectRequest::Describe { sql } => match &*Target::find(key)? {
+            Target::Connection(session, _) => {
+                Ok(DirectReply::Described { info: runtime()?.block_on(session.describe(sql))? })
             }
             _ => Err(NativeError::invalid_request()),
         },
@@ -109,19 +115,14 @@ async fn run(target: Arc<Target>, call: AsyncCall) -> Result<DirectReply> {
     })
 }
 
-fn count(target: &Target, counter: SessionCounter) -> Result<DirectReply> {
-    let session = match target {
-        Target::Session(session) => session,
-        Target::Connection(connection) => &connection.session,
-        _ => return Err(NativeError::invalid_request()),
-    };
+fn count(session: &Session, counter: SessionCounter) -> DirectReply {
     let count = match counter {
         SessionCounter::InTransaction => session.in_transaction().into(),
         SessionCounter::Changes => session.changes().cast_signed(),
         SessionCounter::TotalChanges => session.total_changes().cast_signed(),
         SessionCounter::LastInsertRowid => session.last_insert_rowid(),
     };
-    Ok(DirectReply::Counted { count })
+    DirectReply::Counted { count }
 }
 
 fn queried(rows: quorumlite::Rows) -> DirectReply {

@@ -6,9 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
-use quorumlite::{Error, Node, Result, Session, Transaction};
-
-use super::connection::Connection;
+use quorumlite::{Cancel, Error, Node, Result, Session, Transaction};
 
 static TARGETS: RwLock<BTreeMap<u64, Arc<Target>>> = RwLock::new(BTreeMap::new());
 static NEXT_KEY: AtomicU64 = AtomicU64::new(1);
@@ -17,7 +15,8 @@ pub(crate) enum Target {
     Node(Node),
     Session(Session),
     Transaction(Transaction),
-    Connection(Arc<Connection>),
+    /// With a signal that it is closed.
+    Connection(Session, Cancel),
 }
 
 impl Target {

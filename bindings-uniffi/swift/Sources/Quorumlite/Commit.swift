@@ -13,7 +13,7 @@ public struct Commit: Sendable, Hashable {
     public let last: Bool
     /// Whether these are the schema and rows that existed when the feed was created.
     public let snapshot: Bool
-    /// The changes in the order of execution.
+    /// The net changes, in an order in which they can be replayed.
     public let changes: [Change]
 }
 
@@ -41,7 +41,7 @@ public struct Change: Sendable, Hashable {
 public enum ChangeOp: String, Sendable, Hashable, CaseIterable {
     /// A row was inserted.
     case insert
-    /// A row was updated, possibly to the same values.
+    /// A row was updated.
     case update
     /// A row was deleted.
     case delete

@@ -54,11 +54,7 @@ public final class Feed: Sendable {
     ///   - `conflict` if this consumer is a standby (`CONFLICT_FEED`).
     ///   - `closed` if this consumer is closed.
     public func ackStatement(_ position: UInt64) throws -> String {
-        do {
-            return try native.ackStatement(position: position)
-        } catch {
-            throw QuorumliteError(any: error)
-        }
+        try mapErrors { try native.ackStatement(position: position) }
     }
 
     /// Whether this consumer is closed.

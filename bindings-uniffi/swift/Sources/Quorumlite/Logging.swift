@@ -25,11 +25,8 @@ public struct LogRecord: Sendable, Hashable {
 public func startLogging(
     _ level: LogLevel, _ callback: @escaping @Sendable (LogRecord) -> Void = { _ in }
 ) throws {
-    do {
-        try QuorumliteFFI.startLogging(level: level.rawValue, sink: Sink(callback: callback))
-    } catch {
-        throw QuorumliteError(any: error)
-    }
+    let sink = Sink(callback: callback)
+    try mapErrors { try QuorumliteFFI.startLogging(level: level.rawValue, sink: sink) }
 }
 
 private final class Sink: LogSink, Sendable {

@@ -5,7 +5,7 @@ internal import QuorumliteFFI
 /// the directory open, this returns another handle on the same node. On iOS, only one process can
 /// have it open.
 ///
-/// The database file is locked against other SQLite libraries (GRDB, Core Data): query the node.
+/// Other SQLite libraries (GRDB, Core Data) can read its file `main.db`, but not write it.
 /// Cancellation closes the partly opened node in the background.
 ///
 /// ```swift
@@ -86,7 +86,7 @@ public final class Node: Sendable {
     /// - Throws: `QuorumliteError`:
     ///   - `sql` if the SQL or its parameters are invalid.
     ///   - `constraint` if the data violates a constraint.
-    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `forbidden` if the statement needs a session, as BEGIN and ATTACH do.
     ///   - `busy` if a transaction held the write lock too long, or the statement exceeds 16 MiB.
     ///   - `unavailable` if there is no leader or no quorum.
     ///   - `timeout` if the deadline passed. The error code says whether the write may still be
@@ -341,11 +341,7 @@ public final class Node: Sendable {
     }
 
     private func attempts(_ options: TransactionOptions) throws -> NativeAttempts {
-        do {
-            return try native.attempts(options: options)
-        } catch {
-            throw QuorumliteError(any: error)
-        }
+        try mapErrors { try native.attempts(options: options) }
     }
 
     /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers
@@ -395,11 +391,7 @@ public final class Node: Sendable {
     }
 
     private func session(_ options: SessionOptions) throws -> Session {
-        do {
-            return Session(try native.session(options: options))
-        } catch {
-            throw QuorumliteError(any: error)
-        }
+        try mapErrors { Session(try native.session(options: options)) }
     }
 
     /// Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
@@ -495,7 +487,7 @@ public final class Node: Sendable {
     }
 
     /// Replaces the database on all nodes with the content of any SQLite file. Reads and writes use
-    /// the old content until the switch. A file that cannot be replicated is rejected beforehand.
+    /// the old content until the switch.
     ///
     /// ```swift
     /// try await node.load("backup.db")
@@ -534,11 +526,7 @@ public final class Node: Sendable {
     /// print(try node.status().leaderId ?? "no leader")
     /// ```
     public func status() throws -> Status {
-        do {
-            return Status(try native.status())
-        } catch {
-            throw QuorumliteError(any: error)
-        }
+        try mapErrors { Status(try native.status()) }
     }
 
     /// Streams leader changes, membership changes and failures until the node closes, starting with
@@ -550,20 +538,12 @@ public final class Node: Sendable {
     /// }
     /// ```
     public func events() throws -> EventStream {
-        do {
-            return EventStream(native: try native.events())
-        } catch {
-            throw QuorumliteError(any: error)
-        }
+        try mapErrors { EventStream(native: try native.events()) }
     }
 
     /// This node's metrics in Prometheus's text format; never waits.
     public func metricsText() throws -> String {
-        do {
-            return try native.metricsText()
-        } catch {
-            throw QuorumliteError(any: error)
-        }
+        try mapErrors { try native.metricsText() }
     }
 
     /// Lists the cluster's members and checks whether each is reachable.
@@ -668,26 +648,6 @@ public final class Node: Sendable {
                 voters: voters, replaceAfter: replaceAfter, removeAfter: removeAfter,
                 timeout: timeout)
         }
-    }
-
-    /// Voids, on all nodes, the commands at the log index in `Status.halted`, and returns once this
-    /// node is past it. `force` ignores what the other members report as applied.
-    ///
-    /// - Throws: `config` if a node has applied that entry, or none has halted at it
-    ///   (`CONFIG_VOID`).
-    public func voidCommand(
-        _ index: UInt64, force: Bool = false, timeout: TimeInterval? = nil
-    ) async throws {
-        try await detachable { [native] in
-            try await native.voidCommand(index: index, force: force, timeout: timeout)
-        }
-    }
-
-    /// Retries the command at which this node halted. Affects only this node.
-    ///
-    /// - Throws: `QuorumliteError` if the command stops the node again.
-    public func retryApply(timeout: TimeInterval? = nil) async throws {
-        try await detachable { [native] in try await native.retryApply(timeout: timeout) }
     }
 
     /// Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead.

@@ -52,6 +52,15 @@ func cancellable<T: Sendable>(
     return outcome
 }
 
+/// Like `detachable`, for synchronous calls.
+func mapErrors<T>(_ call: () throws -> T) throws -> T {
+    do {
+        return try call()
+    } catch {
+        throw QuorumliteError(any: error)
+    }
+}
+
 /// A continuation that is resumed once, by the outcome or by the cancellation, whichever is first.
 private final class OnceContinuation<T: Sendable>: @unchecked Sendable {
     private enum State {

@@ -21,7 +21,7 @@ public struct Outbox: Sendable {
     /// ```
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `forbidden` if the statement needs a session, as BEGIN and ATTACH do.
     ///   - `unavailable` if the disk is full or has failed (`OUTBOX_STORAGE`).
     @discardableResult
     public func add(_ sql: String, _ params: Params = []) async throws -> UInt64 {

@@ -21,7 +21,7 @@ public enum QuorumliteError: Error, Sendable, Hashable {
     case corruption(Details)
     /// The node was closed.
     case closed(Details)
-    /// The statement cannot be replicated, or the peer is not authorized.
+    /// The statement is not allowed here, or the peer is not authorized.
     case forbidden(Details)
     /// A bug in Quorumlite.
     case `internal`(Details)

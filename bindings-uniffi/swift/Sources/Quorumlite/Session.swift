@@ -1,15 +1,15 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A SQLite-style connection, created by `Node.session`.
+/// A SQLite connection of its own, from `Node.session`: BEGIN, PRAGMAs, temporary tables and ATTACH
+/// work.
 ///
-/// It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. A
-/// transaction takes the cluster-wide write lock at its first write or at BEGIN IMMEDIATE. Other
+/// A transaction takes the database's write lock at its first write or at BEGIN IMMEDIATE. Other
 /// writers wait in order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT
-/// is optimistic. After a conflict, roll back and retry from BEGIN.
+/// is optimistic, as are all transactions of a device with a token. After a conflict, roll back and
+/// retry from BEGIN.
 ///
-/// `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run one at
-/// a time. Cancelling one, or releasing the session, rolls back the open transaction.
+/// Statements run one at a time. Cancelling one, or releasing the session, rolls back.
 public final class Session: Sendable {
     private let native: NativeSession
 
@@ -23,7 +23,7 @@ public final class Session: Sendable {
     /// - Throws: `QuorumliteError`:
     ///   - `sql` if the SQL or its parameters are invalid.
     ///   - `constraint` if the data violates a constraint.
-    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `forbidden` if the device's token does not allow the statement.
     ///   - `busy` if the write lock was not free within `PRAGMA busy_timeout` (`SQLITE_BUSY`).
     ///   - `conflict` if another write changed what the transaction read. Roll back and retry.
     @discardableResult

@@ -29,9 +29,8 @@ public final class Transaction: Sendable {
     ///
     /// - Throws: `QuorumliteError`:
     ///   - `sql` if the SQL or its parameters are invalid.
-    ///   - `forbidden` if the statement writes, or its result could differ between nodes.
+    ///   - `forbidden` if the statement writes.
     ///   - `busy` if the transaction exceeded its idle or total timeout.
-    ///   - `conflict` if the transaction lost its snapshot, for example to a checkpoint.
     public func query(_ sql: String, _ params: Params = []) async throws -> Rows {
         let statement = Statement(sql, params)
         return Rows(
@@ -55,7 +54,7 @@ public final class Transaction: Sendable {
     /// - Throws: `QuorumliteError`:
     ///   - `sql` if the SQL or its parameters are invalid.
     ///   - `constraint` if the data violates a constraint.
-    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `forbidden` if the statement needs a session, as BEGIN and ATTACH do.
     ///   - `busy` if the write lock was not free in time, or the transaction took too long.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {

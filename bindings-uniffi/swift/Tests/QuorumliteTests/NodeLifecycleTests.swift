@@ -1,7 +1,5 @@
 import XCTest
 
-import func QuorumliteFFI.buildFingerprint
-
 @testable import Quorumlite
 
 #if os(iOS)
@@ -79,13 +77,6 @@ final class NodeLifecycleTests: NodeTestCase {
                     XCTAssertEqual(try node.status().suspended, isSuspended)
                 }
             }.value
-        }
-
-        /// The release workflow passes the fingerprint of its Linux build.
-        func testFingerprintEqualsThatOfServers() throws {
-            let expected = ProcessInfo.processInfo.environment["SERVER_FINGERPRINT"]
-            try XCTSkipIf(expected == nil)
-            XCTAssertEqual(buildFingerprint(), expected)
         }
     #endif
 }

@@ -10,7 +10,7 @@ import java.time.Instant
  * @property time the commit time by the leader's clock.
  * @property last false if more chunks of this transaction follow.
  * @property snapshot whether these are the schema and rows that existed when the feed was created.
- * @property changes the changes in the order of execution.
+ * @property changes the net changes, in an order in which they can be replayed.
  */
 public data class Commit(
     val position: Long,
@@ -49,7 +49,7 @@ public enum class ChangeOp {
     /** A row was inserted. */
     INSERT,
 
-    /** A row was updated, possibly to the same values. */
+    /** A row was updated. */
     UPDATE,
 
     /** A row was deleted. */

@@ -6,6 +6,7 @@ import com.sun.jna.Native
 import com.sun.jna.Platform
 import io.quorumlite.ffi.uniffiEnsureInitialized
 import java.io.File
+import java.io.FileInputStream
 import java.io.IOException
 
 /** The system property that overrides the jar's library. */
@@ -13,6 +14,16 @@ private const val LIBRARY_PROPERTY = "quorumlite.library"
 
 /** The system property from which the generated code reads the library path. */
 private const val UNIFFI_LIBRARY_PROPERTY = "uniffi.component.quorumlite_uniffi.libraryOverride"
+
+/**
+ * The name under which SQLite finds the library that is loaded. Another copy would not have this process's nodes.
+ * Android finds it by its file name.
+ */
+internal var extensionPath = "libquorumlite_uniffi.so"
+    private set
+
+/** Never closed: [extensionPath] may name its descriptor. */
+private var openLibrary: FileInputStream? = null
 
 private val GLIBC = Regex("""/libc(\.so\.6|-2\.[0-9]+\.so)( \(deleted\))?$""", RegexOption.MULTILINE)
 
@@ -71,6 +82,11 @@ private fun loadFromJar(resource: String) {
     val file = withHint("A native library", hint) { Native.extractFromResourcePath(resource, loader) }
     try {
         load(file, hint)
+        // Other systems find a loaded library by its path even after it is deleted. musl opens the file first.
+        if ("-musl/" in resource) {
+            openLibrary = FileInputStream(file)
+            File("/proc/self/fd").listFiles()?.find { it.canonicalPath == extensionPath }?.let { extensionPath = it.path }
+        }
     } finally {
         // Delete now, as a killed process cannot. Windows cannot delete a loaded library: the
         // marker file makes JNA delete it at a later start.
@@ -79,12 +95,13 @@ private fun loadFromJar(resource: String) {
 }
 
 private fun load(file: File, hint: String) {
-    System.setProperty(UNIFFI_LIBRARY_PROPERTY, file.absolutePath)
+    extensionPath = file.canonicalPath
+    System.setProperty(UNIFFI_LIBRARY_PROPERTY, extensionPath)
     try {
         withHint("Quorumlite's native library $file", hint) {
             uniffiEnsureInitialized()
             // The same file is mapped only once, so JNA and JNI share the library's state.
-            System.load(file.absolutePath)
+            System.load(extensionPath)
         }
     } finally {
         System.clearProperty(UNIFFI_LIBRARY_PROPERTY)

@@ -34,6 +34,9 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return native
     }
 
+    /** [work] runs later, on another thread, so it must not read arguments that the caller can change. */
+    private suspend fun <T> call(work: suspend (NativeNode) -> T): T = open().let { detachable { work(it) } }
+
     /**
      * Runs one write on the cluster and returns when it is committed. Any node accepts writes. A write is
      * retried across leader changes and applied at most once.
@@ -46,7 +49,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *   same key within a day, it gets the first result. A failed write does not use up its key.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Constraint if the data violates a constraint.
-     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Forbidden if the statement needs a [session], as BEGIN and ATTACH do.
      * @throws QuorumliteException.Busy if a transaction held the write lock too long, or the statement exceeds 16
      *   MiB.
      * @throws QuorumliteException.Unavailable if there is no leader or no quorum.
@@ -101,8 +104,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     ): List<ExecuteResult> {
         val (checked, seconds) = statements(statements) to seconds(timeout, "timeout")
         val name = key?.let { text(it, "key") }
-        val native = open()
-        return detachable { native.executeBatch(checked, seconds, name).map(::result) }
+        return call { it.executeBatch(checked, seconds, name).map(::result) }
     }
 
     /**
@@ -148,8 +150,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     internal suspend fun enqueue(s: Statement, timeout: Duration?, key: String?): QueuedWrite {
         val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
         val checked = key?.let { text(it, "key") }
-        val native = open()
-        return detachable { QueuedWrite(native.enqueue(statement, seconds, checked)) }
+        return call { QueuedWrite(it.enqueue(statement, seconds, checked)) }
     }
 
     /** The durable outbox of this node's directory. */
@@ -160,11 +161,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * @throws QuorumliteException.Timeout if some writes are unfinished at the timeout. They stay queued.
      */
-    public suspend fun flush(timeout: Duration? = null) {
-        val seconds = seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.flush(seconds) }
-    }
+    public suspend fun flush(timeout: Duration? = null): Unit = call { it.flush(seconds(timeout, "timeout")) }
 
     /**
      * Runs a query and returns all its rows.
@@ -367,8 +364,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
                 totalTimeout = seconds(totalTimeout, "totalTimeout"),
                 key = key?.let { text(it, "key") },
             )
-        val native = open()
-        return runTransaction(mapErrors { native.attempts(options) }, work)
+        return runTransaction(mapErrors { open().attempts(options) }, work)
     }
 
     /**
@@ -408,8 +404,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
                 after = after.toULong(),
                 transactionMode = transactionMode.toNative(),
             )
-        val native = open()
-        return Session(mapErrors { native.session(options) })
+        return Session(mapErrors { open().session(options) })
     }
 
     /**
@@ -423,11 +418,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @throws QuorumliteException.Sql if the script is invalid, uses savepoints or ends inside a transaction.
      * @throws QuorumliteException as for [execute]. The message names the line.
      */
-    public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary {
-        val (checked, seconds) = text(script, "script") to seconds(timeout, "timeout")
-        val native = open()
-        return detachable { summary(native.executeScript(checked, seconds)) }
-    }
+    public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary =
+        call { summary(it.executeScript(text(script, "script"), seconds(timeout, "timeout"))) }
 
     /**
      * Runs a script file of any size.
@@ -435,11 +427,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @throws QuorumliteException.Unavailable if the file cannot be read (`SCRIPT_READ`).
      * @throws QuorumliteException as for [executeScript].
      */
-    public suspend fun executeScriptFile(path: String, timeout: Duration? = null): ScriptSummary {
-        val (checked, seconds) = path(path, "path") to seconds(timeout, "timeout")
-        val native = open()
-        return detachable { summary(native.executeScriptFile(checked, seconds)) }
-    }
+    public suspend fun executeScriptFile(path: String, timeout: Duration? = null): ScriptSummary =
+        call { summary(it.executeScriptFile(path(path, "path"), seconds(timeout, "timeout"))) }
 
     /**
      * Writes a consistent backup of this node's database while the node keeps serving. It includes everything that
@@ -502,11 +491,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @throws QuorumliteException.Conflict if another file was loaded at the same time (`LOAD_SUPERSEDED`).
      * @throws QuorumliteException as for [execute].
      */
-    public suspend fun load(path: String): BackupSummary {
-        val checked = path(path, "path")
-        val native = open()
-        return summary(cancellable { native.load(checked, it) })
-    }
+    public suspend fun load(path: String): BackupSummary = summary(cancellable { open().load(path(path, "path"), it) })
 
     /**
      * Loads an SQLite file from a stream, which may block and is left open. The stream is first
@@ -515,10 +500,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun load(from: InputStream): BackupSummary = runUpload(open().beginLoad(), from)
 
     /** Whether this process runs the node, as opposed to calling the process that does. */
-    public fun isOwner(): Boolean {
-        val native = open()
-        return mapErrors { native.isOwner() }
-    }
+    public fun isOwner(): Boolean = mapErrors { open().isOwner() }
 
     /**
      * Returns the state of this node and its cluster, without waiting.
@@ -527,10 +509,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * val leader: String? = node.status().leaderId
      * ```
      */
-    public fun status(): Status {
-        val native = open()
-        return mapErrors { native.status().toPublic() }
-    }
+    public fun status(): Status = mapErrors { open().status().toPublic() }
 
     /**
      * Streams leader changes, membership changes and failures until the node closes. Each collector first gets
@@ -564,8 +543,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val tableNames = tables?.map { text(it, "each name in tables") }
         val limit = maxBytes?.let { bytes(it, "maxBytes") }
         val endpoint = webhook?.toNative()
-        val native = open()
-        detachable { native.createFeed(checked, tableNames, snapshot, limit, endpoint) }
+        call { it.createFeed(checked, tableNames, snapshot, limit, endpoint) }
     }
 
     /**
@@ -573,32 +551,21 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`).
      */
-    public suspend fun dropFeed(name: String) {
-        val checked = text(name, "name")
-        val native = open()
-        detachable { native.dropFeed(checked) }
-    }
+    public suspend fun dropFeed(name: String): Unit = call { it.dropFeed(text(name, "name")) }
 
     /**
      * Lets a cluster that was restored from a backup send the webhook of the feed [name].
      *
      * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`).
      */
-    public suspend fun resumeFeed(name: String) {
-        val checked = text(name, "name")
-        val native = open()
-        detachable { native.resumeFeed(checked) }
-    }
+    public suspend fun resumeFeed(name: String): Unit = call { it.resumeFeed(text(name, "name")) }
 
     /**
      * Lists the feeds with their positions and lag.
      *
      * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
      */
-    public suspend fun feeds(): List<FeedInfo> {
-        val native = open()
-        return detachable { native.feeds().map { it.toPublic() } }
-    }
+    public suspend fun feeds(): List<FeedInfo> = call { it.feeds() }.map { it.toPublic() }
 
     /**
      * Opens a consumer of the feed [name], which starts after the last acknowledgement. If another consumer is
@@ -615,11 +582,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`), or it has a webhook.
      */
-    public suspend fun feed(name: String): Feed {
-        val checked = text(name, "name")
-        val native = open()
-        return Feed(name, openHandle { native.feed(checked, it) })
-    }
+    public suspend fun feed(name: String): Feed = Feed(name, openHandle { open().feed(text(name, "name"), it) })
 
     /**
      * Returns a [Config.token], with which one device replicates the whole database. The cluster keeps only its
@@ -630,32 +593,22 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @param expires the lifetime from now. By default there is no limit.
      * @throws QuorumliteException.Config if an argument is invalid, or the node has no secret or certificates.
      */
-    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): String {
-        val checked = text(name, "name")
-        val native = open()
-        return detachable { native.issueToken(checked, rights.toNative(), expires?.toDouble(DurationUnit.SECONDS)) }
-    }
+    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): String =
+        call { it.issueToken(text(name, "name"), rights.toNative(), expires?.toDouble(DurationUnit.SECONDS)) }
 
     /**
      * Revokes a token and disconnects its device.
      *
      * @throws QuorumliteException.Config if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
      */
-    public suspend fun revokeToken(name: String) {
-        val checked = text(name, "name")
-        val native = open()
-        detachable { native.revokeToken(checked) }
-    }
+    public suspend fun revokeToken(name: String): Unit = call { it.revokeToken(text(name, "name")) }
 
     /**
      * Lists the device tokens by name, including expired ones.
      *
      * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
      */
-    public suspend fun tokens(): List<TokenInfo> {
-        val native = open()
-        return detachable { native.tokens().map { it.toPublic() } }
-    }
+    public suspend fun tokens(): List<TokenInfo> = call { it.tokens() }.map { it.toPublic() }
 
     /**
      * Acquires the cluster-wide lock [name], waiting while it is held. The lock is not reentrant. A coroutine
@@ -743,27 +696,18 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         runMigrations(open(), path(folder, "folder"), emptyList(), dryRun, timeout)
 
     /** Returns this node's metrics in Prometheus's text format; never waits. */
-    public fun metricsText(): String {
-        val native = open()
-        return mapErrors { native.metricsText() }
-    }
+    public fun metricsText(): String = mapErrors { open().metricsText() }
 
     /** Lists the cluster's members and checks whether each is reachable. */
-    public suspend fun members(): List<Member> {
-        val native = open()
-        return detachable { native.members().map { it.toPublic() } }
-    }
+    public suspend fun members(): List<Member> = call { it.members() }.map { it.toPublic() }
 
     /**
      * Waits for a leader and returns its ID.
      *
      * @throws QuorumliteException.Unavailable if there is still no leader at the timeout (`NO_LEADER`).
      */
-    public suspend fun waitForLeader(timeout: Duration? = null): String {
-        val seconds = seconds(timeout, "timeout")
-        val native = open()
-        return detachable { native.waitForLeader(seconds) }
-    }
+    public suspend fun waitForLeader(timeout: Duration? = null): String =
+        call { it.waitForLeader(seconds(timeout, "timeout")) }
 
     /**
      * Transfers leadership to another voter and waits until it is the leader.
@@ -771,11 +715,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @throws QuorumliteException.Config if the target is not a voter, is unreachable, or lags behind.
      * @throws QuorumliteException.Unavailable if the target did not take over (`TRANSFER_FAILED`).
      */
-    public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null) {
-        val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.transferLeadership(id, seconds) }
-    }
+    public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null): Unit =
+        call { it.transferLeadership(text(nodeId, "nodeId"), seconds(timeout, "timeout")) }
 
     /**
      * Disconnects from the cluster until [resume]. A leader first transfers leadership. Idempotent.
@@ -785,20 +726,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * @throws QuorumliteException.Unavailable if the node has stopped after a failure.
      */
-    public suspend fun suspend() {
-        val native = open()
-        detachable { native.setSuspended(true) }
-    }
+    public suspend fun suspend(): Unit = call { it.setSuspended(true) }
 
     /**
      * Ends a suspension. The node reconnects and catches up in the background. Idempotent.
      *
      * @throws QuorumliteException.Unavailable if the node has stopped after a failure.
      */
-    public suspend fun resume() {
-        val native = open()
-        detachable { native.setSuspended(false) }
-    }
+    public suspend fun resume(): Unit = call { it.setSuspended(false) }
 
     /**
      * Promotes a learner to voter once it has caught up.
@@ -806,22 +741,16 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @throws QuorumliteException.Config if the target is not a reachable member, or the cluster already has the
      *   number of voters set by [keepVoters].
      */
-    public suspend fun promote(nodeId: String, timeout: Duration? = null) {
-        val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.promote(id, seconds) }
-    }
+    public suspend fun promote(nodeId: String, timeout: Duration? = null): Unit =
+        call { it.promote(text(nodeId, "nodeId"), seconds(timeout, "timeout")) }
 
     /**
      * Makes a voter a learner, until it is promoted again. [force] works as for [removeMember].
      *
      * @throws QuorumliteException.Config if the node is not a member, is the last voter, or is needed for a quorum.
      */
-    public suspend fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null) {
-        val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.demote(id, force, seconds) }
-    }
+    public suspend fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit =
+        call { it.demote(text(nodeId, "nodeId"), force, seconds(timeout, "timeout")) }
 
     /**
      * Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with `join`.
@@ -829,26 +758,16 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @param force removes it even if too few reachable voters remain; writes then wait for a majority.
      * @throws QuorumliteException.Config if the node is not a member, is the last voter, or is needed for a quorum.
      */
-    public suspend fun removeMember(
-        nodeId: String,
-        force: Boolean = false,
-        timeout: Duration? = null,
-    ) {
-        val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.removeMember(id, force, seconds) }
-    }
+    public suspend fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit =
+        call { it.removeMember(text(nodeId, "nodeId"), force, seconds(timeout, "timeout")) }
 
     /**
      * Removes this node from its cluster; then close it. [force] works as for [removeMember].
      *
      * @throws QuorumliteException.Config if this node is the last voter, or is needed for a quorum.
      */
-    public suspend fun leave(force: Boolean = false, timeout: Duration? = null) {
-        val seconds = seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.leave(force, seconds) }
-    }
+    public suspend fun leave(force: Boolean = false, timeout: Duration? = null): Unit =
+        call { it.leave(force, seconds(timeout, "timeout")) }
 
     /**
      * Sets the number of [voters] that the cluster maintains (3, 5, 7 or 9); `null` disables this.
@@ -868,32 +787,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val replace = seconds(replaceAfter, "replaceAfter")
         val remove = seconds(removeAfter, "removeAfter")
         val seconds = seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.keepVoters(count, replace, remove, seconds) }
-    }
-
-    /**
-     * Voids, on all nodes, the commands at the log [index] in [Status.halted], and returns once this node is
-     * past it. [force] ignores what the other members report as applied.
-     *
-     * @throws QuorumliteException.Config if a node has applied that entry, or none has halted at it
-     *   (`CONFIG_VOID`).
-     */
-    public suspend fun voidCommand(index: Long, force: Boolean = false, timeout: Duration? = null) {
-        val seconds = seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.voidCommand(index.toULong(), force, seconds) }
-    }
-
-    /**
-     * Retries the command at which this node halted. Affects only this node.
-     *
-     * @throws QuorumliteException if the command stops the node again.
-     */
-    public suspend fun retryApply(timeout: Duration? = null) {
-        val seconds = seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.retryApply(seconds) }
+        call { it.keepVoters(count, replace, remove, seconds) }
     }
 
     /**
@@ -901,21 +795,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * @throws QuorumliteException.Config if the cluster's time is not ahead of the leader's clock (`CONFIG_CLOCK`).
      */
-    public suspend fun resetClock(timeout: Duration? = null) {
-        val seconds = seconds(timeout, "timeout")
-        val native = open()
-        detachable { native.resetClock(seconds) }
-    }
+    public suspend fun resetClock(timeout: Duration? = null): Unit = call { it.resetClock(seconds(timeout, "timeout")) }
 
     /**
      * Hashes the logical content of the local database: equal on nodes at the same index.
      *
      * @throws QuorumliteException.Corruption if the local database is damaged.
      */
-    public suspend fun contentHash(): ContentHash {
-        val native = open()
-        return detachable { native.contentHash().toPublic() }
-    }
+    public suspend fun contentHash(): ContentHash = call { it.contentHash() }.toPublic()
 
     /** Whether [shutdown] or [close] was called on this handle. */
     public val isClosed: Boolean get() = closing.get()

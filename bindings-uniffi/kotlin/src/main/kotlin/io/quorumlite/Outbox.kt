@@ -19,7 +19,7 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
      * val waiting = node.outbox.pending().size
      * ```
      *
-     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Forbidden if the statement needs a session, as BEGIN and ATTACH do.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`OUTBOX_STORAGE`).
      */
     public suspend fun add(sql: String, vararg params: Any?): Long = addBatch(listOf(Statement(sql, params.asList())))

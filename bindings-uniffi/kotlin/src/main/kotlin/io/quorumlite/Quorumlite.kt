@@ -12,8 +12,8 @@ public object Quorumlite {
      * Opens a node. Without [Config.listen] it is standalone and uses no network. If any process already has the
      * directory open, this returns another handle on the same node. Cancellation closes the partly opened node.
      *
-     * The database file is locked against other SQLite libraries (JDBC, Room): query the node. On Android, only
-     * one process can have the directory open.
+     * Any SQLite can read the database file, `main.db`, but writes need Quorumlite or one of its drivers. On
+     * Android, only one process can have the directory open.
      *
      * ```kotlin
      * val standalone = Quorumlite.open("data/app")

@@ -82,7 +82,7 @@ public sealed class QuorumliteException(
     public class Closed internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
-    /** The statement cannot be replicated, or the peer is not authorized. */
+    /** The statement is not allowed here, or the peer is not authorized. */
     public class Forbidden internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 

@@ -6,15 +6,13 @@ import io.quorumlite.ffi.SessionCounter
 import java.util.concurrent.atomic.AtomicBoolean
 
 /**
- * A SQLite-style connection, created by [Node.session].
+ * A SQLite connection of its own, from [Node.session]: BEGIN, PRAGMAs, temporary tables and ATTACH work.
  *
- * It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. A transaction
- * takes the cluster-wide write lock at its first write or at BEGIN IMMEDIATE. Other writers wait in
- * order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT is optimistic.
- * After a conflict, roll back and retry from BEGIN.
+ * A transaction takes the database's write lock at its first write or at BEGIN IMMEDIATE. Other writers
+ * wait in order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT is optimistic,
+ * as are all transactions of a device with a token. After a conflict, roll back and retry from BEGIN.
  *
- * `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run one at a
- * time. Cancelling one, or calling [close], rolls back the open transaction.
+ * Statements run one at a time. Cancelling one, or calling [close], rolls back the open transaction.
  */
 public class Session internal constructor(private val native: NativeSession) : AutoCloseable {
     private val closed = AtomicBoolean()
@@ -34,7 +32,7 @@ public class Session internal constructor(private val native: NativeSession) : A
      *
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Constraint if the data violates a constraint.
-     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Forbidden if the device's token does not allow the statement.
      * @throws QuorumliteException.Busy if the write lock was not free within `PRAGMA busy_timeout` (`SQLITE_BUSY`).
      * @throws QuorumliteException.Conflict if another write changed what the transaction read. Roll back and retry.
      */

@@ -44,9 +44,8 @@ public class Transaction internal constructor(private val native: NativeTransact
      * Runs a query that sees this transaction's writes.
      *
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
-     * @throws QuorumliteException.Forbidden if the statement writes, or its result could differ between nodes.
+     * @throws QuorumliteException.Forbidden if the statement writes.
      * @throws QuorumliteException.Busy if the transaction exceeded its idle or total timeout.
-     * @throws QuorumliteException.Conflict if the transaction lost its snapshot, for example to a checkpoint.
      */
     public suspend fun query(sql: String, vararg params: Any?): Rows =
         query(Statement(sql, params.asList()))
@@ -89,7 +88,7 @@ public class Transaction internal constructor(private val native: NativeTransact
      *
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Constraint if the data violates a constraint.
-     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Forbidden if the statement needs a session, as BEGIN and ATTACH do.
      * @throws QuorumliteException.Busy if the write lock was not free in time, or the transaction took too long.
      */
     public suspend fun execute(sql: String, vararg params: Any?): TransactionResult =

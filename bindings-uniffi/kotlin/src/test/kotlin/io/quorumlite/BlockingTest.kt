@@ -19,6 +19,8 @@ internal class BlockingTest {
 
     private fun Connection.one(sql: String): Any? = execute(sql).all().single().single()
 
+    private fun Connection.script(sql: String) = sql.split(';').forEach { execute(it) }
+
     private fun code(call: () -> Unit): String = assertThrows<QuorumliteException>(call).code
 
     private fun <T> inThread(work: () -> T): CompletableFuture<T> = CompletableFuture.supplyAsync(work) { Thread(it).start() }
@@ -33,11 +35,7 @@ internal class BlockingTest {
         val insert = "INSERT INTO t(v) VALUES (:v)"
         assertEquals(1, c.execute(insert, arrayOf("a")).rowsAffected)
         assertEquals(listOf(listOf(1L, 2L, 1L, ":a", 3L)), c.execute("SELECT :a, ?, :a, ':a', @b", arrayOf(1, 2, 3)).all())
-        c.executeScript("SELECT ';'; BEGIN")
-        assertTrue(c.inTransaction)
-        assertEquals(2, c.executeMany(insert, listOf(arrayOf("b"), arrayOf("c"))))
-        assertArrayEquals(longArrayOf(0, 2), c.executeBatch("DELETE FROM t WHERE id > ?", listOf(arrayOf(9), arrayOf(1))))
-        assertEquals(listOf(2L, 5L, 3L), listOf(c.changes, c.totalChanges, c.lastInsertRowid))
+        c.execute("BEGIN")
         assertEquals("SQLITE_CONSTRAINT_UNIQUE", code { c.execute(insert, arrayOf("a")) })
         assertTrue(c.inTransaction)
         code { c.execute("INSERT OR ROLLBACK INTO t(v) VALUES ('a')") }
@@ -78,30 +76,10 @@ internal class BlockingTest {
         assertEquals(listOf("id", "v"), columns())
         c.execute("ROLLBACK")
         assertEquals(listOf("id", "v", "w"), columns())
-        c.executeScript("BEGIN; ALTER TABLE t ADD x")
+        c.script("BEGIN; ALTER TABLE t ADD x")
         assertEquals(listOf("id", "v", "w", "x"), columns())
-        c.executeScript("ROLLBACK; CREATE TEMP TABLE t(y)")
+        c.script("ROLLBACK; CREATE TEMP TABLE t(y)")
         assertEquals(listOf("y"), columns())
-    }
-
-    @Test
-    fun `a timeout or an interrupt ends only the running call`() = connected { c ->
-        assertEquals("TIMEOUT", code { c.execute(ENDLESS, timeoutMillis = 50) })
-        val interrupted = inThread { code { c.execute(ENDLESS) } }
-        while (!interrupted.isDone) c.interrupt()
-        assertEquals("CANCELLED", interrupted.get())
-        c.executeScript("BEGIN; INSERT INTO t(v) VALUES ('a')")
-        assertEquals("TIMEOUT", code { c.execute(ENDLESS, timeoutMillis = 50) })
-        code { c.execute("COMMIT") }
-        assertEquals(0L, c.one("SELECT count(*) FROM t"))
-    }
-
-    @Test
-    fun `an interrupted autocommit write reports its outcome`() = connected { c ->
-        val writes = inThread { repeat(20) { c.execute("INSERT INTO t(v) VALUES (?)", arrayOf(it)) } }
-        while (!writes.isDone) c.interrupt()
-        writes.get()
-        assertEquals(20L, c.one("SELECT count(*) FROM t"))
     }
 
     @Test
@@ -147,7 +125,7 @@ internal class BlockingTest {
     fun `a thread with a small stack can run deep statements`() = connected { c ->
         val sum = List(900) { "1" }.joinToString("+")
         val work = {
-            c.executeScript("BEGIN; " + "INSERT OR REPLACE INTO t(v) VALUES ($sum);".repeat(3) + "COMMIT")
+            c.script("BEGIN; " + "INSERT OR REPLACE INTO t(v) VALUES ($sum);".repeat(3) + "COMMIT")
             List(3) { c.one("SELECT v + $sum FROM t") }
         }
         assertEquals(List(3) { 1800L }, CompletableFuture.supplyAsync(work) { Thread(null, it, "small", 512L shl 10).start() }.get())

@@ -60,7 +60,7 @@ internal object Host {
         repeat(30) {
             // For the next segment of the log.
             for (standard in 1..2) system.close(standard)
-            node.execute("INSERT INTO t VALUES (?)", ByteArray(100_000))
+            node.execute("INSERT INTO t VALUES (?)", ByteArray(100_000) { 1 })
             println("a message that must not destroy the log")
             java.lang.System.err.println("a message that must not, either")
         }

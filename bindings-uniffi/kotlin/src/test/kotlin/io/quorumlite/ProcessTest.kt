@@ -21,8 +21,8 @@ import org.junit.jupiter.api.io.TempDir
 internal class ProcessTest {
     @TempDir lateinit var dir: Path
 
-    /** Parameters are stored in the log, so large ones create many segments. */
-    private suspend fun write(node: Node) = node.execute("INSERT INTO t VALUES (?)", ByteArray(100_000))
+    /** Large writes create many segments of the log. */
+    private suspend fun write(node: Node) = node.execute("INSERT INTO t VALUES (?)", ByteArray(100_000) { 1 })
 
     private fun config(at: Path) = Config(at).copy(maxLogBytes = 4L shl 20)
 
@@ -33,13 +33,14 @@ internal class ProcessTest {
     }
 
     @Test
-    fun `JDBC access is locked out and harmless`() = test {
+    fun `another SQLite in the process can read, and cannot write`() = test {
         val node = Quorumlite.open(config(dir.resolve("n")))
         node.execute("CREATE TABLE t(a)")
-        repeat(60) {
+        for (rows in 1..60) {
             write(node)
-            DriverManager.getConnection("jdbc:sqlite:${dir.resolve("n/state/quorumlite.replica")}?busy_timeout=0").use {
-                val e = assertThrows<SQLException> { it.createStatement().executeQuery("SELECT count(*) FROM t") }
+            DriverManager.getConnection("jdbc:sqlite:${dir.resolve("n/main.db")}?busy_timeout=0").use { plain ->
+                assertEquals(rows, plain.createStatement().use { it.executeQuery("SELECT count(*) FROM t").getInt(1) })
+                val e = assertThrows<SQLException> { plain.createStatement().execute("DELETE FROM t") }
                 assertTrue("locked" in e.message!!, e.message)
             }
         }

@@ -2,11 +2,13 @@ package io.quorumlite.jdbc;
 
 import java.sql.SQLException;
 import java.util.List;
+import org.sqlite.SQLiteErrorCode;
 
 /** Adapts JetBrains Exposed, which has no service interface for drivers. */
 final class ExposedSupport {
     private static final String PACKAGE = "org.jetbrains.exposed.";
-    private static final String LIMIT_PROBE = "SELECT sqlite_compileoption_used(\"ENABLE_UPDATE_DELETE_LIMIT\");";
+    /** sqlite-jdbc has no name for the result code of a commit that may still take effect. */
+    private static final String OUTCOME_UNKNOWN = SQLiteErrorCode.UNKNOWN_ERROR + ":25610 ";
 
     private ExposedSupport() {}
 
@@ -24,15 +26,11 @@ final class ExposedSupport {
         }
     }
 
-    /** Sessions support UPDATE and DELETE with LIMIT, without the build option that Exposed asks about. */
-    static String answerProbe(String sql) {
-        return sql.equals(LIMIT_PROBE) ? "SELECT 1" : sql;
-    }
-
-    /** Exposed runs a transaction again after any SQLException, so it gets an unchecked exception instead. */
-    static void preventRetry(SQLException outcomeUnknown) {
-        if (StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getClassName().startsWith(PACKAGE)))) {
-            throw new IllegalStateException(outcomeUnknown.getMessage(), outcomeUnknown);
+    /** Exposed repeats a transaction after any SQLException, so an unknown outcome gets an unchecked exception instead. */
+    static void preventRetry(SQLException e) {
+        if (String.valueOf(e.getMessage()).startsWith(OUTCOME_UNKNOWN)
+                && StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getClassName().startsWith(PACKAGE)))) {
+            throw new IllegalStateException("the transaction may have been committed: check before repeating it", e);
         }
     }
 }

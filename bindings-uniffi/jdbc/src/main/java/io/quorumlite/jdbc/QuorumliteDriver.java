@@ -1,25 +1,20 @@
 package io.quorumlite.jdbc;
 
 import java.sql.Connection;
-import java.sql.Driver;
 import java.sql.DriverManager;
 import java.sql.DriverPropertyInfo;
 import java.sql.SQLException;
-import java.sql.SQLFeatureNotSupportedException;
-import java.util.List;
 import java.util.Properties;
-import java.util.logging.Logger;
 import java.util.stream.Stream;
+import org.sqlite.JDBC;
 
 /**
- * The driver for {@code jdbc:quorumlite:DIR?options}, which {@link DriverManager} finds on the class path.
+ * sqlite-jdbc's driver, for {@code jdbc:quorumlite:DIR?options}. {@link DriverManager} finds it on the class path.
  *
  * <p>The options are those of a node, such as {@code listen}, and sqlite-jdbc's, such as {@code foreign_keys}. Both
  * can also be passed as properties, which take precedence. See docs/jvm.md.
  */
-public final class QuorumliteDriver implements Driver {
-    static final String VERSION = "0.2.0";
-
+public final class QuorumliteDriver extends JDBC {
     static {
         try {
             DriverManager.registerDriver(new QuorumliteDriver());
@@ -30,27 +25,20 @@ public final class QuorumliteDriver implements Driver {
     }
 
     @Override
-    public Connection connect(String url, Properties properties) throws SQLException {
-        return acceptsURL(url) ? JdbcConnection.open(new Settings(url, properties), null) : null;
+    public boolean acceptsURL(String url) {
+        return Settings.accepts(url);
     }
 
     @Override
-    public DriverPropertyInfo[] getPropertyInfo(String url, Properties properties) {
-        return Stream.of(Generated.NODE_OPTIONS, Settings.DRIVER_OPTIONS, Settings.PRAGMAS)
-                .flatMap(List::stream)
-                .map(name -> new DriverPropertyInfo(name, properties == null ? null : properties.getProperty(name)))
-                .toArray(DriverPropertyInfo[]::new);
+    public Connection connect(String url, Properties properties) throws SQLException {
+        if (!acceptsURL(url)) return null;
+        var none = new Properties();
+        return QuorumliteConnection.open(new Settings(none, url, properties == null ? none : properties), null);
     }
 
-    @Override public boolean acceptsURL(String url) { return Settings.accepts(url); }
-    @Override public int getMajorVersion() { return versionPart(VERSION, 0); }
-    @Override public int getMinorVersion() { return versionPart(VERSION, 1); }
-    @Override public boolean jdbcCompliant() { return false; }
-    @Override public Logger getParentLogger() throws SQLFeatureNotSupportedException {
-        throw Errors.unsupported("getParentLogger");
-    }
-
-    static int versionPart(String version, int index) {
-        return Integer.parseInt(version.split("\\.")[index]);
+    @Override
+    public DriverPropertyInfo[] getPropertyInfo(String url, Properties properties) throws SQLException {
+        var node = Generated.NODE_OPTIONS.stream().map(name -> new DriverPropertyInfo(name, null));
+        return Stream.concat(node, Stream.of(super.getPropertyInfo(url, properties))).toArray(DriverPropertyInfo[]::new);
     }
 }

@@ -8,123 +8,80 @@ import java.sql.SQLException;
 import java.sql.SQLNonTransientConnectionException;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
-import java.util.Map;
 import java.util.Properties;
-import java.util.TreeMap;
 import java.util.regex.Pattern;
+import org.sqlite.SQLiteConfig.Pragma;
+import org.sqlite.SQLiteOpenMode;
 
-/** A URL and its properties, divided into the node's options, the driver's options and PRAGMAs. */
+/** A URL and its properties, divided into the options of the node and those of sqlite-jdbc. */
 final class Settings {
     static final String PREFIX = "jdbc:quorumlite:";
-    /** jOOQ selects its dialect by finding {@code :sqlite:} in the URL that a connection reports. */
-    private static final String REPORTED_PREFIX = PREFIX + "sqlite:";
 
-    static final List<String> DRIVER_OPTIONS = List.of(
-            "date_class", "date_precision", "date_string_format", "transaction_mode", "open_mode", "mode", "cache",
-            "jdbc.explicit_readonly", "jdbc.get_generated_keys");
-    static final List<String> PRAGMAS = List.of(
-            "busy_timeout", "application_id", "automatic_index", "cache_size", "cache_spill", "case_sensitive_like",
-            "count_changes", "defer_foreign_keys", "foreign_keys", "full_column_names", "incremental_vacuum",
-            "journal_mode", "journal_size_limit", "legacy_alter_table", "locking_mode", "max_page_count", "mmap_size",
-            "read_uncommitted", "recursive_triggers", "reverse_unordered_selects", "secure_delete",
-            "short_column_names", "synchronous", "temp_store", "user_version", "wal_autocheckpoint");
-    /** sqlite-jdbc's options for things that the node decides. */
-    private static final Pattern IGNORED = Pattern.compile(
-            "limit_\\w+|shared_cache|enable_load_extension|default_cache_size|empty_result_callback|encoding|fullsync"
-                    + "|legacy_file_format|page_size|temp_store_directory|hexkey_mode|user|password");
+    /** The options that sqlite-jdbc needs when it opens the file. It applies the others afterwards. */
+    private static final Pattern OPENING =
+            Pattern.compile("open_mode|shared_cache|enable_load_extension|busy_timeout|transaction_mode|date_.+|jdbc\\..+");
 
     /** The URL for the core. It may contain secrets. */
     final String nodeUrl;
-    /** The URL without options, which tools print. */
-    final String reportedUrl;
-    final List<String> pragmas = new ArrayList<>();
-    final Dates dates;
-    final String begin;
-    final boolean readOnly;
-    final boolean explicitReadOnly;
-    final boolean generatedKeys;
-
-    private final Map<String, String> options = new HashMap<>(Map.of("busy_timeout", "3000"));
+    final Properties sqlite = new Properties();
 
     static boolean accepts(String url) {
         return url != null && url.regionMatches(true, 0, PREFIX, 0, PREFIX.length());
     }
 
-    Settings(String url, Properties properties) throws SQLException {
-        if (!accepts(url)) throw invalid("the URL must start with " + PREFIX);
-        String[] parts = url.substring((url.startsWith(REPORTED_PREFIX) ? REPORTED_PREFIX : PREFIX).length()).split("\\?", 2);
-        List<String> nodeOptions = new ArrayList<>();
+    /** The URL takes precedence over {@code defaults}, and {@code properties} over both. */
+    Settings(Properties defaults, String url, Properties properties) throws SQLException {
+        if (!accepts(url)) throw invalid("the URL must start with " + PREFIX, null);
+        sqlite.putAll(defaults);
+        String[] parts = url.substring(PREFIX.length()).split("\\?", 2);
+        List<String> node = new ArrayList<>();
         for (String pair : parts.length == 2 ? parts[1].split("&") : new String[0]) {
-            String[] option = pair.split("=", 2);
-            // The core rejects unknown names.
-            if (!take(option[0], option.length == 2 ? option[1] : "")) nodeOptions.add(pair);
+            String[] option = (pair.contains("=") ? pair : pair + "=").split("=", 2);
+            if (Generated.NODE_OPTIONS.contains(option[0])) {
+                node.add(pair);
+            } else if (!take(option[0], option[1]) && !pair.isEmpty()) {
+                throw invalid("neither a node nor sqlite-jdbc has the option " + option[0] + ": see docs/jvm.md", null);
+            }
         }
-        // Tools pass properties of their own, so unknown ones are not errors.
-        flatten(properties).forEach((name, value) -> {
-            if (!take(name, value) && !value.isEmpty() && Generated.NODE_OPTIONS.contains(name)) {
-                nodeOptions.removeIf(pair -> pair.startsWith(name + "="));
-                nodeOptions.add(name + "=" + URLEncoder.encode(value, UTF_8));
+        // Tools pass properties of their own, so unknown ones are not errors. Some values are not strings.
+        var given = new Properties();
+        properties.stringPropertyNames().forEach(name -> given.put(name, properties.getProperty(name)));
+        given.putAll(properties);
+        given.forEach((key, value) -> {
+            if (!take(key.toString(), value.toString()) && Generated.NODE_OPTIONS.contains(key) && !value.equals("")) {
+                node.removeIf(pair -> pair.startsWith(key + "="));
+                node.add(key + "=" + URLEncoder.encode(value.toString(), UTF_8));
             }
         });
 
-        String mode = choice("mode", "rwc", "rw", "ro", "memory");
-        String directory = parts[0].startsWith("file:") ? parts[0].substring("file:".length()) : parts[0];
-        if (directory.startsWith(":resource:")) throw invalid("copy the resource to a file, and name that in import_file");
+        String mode = sqlite.getProperty("mode", "rwc"), directory = parts[0].replaceFirst("^file:", "");
+        if (!mode.matches("ro|rw|rwc|memory")) throw invalid("mode must be ro, rw, rwc or memory", null);
+        if (mode.equals("ro")) sqlite.put("open_mode", String.valueOf(SQLiteOpenMode.READONLY.flag));
+        if (directory.startsWith(":resource:")) throw invalid("copy the resource to a file, and name that in import_file", null);
         if (mode.equals("memory") || directory.isEmpty() || directory.equals(":memory:")) {
-            boolean shared = choice("cache", "private", "shared").equals("shared");
-            directory = shared ? "file:" + directory + "%3Fmode=memory&cache=shared" : ":memory:";
+            directory = "shared".equals(sqlite.get("cache")) ? "file:" + directory + "%3Fmode=memory&cache=shared" : ":memory:";
         }
-        nodeUrl = "quorumlite:" + directory + "?" + String.join("&", nodeOptions);
-        reportedUrl = REPORTED_PREFIX + parts[0];
-
-        begin = "BEGIN " + choice("transaction_mode", "deferred", "immediate", "exclusive", "concurrent");
-        explicitReadOnly = choice("jdbc.explicit_readonly", "false", "true").equals("true");
-        generatedKeys = choice("jdbc.get_generated_keys", "true", "false").equals("true");
-        try {
-            // The lowest bit is SQLITE_OPEN_READONLY.
-            readOnly = mode.equals("ro") || (Integer.parseInt(options.getOrDefault("open_mode", "0")) & 1) != 0;
-            dates = new Dates(
-                    choice("date_class", "integer", "text", "real"),
-                    choice("date_precision", "milliseconds", "seconds").equals("seconds") ? 1000 : 1,
-                    options.get("date_string_format"));
-        } catch (IllegalArgumentException e) {
-            throw invalid("open_mode or date_string_format is invalid: " + e.getMessage());
-        }
-        for (String name : PRAGMAS) {
-            if (options.containsKey(name)) pragmas.add("PRAGMA " + name + " = " + options.get(name));
-        }
-        if (readOnly) pragmas.add("PRAGMA query_only = true");
+        nodeUrl = "quorumlite:" + directory + "?" + String.join("&", node);
     }
 
-    /** Includes the defaults, and the values that are not strings. */
-    private static Map<String, String> flatten(Properties properties) {
-        Map<String, String> all = new TreeMap<>();
-        if (properties != null) {
-            properties.stringPropertyNames().forEach(name -> all.put(name, properties.getProperty(name)));
-            properties.forEach((name, value) -> all.put(name.toString(), value.toString()));
-        }
-        return all;
+    Properties withoutPragmas() {
+        var opening = new Properties();
+        opening.putAll(sqlite);
+        opening.keySet().removeIf(name -> !OPENING.matcher(name.toString()).matches());
+        return opening;
     }
 
     /** Stores one of sqlite-jdbc's options, or returns false. */
     private boolean take(String key, String value) {
         String name = key.trim().toLowerCase(Locale.ROOT);
-        boolean known = DRIVER_OPTIONS.contains(name) || PRAGMAS.contains(name) || IGNORED.matcher(name).matches();
-        if (known && !value.isBlank()) options.put(name, value.trim());
-        return known;
+        boolean isKnown = name.matches("mode|cache|user") || Arrays.stream(Pragma.values()).anyMatch(p -> p.pragmaName.equals(name));
+        if (isKnown && !value.isBlank()) sqlite.put(name, value.trim());
+        return isKnown;
     }
 
-    /** The first of the choices is the default. */
-    private String choice(String name, String... choices) throws SQLException {
-        String value = options.getOrDefault(name, choices[0]).toLowerCase(Locale.ROOT);
-        if (!Arrays.asList(choices).contains(value)) throw invalid(name + " must be one of " + String.join(", ", choices));
-        return value;
-    }
-
-    private static SQLException invalid(String message) {
-        return new SQLNonTransientConnectionException("[" + ErrorCode.CONFIG_URL + "] " + message, "08001");
+    static SQLException invalid(String message, Exception cause) {
+        return new SQLNonTransientConnectionException("[" + ErrorCode.CONFIG_URL + "] " + message, "08001", cause);
     }
 }

@@ -4,7 +4,7 @@ import io.quorumlite.Direct
 import io.quorumlite.Node
 import io.quorumlite.QuorumliteException
 import io.quorumlite.StatementInfo
-import io.quorumlite.ffi.BlockingCall
+import io.quorumlite.extensionPath
 import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.DirectRequest
 import io.quorumlite.ffi.NativeConnection
@@ -18,26 +18,18 @@ import io.quorumlite.path
 import io.quorumlite.positional
 import io.quorumlite.text
 import java.util.concurrent.atomic.AtomicBoolean
-import java.util.concurrent.atomic.AtomicInteger
-import java.util.concurrent.locks.ReentrantLock
-import kotlin.concurrent.withLock
 
 /**
- * A [io.quorumlite.Session] whose calls block the calling thread. The JDBC, Room and SQLDelight
- * drivers are built on it. Reads see every write that any node has acknowledged, unless the URL
- * sets another `consistency`.
+ * A [io.quorumlite.Session] whose calls block the calling thread. The Room and SQLDelight drivers are
+ * built on it. Reads see every write that any node has acknowledged, unless the URL sets another
+ * `consistency`.
  *
- * Calls run one at a time, and throw [QuorumliteException]. Parameters are bound by SQLite's
- * index, also if they have names; [io.quorumlite.Statement] lists their types. A `timeoutMillis`
- * other than 0 acts like an [interrupt] after that time, with the code `TIMEOUT`.
+ * Calls throw [QuorumliteException]. Parameters are bound by SQLite's index, also if they have names;
+ * [io.quorumlite.Statement] lists their types.
  */
 public class Connection private constructor(private val native: NativeConnection, own: Node?) : AutoCloseable {
     private val direct = Direct(native.directKey(), native)
-    private val lock = ReentrantLock()
     private val closed = AtomicBoolean()
-    private val interrupts = AtomicInteger()
-
-    @Volatile private var hasTransaction = false
 
     /** The node, for use until this connection closes. Closing a node opened by URL has no effect on connections. */
     public val node: Node by lazy { own ?: Node(mapErrors { native.node() }) }
@@ -47,71 +39,23 @@ public class Connection private constructor(private val native: NativeConnection
 
     /** Whether a transaction is open. Some errors end one. */
     @get:JvmName("inTransaction")
-    public val inTransaction: Boolean get() = hasTransaction && !isClosed
+    public val inTransaction: Boolean get() = !isClosed && direct.count(SessionCounter.IN_TRANSACTION) != 0L
 
-    /** The rows that the last INSERT, UPDATE or DELETE changed. */
-    public val changes: Long get() = count(SessionCounter.CHANGES)
-
-    /** The total number of rows that this connection has changed, also through triggers. */
-    public val totalChanges: Long get() = count(SessionCounter.TOTAL_CHANGES)
-
-    /** The rowid that this connection last inserted, or 0. */
-    public val lastInsertRowid: Long get() = count(SessionCounter.LAST_INSERT_ROWID)
-
-    /** Returns a statement's parameters and columns without running it. Results are cached until the schema changes. */
+    /** Returns a statement's parameters and columns without running it. */
     public fun describe(sql: String): StatementInfo =
-        info((call(BlockingCall.Describe(text(sql, "sql"))) as DirectReply.Described).info)
+        info((call(DirectRequest.Describe(text(sql, "sql"))) as DirectReply.Described).info)
 
     /** Runs one statement of any kind. Read the cursor to its end, or close it. */
     @JvmOverloads
-    public fun execute(sql: String, params: Array<out Any?> = emptyArray(), timeoutMillis: Long = 0): Cursor {
+    public fun execute(sql: String, params: Array<out Any?> = emptyArray()): Cursor {
         val statement = Statement(text(sql, "sql"), positional(params.asList()))
-        return Cursor(this, call(BlockingCall.Execute(statement), timeoutMillis) as DirectReply.Batch, timeoutMillis)
+        return Cursor(this, call(DirectRequest.Execute(statement)) as DirectReply.Batch)
     }
 
-    /** Runs a write once for each of [rows], atomically, and returns the total number of changed rows. */
-    @JvmOverloads
-    public fun executeMany(sql: String, rows: List<Array<out Any?>>, timeoutMillis: Long = 0): Long {
-        if (rows.isEmpty()) return 0
-        val many = BlockingCall.ExecuteMany(text(sql, "sql"), rows.map { positional(it.asList()) })
-        return (call(many, timeoutMillis) as DirectReply.Counted).count
-    }
+    /** How another copy of SQLite, such as sqlite-jdbc's, uses this database for as long as this connection is open. */
+    public fun file(): DatabaseFile = mapErrors { native.file() }.let { DatabaseFile(extensionPath, it.path, it.pragma) }
 
-    /** Like [executeMany], but slower, and returns the number of changed rows for each of [rows]. */
-    @JvmOverloads
-    public fun executeBatch(sql: String, rows: List<Array<out Any?>>, timeoutMillis: Long = 0): LongArray {
-        if (rows.isEmpty()) return LongArray(0)
-        val each = BlockingCall.ExecuteEach(text(sql, "sql"), rows.map { positional(it.asList()) })
-        return (call(each, timeoutMillis) as DirectReply.Counts).counts.toLongArray()
-    }
-
-    /** Runs statements in order until one fails, and discards their rows. The timeout applies to each. */
-    @JvmOverloads
-    public fun executeScript(script: String, timeoutMillis: Long = 0): Unit = lock.withLock {
-        val before = interrupts.get()
-        for (sql in split(script)) {
-            if (interrupts.get() != before) {
-                val message = "the script was interrupted; its earlier statements have run"
-                throw QuorumliteException.Timeout(message, "CANCELLED", false, null, null)
-            }
-            execute(sql, timeoutMillis = timeoutMillis).close()
-        }
-    }
-
-    /**
-     * Makes the running call fail with `CANCELLED`, from any thread. That aborts an open
-     * transaction: run ROLLBACK next. A COMMIT or an autocommit write continues and reports its outcome.
-     */
-    public fun interrupt() {
-        interrupts.incrementAndGet()
-        try {
-            native.interrupt()
-        } catch (_: IllegalStateException) {
-            // The connection is closed.
-        }
-    }
-
-    /** Stops the running call, rolls back, closes the cursors and releases the node, from any thread. Idempotent. */
+    /** Stops the running call, rolls back and releases the node, from any thread. Idempotent. */
     override fun close() {
         if (closed.getAndSet(true)) return
         try {
@@ -127,24 +71,9 @@ public class Connection private constructor(private val native: NativeConnection
         }
     }
 
-    private fun count(counter: SessionCounter): Long {
+    private fun call(request: DirectRequest): DirectReply {
         checkOpen()
-        return direct.count(counter)
-    }
-
-    internal fun call(call: BlockingCall, timeoutMillis: Long = 0): DirectReply = lock.withLock {
-        require(timeoutMillis >= 0) { "timeoutMillis must be 0 or more, not $timeoutMillis" }
-        checkOpen()
-        val timeout = if (timeoutMillis == 0L) null else timeoutMillis / 1e3
-        try {
-            direct.call(DirectRequest.Block(call, timeout)).also {
-                if (it is DirectReply.Batch) hasTransaction = it.inTransaction
-            }
-        } catch (e: QuorumliteException) {
-            // A concurrent close must not replace the error, which may say that a write was applied.
-            hasTransaction = runCatching { count(SessionCounter.IN_TRANSACTION) }.getOrNull() == 1L
-            throw e
-        }
+        return direct.call(request)
     }
 
     public companion object {
@@ -168,12 +97,14 @@ public class Connection private constructor(private val native: NativeConnection
         @JvmOverloads
         public fun open(node: Node, settings: Map<String, Boolean> = emptyMap()): Connection =
             Connection(mapErrors { node.open().connection(settings) }, node)
-
-        /** The non-empty statements of a script, each with its leading comments and its semicolon. */
-        @JvmStatic
-        public fun split(script: String): List<String> {
-            initialized
-            return (Direct.global.call(DirectRequest.Split(text(script, "script"))) as DirectReply.Texts).texts
-        }
     }
 }
+
+/**
+ * The result of [Connection.file].
+ *
+ * @property extension the library to load into that SQLite once, with the entry point `sqlite3_quorumlite_init`.
+ * @property path the file to open then.
+ * @property pragma the first statement to run on it.
+ */
+public class DatabaseFile internal constructor(public val extension: String, public val path: String, public val pragma: String)

@@ -2,11 +2,8 @@ package io.quorumlite.blocking
 
 import io.quorumlite.PackedRows
 import io.quorumlite.QuorumliteException
-import io.quorumlite.Row
-import io.quorumlite.ffi.BlockingCall
 import io.quorumlite.ffi.DirectReply
-import io.quorumlite.queried
-import io.quorumlite.value
+import io.quorumlite.mapErrors
 
 /**
  * The result of [Connection.execute], for one thread at a time. It starts before the first row,
@@ -16,18 +13,13 @@ import io.quorumlite.value
  * throw [IllegalStateException] without a current row, and [IndexOutOfBoundsException] for an
  * unknown column.
  */
-public class Cursor internal constructor(
-    private val connection: Connection,
-    first: DirectReply.Batch,
-    private val timeoutMillis: Long,
-) : AutoCloseable {
+public class Cursor internal constructor(private val connection: Connection, first: DirectReply.Batch) : AutoCloseable {
     private val head = PackedRows(first.rows)
-    private var header: Pair<List<String>, List<String?>>? = null
     private var batch = head
     private var unread = head.rowCount
 
-    /** The native key of the rows after [batch], or 0. */
-    private var rest = first.cursor
+    /** The rows after [batch]. */
+    private var rest = first.rest
 
     /** Thrown again by each fetch, so that no caller mistakes it for the end. */
     private var failure: QuorumliteException? = null
@@ -41,41 +33,30 @@ public class Cursor internal constructor(
     public val columnCount: Int get() = row.size
 
     /** The column names, in order; a name may occur twice. */
-    public val columns: List<String> get() = header().first
+    public val columns: List<String> by lazy { head.columns().first }
 
-    /** The types from CREATE TABLE; null for expressions or if unknown. */
-    public val declaredTypes: List<String?> get() = header().second
-
-    private fun header() = header ?: head.columns().also { header = it }
-
-    /** Whether [next] would find a row. Keeps the current row, and may block to fetch more. */
-    public fun hasNext(): Boolean {
-        connection.checkOpen()
-        while (unread == 0 && rest != 0uL) fetch()
-        return unread > 0
-    }
-
-    private fun fetch() {
-        failure?.let { throw it }
-        try {
-            val reply = connection.call(BlockingCall.Fetch(rest), timeoutMillis) as DirectReply.Batch
-            batch = PackedRows(reply.rows)
-            unread = batch.rowCount
-            rest = reply.cursor
-        } catch (e: QuorumliteException) {
-            failure = e
-            throw e
-        }
-    }
-
-    /** Moves to the next row, and returns whether there is one. */
+    /** Moves to the next row, and returns whether there is one. May block to fetch more. */
     public fun next(): Boolean {
         hasRow = false
-        if (!hasNext()) return false
+        connection.checkOpen()
+        while (unread == 0) {
+            batch = fetch() ?: return false
+            unread = batch.rowCount
+        }
         for (i in row.indices) row[i] = batch.next()
         unread--
         hasRow = true
         return true
+    }
+
+    private fun fetch(): PackedRows? {
+        failure?.let { throw it }
+        try {
+            return mapErrors { rest?.fetch() }?.let(::PackedRows).also { if (it == null) close() }
+        } catch (e: QuorumliteException) {
+            failure = e
+            throw e
+        }
     }
 
     /** The stored value: `null`, [Long], [Double], [String] or [ByteArray]. */
@@ -103,7 +84,7 @@ public class Cursor internal constructor(
             is Long -> v
             null -> 0
             is Double -> v.toLong()
-            else -> cast(getString(column)).long(0)
+            else -> cast(v, "INTEGER") as Long
         }
 
     /** The value as a float; 0 for NULL. */
@@ -112,7 +93,7 @@ public class Cursor internal constructor(
             is Double -> v
             null -> 0.0
             is Long -> v.toDouble()
-            else -> cast(getString(column)).double(1)
+            else -> cast(v, "REAL") as Double
         }
 
     /** The value as text; `null` for NULL. */
@@ -121,27 +102,22 @@ public class Cursor internal constructor(
             is String? -> v
             is ByteArray -> String(v, Charsets.UTF_8)
             // Java and SQLite agree on short decimals without an exponent.
-            is Double -> v.toString().takeIf { it.length <= 12 && 'E' !in it && v.isFinite() && v != 0.0 } ?: cast(v).string(2)
+            is Double -> v.toString().takeIf { it.length <= 12 && 'E' !in it && v.isFinite() && v != 0.0 }
+                ?: cast(v, "TEXT") as String
             else -> v.toString()
         }
 
     /** The value as bytes; `null` for NULL. */
     public fun getBytes(column: Int): ByteArray? = get(column) as? ByteArray ?: getString(column)?.toByteArray()
 
-    /** SQLite's own conversions to INTEGER, REAL and TEXT. */
-    private fun cast(v: Any?): Row = queried(connection.call(BlockingCall.Cast(value(v) { "the value" })))[0]
+    private fun cast(v: Any, type: String): Any? = connection.execute("SELECT CAST(? AS $type)", arrayOf(v)).apply { next() }[0]
 
     /** Discards the remaining rows. Idempotent. */
     override fun close() {
-        val key = rest
         hasRow = false
         unread = 0
-        rest = 0uL
-        try {
-            if (key != 0uL) connection.call(BlockingCall.CloseCursor(key))
-        } catch (_: QuorumliteException.Closed) {
-            // The connection has released it.
-        }
+        rest?.destroy()
+        rest = null
     }
 
     /** SQLite's type codes. */

@@ -380,16 +380,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     ): CompletableFuture<Void?> =
         calls.completion { node.keepVoters(voters, replaceAfter.toKotlin(), removeAfter.toKotlin(), timeout.toKotlin()) }
 
-    /** Voids the log entry at which the cluster has halted: see [Node.voidCommand]. */
-    @JvmOverloads
-    public fun voidCommand(index: Long, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.voidCommand(index, force, timeout.toKotlin()) }
-
-    /** Retries the log entry at which this node has halted: see [Node.retryApply]. */
-    @JvmOverloads
-    public fun retryApply(timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.retryApply(timeout.toKotlin()) }
-
     /** Resets the cluster's clock to the leader's: see [Node.resetClock]. */
     @JvmOverloads
     public fun resetClock(timeout: Duration? = null): CompletableFuture<Void?> =

@@ -8,7 +8,7 @@ import io.quorumlite.blocking.TableWatcher
  * Answers the statements of Room's `InvalidationTracker`.
  *
  * Room creates temporary triggers that mark a row in a temporary table. Real ones would miss the
- * writes of other nodes, so the marks come from a [TableWatcher] instead.
+ * writes of other connections and nodes, so the marks come from a [TableWatcher] instead.
  */
 internal class ChangeTracker(private val session: Connection, private val onWrite: Runnable) {
     private class Trigger(val table: String, val tableId: Int)

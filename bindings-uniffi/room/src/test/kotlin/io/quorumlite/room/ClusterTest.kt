@@ -15,6 +15,7 @@ import androidx.sqlite.execSQL
 import io.quorumlite.Config
 import io.quorumlite.Node
 import io.quorumlite.Quorumlite
+import io.quorumlite.Rights
 import io.quorumlite.Role
 import java.io.File
 import java.net.ServerSocket
@@ -102,6 +103,18 @@ class ClusterTest {
         device.resume()
         changes.receive()
         assertEquals(1, db.count())
+    }
+
+    @Test
+    fun `a device with a token writes in transactions, and its flow reports them`() = withLeader { leader ->
+        room(leader).count()
+        val token = leader.issueToken("phone", Rights.WRITE)
+        val db = room(start(Config("$dir/device", role = Role.LEARNER, join = listOf(address), token = token)))
+        val changes = db.invalidationTracker.createFlow("Item").produceIn(this)
+        changes.receive()
+        db.withWriteTransaction { repeat(2) { executeSQL("INSERT INTO Item SELECT count(*) FROM Item") } }
+        assertEquals(setOf("Item"), changes.receive())
+        assertEquals(listOf(0L, 1L), leader.query("SELECT a FROM Item").map { it.long(0) })
     }
 
     @Test

@@ -56,7 +56,8 @@ class StatementTest {
             """CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE NOT NULL); SELECT nope; SELEC; SELECT "text"; PRAGMA foreign_keys;
                BEGIN IMMEDIATE TRANSACTION; INSERT INTO t VALUES (5, 1) RETURNING id; INSERT INTO t VALUES (5, 2);
                INSERT INTO t VALUES (6, 1); INSERT INTO t VALUES (6, NULL); SELECT last_insert_rowid(); SELECT changes();
-               BEGIN; INSERT OR ROLLBACK INTO t VALUES (5, 2); SELECT count(*) FROM t; END"""
+               BEGIN; INSERT OR ROLLBACK INTO t VALUES (5, 2); SELECT count(*) FROM t; END;
+               CREATE TEMP TABLE staged AS SELECT 7 AS a; INSERT INTO t(a) SELECT a FROM staged RETURNING a"""
         for (sql in script.split(";").map(String::trim)) {
             record(sql) { connection.prepare(sql).use { if (it.step()) it.getText(0) else it.getColumnCount() } }
             record("in a transaction after $sql", connection::inTransaction)

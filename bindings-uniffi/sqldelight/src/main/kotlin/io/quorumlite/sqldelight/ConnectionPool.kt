@@ -7,7 +7,7 @@ import io.quorumlite.blocking.Connection
 private val SETTINGS = mapOf("foreign_keys" to false, "dqs_dml" to true, "dqs_ddl" to true)
 
 /**
- * One connection for each concurrent call or transaction. An idle one holds no thread or file.
+ * One connection for each concurrent call or transaction.
  *
  * @param anchor keeps the node open, and runs no statements.
  */

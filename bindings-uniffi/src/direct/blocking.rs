@@ -1,0 +1,68 @@
+//! The calls of a blocking connection, and [`NativeCursor`] for the rest of a large result.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorumlite::driver::split_at_parameters;
+use quorumlite::{Cancel, RowStream, Session, Statement, Value};
+
+use super::messages::DirectReply;
+use crate::operation::Result;
+use crate::rows::Rows;
+use crate::runtime::runtime;
+
+/// The JVM's collectors handle arrays of 512 KiB or more slowly.
+const BATCH_BYTES: usize = 64 << 10;
+
+/// The rows of a result that the caller has yet to fetch.
+#[derive(uniffi::Object)]
+pub struct NativeCursor {
+    ready: Mutex<std::vec::IntoIter<Vec<Value>>>,
+    rest: Option<RowStream>,
+}
+
+#[uniffi::export]
+impl NativeCursor {
+    /// Blocks, and returns the next rows without their columns; `None` at the end.
+    pub fn fetch(&self) -> Result<Option<Rows>> {
+        let mut ready = self.ready.lock();
+        if ready.as_slice().is_empty() {
+            let Some(rest) = &self.rest else { return Ok(None) };
+            let Some(rows) = runtime()?.block_on(rest.next_batch())? else { return Ok(None) };
+            *ready = rows.into_values().into_iter();
+        }
+        Ok(Some(Rows::pack(&quorumlite::Rows::default(), ready.by_ref(), BATCH_BYTES)))
+    }
+}
+
+/// Runs any statement. `closed` stops a read that does not use the session's own connection.
+pub(super) fn execute(
+    session: &Session,
+    closed: &Cancel,
+    statement: crate::Statement,
+) -> Result<DirectReply> {
+    let statement = Statement::new(by_index(statement.sql), statement.params);
+    let (mut result, rest) = match session.try_query_blocking(&statement, closed.clone()) {
+        Ok(Some(result)) => (result, None),
+        Err(error) if error.code() != "BUSY_RESULT_TOO_LARGE" => return Err(error.into()),
+        _ => runtime()?.block_on(session.execute_streaming(statement.sql, statement.params))?,
+    };
+    let rows = result.take_rows();
+    let (head, mut ready) = (rows.like(Vec::new()), rows.into_values().into_iter());
+    let rows = Rows::pack(&head, ready.by_ref(), BATCH_BYTES);
+    let has_more = !ready.as_slice().is_empty() || rest.is_some();
+    let rest = has_more.then(|| Arc::new(NativeCursor { ready: ready.into(), rest }));
+    Ok(DirectReply::Batch { rows, rest, rows_affected: result.rows_affected() })
+}
+
+/// Writes named parameters as `?N`. Drivers bind them by index, which the core refuses.
+fn by_index(sql: String) -> String {
+    if !b":@$".iter().any(|prefix| sql.as_bytes().contains(prefix)) {
+        return sql;
+    }
+    let segments = split_at_parameters(&sql).into_iter().map(|(text, index)| match index {
+        Some(index) if !text.starts_with('?') => format!("?{}", index + 1),
+        _ => text.to_owned(),
+    });
+    segments.collect()
+}
