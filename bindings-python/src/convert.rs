@@ -17,7 +17,7 @@ use quorumlite::{Params, Statement, Value};
 /// The longest accepted number of seconds: a day, as in the core.
 const MAX_SECONDS: f64 = 86_400.0;
 
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
+pub(crate) type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// The location of a value, for error messages.
 #[derive(Clone, Copy)]

@@ -22,7 +22,7 @@ pub(crate) fn driver_file(
     consistency: &Bound<'_, PyAny>,
 ) -> PyResult<(OsString, String)> {
     let (call, node) = node.begin(py)?;
-    let consistency = consistency_option(py, consistency)?;
+    let consistency = consistency_option(consistency)?;
     let file = detached(py, &call, || driver::file(&node, consistency, None))?;
     Ok((file.path.into(), file.pragma))
 }

@@ -29,50 +29,33 @@ impl Failure {
 
     /// The Python exception.
     pub(crate) fn into_py(self, py: Python<'_>) -> PyErr {
-        match self {
-            Failure::Core(e) => make(
-                py,
-                e.kind().as_str(),
-                e.code(),
-                e.message(),
-                e.retryable(),
-                e.leader(),
-                e.sqlite_code(),
-            ),
-            Failure::Panic => make(
-                py,
+        let (kind, code, message) = match &self {
+            Failure::Core(e) => {
+                return make(py, (e.kind().as_str(), e.code(), e.message()), Some(e));
+            }
+            Failure::Panic => (
                 "Internal",
                 "INTERNAL_PANIC",
                 "this call failed with an internal error (a panic); whether a write was applied \
                  is unknown. Please report it, with the output on standard error",
-                false,
-                None,
-                None,
             ),
-            Failure::Forked => make(
-                py,
+            Failure::Forked => (
                 "Interface",
                 "FORKED",
                 "this node was opened before os.fork(), and its threads do not exist in the \
                  child; open the database again in the child, or start the process with \
                  multiprocessing's \"spawn\" method",
-                false,
-                None,
-                None,
             ),
-            Failure::Lost => make(
-                py,
+            Failure::Lost => (
                 "Internal",
                 "INTERNAL_DESCRIPTORS",
                 "other code in this process closed Quorumlite's file descriptors \
                  (os.closerange(), or code that turns a process into a daemon); whether a write \
                  was applied is unknown. Restart the process, and close descriptors before the \
                  first open()",
-                false,
-                None,
-                None,
             ),
-        }
+        };
+        make(py, (kind, code, message), None)
     }
 }
 
@@ -108,12 +91,8 @@ pub(crate) fn prepare(py: Python<'_>) -> PyResult<()> {
 /// Makes an exception without running Python code, its `__init__` included: see `calls.rs`.
 fn make(
     py: Python<'_>,
-    kind: &str,
-    code: &str,
-    message: &str,
-    retryable: bool,
-    leader: Option<&str>,
-    sqlite_code: Option<i32>,
+    (kind, code, message): (&str, &str, &str),
+    core: Option<&quorumlite::Error>,
 ) -> PyErr {
     let new = || -> PyResult<Bound<'_, PyAny>> {
         let (by_kind, root) = lock(&CLASSES)
@@ -126,9 +105,9 @@ fn make(
         exception.setattr("args", (message,))?;
         exception.setattr("kind", kind)?;
         exception.setattr("code", code)?;
-        exception.setattr("retryable", retryable)?;
-        exception.setattr("leader", leader)?;
-        exception.setattr("sqlite_code", sqlite_code)?;
+        exception.setattr("retryable", core.is_some_and(|e| e.retryable()))?;
+        exception.setattr("leader", core.and_then(|e| e.leader()))?;
+        exception.setattr("sqlite_code", core.and_then(|e| e.sqlite_code()))?;
         Ok(exception)
     };
     without_collector(py, || new().map_or_else(|e| e, PyErr::from_value))

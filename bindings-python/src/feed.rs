@@ -7,6 +7,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
 use quorumlite::{Commit, Feed, FeedOptions, Value, Webhook};
 
+use crate::convert::{self, Any};
 use crate::errors::to_py;
 use crate::inbox::Inbox;
 use crate::local::ProcessLocal;
@@ -14,9 +15,7 @@ use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::tuple_of;
-use crate::{convert, generated, options};
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
+use crate::{generated, options};
 
 /// `webhook` is a `quorumlite.Webhook` or None.
 #[pyfunction]

@@ -42,43 +42,27 @@ use pyo3::prelude::*;
 #[pymodule(gil_used = false)]
 mod _quorumlite {
     #[pymodule_export]
-    use crate::backup::{NativeBackup, NativeUpload};
-    #[pymodule_export]
-    use crate::directory::{check, recover_lost_quorum};
-    #[pymodule_export]
-    use crate::driver::{close_lingering, driver_file, parse_url, register_vfs};
-    #[pymodule_export]
-    use crate::feed::{NativeFeed, create_feed, drop_feed, list_feeds, open_feed, resume_feed};
-    #[pymodule_export]
-    use crate::locks::{NativeLock, lock_holder, next_lock_holder, take_lock};
-    #[pymodule_export]
-    use crate::logging::start_logging;
-    #[pymodule_export]
-    use crate::migrations::{NativeMigrator, migrator};
-    #[pymodule_export]
-    use crate::node::{NativeNode, open};
-    #[pymodule_export]
-    use crate::operation::Operation;
-    #[pymodule_export]
-    use crate::outbox::{outbox_add, outbox_dismiss, outbox_flush, outbox_list};
-    #[pymodule_export]
-    use crate::process::shutdown;
-    #[pymodule_export]
-    use crate::queue::NativeQueuedWrite;
-    #[pymodule_export]
-    use crate::rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows};
-    #[pymodule_export]
-    use crate::session::NativeSession;
-    #[pymodule_export]
-    use crate::stream::{NativeEvents, NativeStream};
-    #[pymodule_export]
-    use crate::tokens::{issue_token, list_tokens, revoke_token};
-    #[pymodule_export]
-    use crate::tool::run_tool;
-    #[pymodule_export]
-    use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
-    #[pymodule_export]
-    use crate::watch::{NativeWatch, open_watch};
+    use crate::{
+        backup::{NativeBackup, NativeUpload},
+        directory::{check, recover_lost_quorum},
+        driver::{close_lingering, driver_file, parse_url, register_vfs},
+        feed::{NativeFeed, create_feed, drop_feed, list_feeds, open_feed, resume_feed},
+        locks::{NativeLock, lock_holder, next_lock_holder, take_lock},
+        logging::start_logging,
+        migrations::{NativeMigrator, migrator},
+        node::{NativeNode, open},
+        operation::Operation,
+        outbox::{outbox_add, outbox_dismiss, outbox_flush, outbox_list},
+        process::shutdown,
+        queue::NativeQueuedWrite,
+        rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows},
+        session::NativeSession,
+        stream::{NativeEvents, NativeStream},
+        tokens::{issue_token, list_tokens, revoke_token},
+        tool::run_tool,
+        transaction::{NativeAttempts, NativeTransaction, TransactionResult},
+        watch::{NativeWatch, open_watch},
+    };
 
     use super::*;
 
@@ -89,6 +73,8 @@ mod _quorumlite {
         // Initialize under the import lock, so that a fork never sees partial state.
         crate::process::Process::current();
         crate::errors::prepare(module.py())?;
-        module.add("__version__", env!("CARGO_PKG_VERSION"))
+        module.add("__version__", env!("CARGO_PKG_VERSION"))?;
+        // The type stubs would have to repeat this list.
+        module.delattr("__all__")
     }
 }

@@ -3,13 +3,11 @@
 use pyo3::prelude::*;
 use quorumlite::{Lock, LockOptions};
 
-use crate::convert;
+use crate::convert::{self, Any};
 use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// Returns a `NativeLock`, or None if the lock is held and `wait` is false.
 #[pyfunction]

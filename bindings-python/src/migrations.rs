@@ -4,14 +4,12 @@ use pyo3::prelude::*;
 use quorumlite::host::absolute;
 use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator};
 
-use crate::convert;
+use crate::convert::{self, Any};
 use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::transaction::NativeTransaction;
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// Version, name, the text unless it is a function, and whether foreign keys are off.
 type Fields = (u64, String, Option<String>, bool);

@@ -6,17 +6,18 @@ use pyo3::types::PyDict;
 use quorumlite::driver::SharedNode;
 use quorumlite::host::absolute;
 use quorumlite::{
-    BackupFormat, BackupOptions, Cancel, Consistency, LoadOptions, Node, ReadOptions,
-    SessionOptions, TransactionMode, TransactionOptions, VoterPolicy, WriteOptions,
+    BackupOptions, Cancel, Consistency, LoadOptions, Node, ReadOptions, SessionOptions,
+    TransactionOptions, VoterPolicy, WriteOptions,
 };
 
 use crate::backup::{NativeBackup, NativeUpload, load_summary};
-use crate::convert;
+use crate::convert::{self, Any};
 use crate::errors::{Failure, to_py};
 use crate::generated;
 use crate::handle::Handle;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
+use crate::options::parsed;
 use crate::outcome::Success;
 use crate::process::{Call, Process, detached};
 use crate::queue;
@@ -25,8 +26,6 @@ use crate::session::NativeSession;
 use crate::signals;
 use crate::stream::{NativeEvents, NativeStream};
 use crate::transaction::NativeAttempts;
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// Starts to open a node. A `shared` one lingers after its last connection has closed.
 #[pyfunction]
@@ -57,20 +56,17 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResu
     .map_err(|f| f.into_py(py))
 }
 
-pub(crate) fn consistency_option(py: Python<'_>, v: Any<'_, '_>) -> PyResult<Option<Consistency>> {
-    convert::optional_text("consistency", v)?
-        .map(|level| level.parse().map_err(|e| to_py(py, e)))
-        .transpose()
+pub(crate) fn consistency_option(v: Any<'_, '_>) -> PyResult<Option<Consistency>> {
+    (!v.is_none()).then(|| parsed("consistency", v)).transpose()
 }
 
 fn read_options(
-    py: Python<'_>,
     consistency: Any<'_, '_>,
     max_staleness: Any<'_, '_>,
     timeout: Any<'_, '_>,
 ) -> PyResult<ReadOptions> {
     Ok(ReadOptions {
-        consistency: consistency_option(py, consistency)?,
+        consistency: consistency_option(consistency)?,
         max_staleness: convert::seconds("max_staleness", max_staleness)?,
         timeout: convert::seconds("timeout", timeout)?,
         ..ReadOptions::default()
@@ -208,7 +204,7 @@ impl NativeNode {
     ) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let options = read_options(py, consistency, max_staleness, timeout)?;
+        let options = read_options(consistency, max_staleness, timeout)?;
         Operation::start_inline(py, &call, async move {
             node.query_with(statement, options).await.map(Rows::new).map(Success::new)
         })
@@ -226,7 +222,7 @@ impl NativeNode {
     ) -> PyResult<Py<PyAny>> {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let options = read_options(py, consistency, max_staleness, timeout)?;
+        let options = read_options(consistency, max_staleness, timeout)?;
         let read = |cancel| {
             let options = ReadOptions { cancel: Some(cancel), ..options.clone() };
             node.try_query_blocking(&statement, &options)
@@ -254,7 +250,7 @@ impl NativeNode {
     ) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let mut options = read_options(py, consistency, max_staleness, timeout)?;
+        let mut options = read_options(consistency, max_staleness, timeout)?;
         options.idle_timeout = convert::seconds("idle_timeout", idle_timeout)?;
         self.start_read(py, options, async move |options| {
             node.query_stream(statement, options).await.map(NativeStream::new).map(Success::new)
@@ -274,20 +270,16 @@ impl NativeNode {
     ) -> PyResult<NativeSession> {
         let (_call, node) = self.begin(py)?;
         let mut options = SessionOptions {
-            consistency: consistency_option(py, consistency)?,
+            consistency: consistency_option(consistency)?,
             timeout: convert::seconds("timeout", timeout)?,
             after,
+            transaction_mode: parsed("transaction_mode", transaction_mode)?,
             ..SessionOptions::default()
         };
-        if let Some(idle) = convert::seconds("idle_timeout", idle_timeout)? {
-            options.idle_timeout = idle;
-        }
-        if let Some(total) = convert::seconds("total_timeout", total_timeout)? {
-            options.total_timeout = total;
-        }
-        if let Some(mode) = convert::optional_text("transaction_mode", transaction_mode)? {
-            options.transaction_mode = mode.parse().map_err(|e| to_py(py, e))?;
-        }
+        options.idle_timeout =
+            convert::seconds("idle_timeout", idle_timeout)?.unwrap_or(options.idle_timeout);
+        options.total_timeout =
+            convert::seconds("total_timeout", total_timeout)?.unwrap_or(options.total_timeout);
         let session = node.session(options).map_err(|e| to_py(py, e))?;
         Ok(NativeSession { own: ProcessLocal::new(session), node: self.handle.key })
     }
@@ -300,10 +292,7 @@ impl NativeNode {
     ) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
         let script = convert::statement(script, py.None().bind(py))?.sql;
-        let options = WriteOptions {
-            timeout: convert::seconds("timeout", timeout)?,
-            ..WriteOptions::default()
-        };
+        let options = write_options(timeout, py.None().bind(py))?;
         self.start(
             py,
             async move { node.execute_script(script, options).await.map(script_summary) },
@@ -320,10 +309,7 @@ impl NativeNode {
         let path = absolute(convert::path("path", path)?);
         let script = std::fs::File::open(&path)?;
         let is_file = script.metadata()?.is_file();
-        let options = WriteOptions {
-            timeout: convert::seconds("timeout", timeout)?,
-            ..WriteOptions::default()
-        };
+        let options = write_options(timeout, py.None().bind(py))?;
         self.start(py, async move {
             match is_file {
                 true => node.execute_script_file(path, options).await.map(script_summary),
@@ -346,9 +332,8 @@ impl NativeNode {
     ) -> PyResult<NativeBackup> {
         let (_call, node) = self.begin(py)?;
         let path = convert::optional_path("path", path)?.map(absolute);
-        let format = convert::required_text("format", format)?;
         let options = BackupOptions {
-            format: format.parse::<BackupFormat>().map_err(|e| to_py(py, e))?,
+            format: parsed("format", format)?,
             overwrite: convert::boolean("overwrite", overwrite)?,
             vacuum: convert::boolean("vacuum", vacuum)?,
             compress: convert::boolean("compress", compress)?,
@@ -389,21 +374,17 @@ impl NativeNode {
         let (_call, node) = self.begin(py)?;
         let mut options = TransactionOptions {
             retries,
+            mode: parsed("mode", mode)?,
             read_only: convert::boolean("read_only", read_only)?,
-            consistency: consistency_option(py, consistency)?,
+            consistency: consistency_option(consistency)?,
             timeout: convert::seconds("timeout", timeout)?,
             key: convert::optional_text("key", key)?,
             ..TransactionOptions::default()
         };
-        if let Some(mode) = convert::optional_text("mode", mode)? {
-            options.mode = mode.parse::<TransactionMode>().map_err(|e| to_py(py, e))?;
-        }
-        if let Some(idle) = convert::seconds("idle_timeout", idle_timeout)? {
-            options.idle_timeout = idle;
-        }
-        if let Some(total) = convert::seconds("total_timeout", total_timeout)? {
-            options.total_timeout = total;
-        }
+        options.idle_timeout =
+            convert::seconds("idle_timeout", idle_timeout)?.unwrap_or(options.idle_timeout);
+        options.total_timeout =
+            convert::seconds("total_timeout", total_timeout)?.unwrap_or(options.total_timeout);
         Ok(NativeAttempts(ProcessLocal::new(node.attempts(options))))
     }
 

@@ -8,10 +8,9 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict};
 
-use crate::convert::required_text;
+use crate::convert::{Any, required_text};
 use crate::errors::to_py;
 
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 type Convert<T> = fn(&str, Any<'_, '_>) -> PyResult<T>;
 
 /// Converts the option `name`. The Python package passes every option, defaults included.

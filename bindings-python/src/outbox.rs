@@ -5,14 +5,12 @@ use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyTuple};
 use quorumlite::{OutboxWrite, Params, Statement};
 
-use crate::convert;
+use crate::convert::{self, Any};
 use crate::errors::to_py;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::{tuple_of, value_to_py};
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// Returns the write's ID.
 #[pyfunction]

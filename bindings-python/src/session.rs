@@ -4,13 +4,12 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use quorumlite::{Session, StatementInfo};
 
+use crate::convert::{self, Any};
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
+use crate::signals;
 use crate::transaction::{statement_result, statement_results};
-use crate::{convert, signals};
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// The native side of a session. When dropped, it rolls back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]

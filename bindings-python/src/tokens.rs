@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 
+use crate::convert::{self, Any};
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::{convert, generated, options};
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
+use crate::{generated, options};
 
 /// Returns the token. `expires` is in seconds.
 #[pyfunction]

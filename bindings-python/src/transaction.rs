@@ -4,15 +4,13 @@
 use pyo3::prelude::*;
 use quorumlite::{Attempts, Transaction};
 
-use crate::convert;
+use crate::convert::{self, Any};
 use crate::errors::to_py;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
 use crate::stream::NativeStream;
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// The native side of a transaction. When dropped, it is rolled back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]

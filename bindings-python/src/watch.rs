@@ -3,15 +3,13 @@
 use pyo3::prelude::*;
 use quorumlite::Watch;
 
-use crate::convert;
+use crate::convert::{self, Any};
 use crate::inbox::Inbox;
 use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
-
-type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// Returns a `NativeWatch`.
 #[pyfunction]
