@@ -1,30 +1,70 @@
-//! [`NativeBackup`] and [`NativeUpload`]: the core's `Backup` and `Upload` for JavaScript.
+//! Backups and loads for JavaScript. See `ts/backup.ts`.
 
 use std::sync::Arc;
 
 use napi::bindgen_prelude::{BufferSlice, Object};
-use napi::{Env, Result};
 use napi_derive::napi;
-use quorumlite::{Backup, BackupStep, LoadOptions, Upload};
+use quorumlite::host::absolute;
+use quorumlite::{Backup, BackupStep, BackupSummary, LoadOptions, Upload};
 
-use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::{Success, given};
+use crate::node::NativeNode;
+use crate::operation::{Call, Cancel};
+use crate::outcome::Lazy;
+
+/// The options of `backup`, described in `ts/types.ts`.
+#[napi(object, object_to_js = false)]
+pub struct BackupOptions {
+    pub format: String,
+    pub overwrite: bool,
+    pub vacuum: bool,
+    pub compress: bool,
+    pub after: f64,
+}
+
+/// Without a path, the steps of the backup have its bytes.
+#[napi]
+pub fn begin_backup(node: &NativeNode, path: Option<String>, o: BackupOptions) -> Call {
+    Call::now(|| {
+        let options = quorumlite::BackupOptions {
+            format: o.format.parse()?,
+            overwrite: o.overwrite,
+            vacuum: o.vacuum,
+            compress: o.compress,
+            after: o.after as u64,
+            ..Default::default()
+        };
+        let path = path.map(|path| absolute(path.into()));
+        Ok(NativeBackup { backup: node.node.begin_backup(path, options).into() })
+    })
+}
+
+#[napi]
+pub fn begin_load(node: &NativeNode) -> NativeUpload {
+    NativeUpload { upload: node.node.begin_load().into() }
+}
+
+#[napi]
+pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call {
+    let (node, path) = (node.node.clone(), absolute(path.into()));
+    Call::abandoned(
+        cancel,
+        async move { node.load(path, LoadOptions::default()).await.map(summary) },
+    )
+}
 
 /// A backup in progress.
 #[napi]
 pub struct NativeBackup {
-    pub(crate) backup: Arc<Backup>,
+    backup: Arc<Backup>,
 }
 
 #[napi]
 impl NativeBackup {
-    /// The next step: bytes, a progress, or the summary.
+    /// Resolves to `{ chunk }`, `{ progress }` or `{ done }`.
     #[napi]
-    pub fn next<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
+    pub fn next(&self, cancel: Cancel<'_>) -> Call {
         let backup = self.backup.clone();
-        start(env, false, cancel, OnCancel::Abandon, async move {
-            backup.next().await.map(step_success)
-        })
+        Call::abandoned(cancel, async move { backup.next().await.map(step) })
     }
 
     /// Aborts the backup if it is still running.
@@ -34,54 +74,54 @@ impl NativeBackup {
     }
 }
 
-fn step_success(next: BackupStep) -> Success {
-    Success::custom(move |env, _| given(env, step(env, next)?))
+fn step(step: BackupStep) -> Lazy {
+    Lazy::new(move |env| {
+        let mut o = Object::new(env)?;
+        match step {
+            BackupStep::Bytes(bytes) => o.set("chunk", &BufferSlice::copy_from(env, &bytes)?)?,
+            BackupStep::Progress(now) => {
+                let mut progress = Object::new(env)?;
+                progress.set("stage", now.stage)?;
+                progress.set("done", now.done as f64)?;
+                progress.set("total", now.total as f64)?;
+                o.set("progress", progress)?;
+            }
+            BackupStep::Done(done) => o.set("done", summary(done))?,
+        }
+        Ok(o)
+    })
 }
 
-/// `{ chunk }`, `{ progress }` or `{ done }`.
-fn step(env: &Env, step: BackupStep) -> Result<Object<'_>> {
-    let (mut o, mut fields) = (Object::new(env)?, Object::new(env)?);
-    match step {
-        BackupStep::Bytes(bytes) => o.set("chunk", &BufferSlice::copy_from(env, &bytes)?)?,
-        BackupStep::Progress(now) => {
-            fields.set("stage", now.stage)?;
-            fields.set("done", now.done as f64)?;
-            fields.set("total", now.total as f64)?;
-            o.set("progress", fields)?;
+fn summary(summary: BackupSummary) -> Lazy {
+    Lazy::object(move |o| {
+        if !summary.warnings.is_empty() {
+            o.set("warnings", summary.warnings)?;
         }
-        BackupStep::Done(done) => {
-            fields.set("index", done.index as f64)?;
-            fields.set("bytes", done.bytes as f64)?;
-            o.set("done", fields)?;
-        }
-    }
-    Ok(o)
+        o.set("index", summary.index as f64)?;
+        o.set("bytes", summary.bytes as f64)
+    })
 }
 
 /// A file that is uploaded in chunks.
 #[napi]
 pub struct NativeUpload {
-    pub(crate) upload: Arc<Upload>,
+    upload: Arc<Upload>,
 }
 
 #[napi]
 impl NativeUpload {
     /// Appends a chunk.
     #[napi]
-    pub fn write<'e>(&self, env: &'e Env, chunk: &[u8], cancel: Cancel<'_>) -> Result<Object<'e>> {
+    pub fn write(&self, chunk: &[u8], cancel: Cancel<'_>) -> Call {
         let (upload, chunk) = (self.upload.clone(), chunk.to_vec());
-        start(env, false, cancel, OnCancel::Abandon, async move {
-            upload.write(chunk).await.map(|()| Success::Done)
-        })
+        Call::abandoned(cancel, async move { upload.write(chunk).await })
     }
 
     /// Loads the uploaded file.
     #[napi]
-    pub fn finish<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
-        let upload = self.upload.clone();
-        start(env, false, cancel, OnCancel::Abandon, async move {
-            upload.finish(LoadOptions::default()).await.map(Success::Backup)
-        })
+    pub fn finish(&self, cancel: Cancel<'_>) -> Call {
+        let (upload, options) = (self.upload.clone(), LoadOptions::default());
+        Call::abandoned(cancel, async move { upload.finish(options).await.map(summary) })
     }
 
     /// Discards the uploaded data.

@@ -66,76 +66,27 @@ impl FromNapiValue for Parameter {
     }
 }
 
-/// One value as SQLite's own drivers for Node.js take it: every number is a REAL.
-pub struct Plain(pub(crate) Value);
+/// A statement as `ts/arguments.ts` returns it: `[sql, names or null, values]`.
+pub struct Sql(pub(crate) Statement);
 
-impl FromNapiValue for Plain {
-    unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
-        Ok(Plain(match type_of!(env, v)? {
-            // SAFETY: both are those that this function was called with; the conversion checks.
-            ValueType::Number => Value::Real(unsafe { f64::from_napi_value(env, v)? }),
-            // SAFETY: as above.
-            _ => unsafe { Parameter::from_napi_value(env, v)? }.0,
-        }))
-    }
-}
-
-impl TypeName for Plain {
-    fn type_name() -> &'static str {
-        "unknown"
-    }
-
-    fn value_type() -> ValueType {
-        ValueType::Unknown
-    }
-}
-
-impl ValidateNapiValue for Plain {
-    /// The conversion checks.
-    unsafe fn validate(_: sys::napi_env, _: sys::napi_value) -> Result<sys::napi_value> {
-        Ok(std::ptr::null_mut())
-    }
-}
-
-/// A statement with positional values, or with one name per value.
-pub(crate) fn plain_statement(
-    sql: String,
-    names: Option<Vec<String>>,
-    values: Vec<Plain>,
-) -> Statement {
-    let values = values.into_iter().map(|plain| plain.0);
-    let params = match names {
-        None => Params::Positional(values.collect()),
-        Some(names) => Params::Named(names.into_iter().zip(values).collect()),
-    };
-    Statement::new(sql, params)
-}
-
-/// The parameters of a statement as `ts/arguments.ts` returns them: `[names or null, values]`.
-pub struct Parameters(Params);
-
-impl FromNapiValue for Parameters {
+impl FromNapiValue for Sql {
     unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
         // SAFETY: both are those that this function was called with; the conversion checks.
-        let pair = unsafe { Array::from_napi_value(env, v)? };
-        let missing = || unexpected("shape of parameters");
-        let names: Option<Vec<String>> = pair.get(0)?.ok_or_else(missing)?;
-        let values: Array = pair.get(1)?.ok_or_else(missing)?;
-        let mut converted = Vec::with_capacity(values.len() as usize);
-        for i in 0..values.len() {
-            converted.push(values.get::<Parameter>(i)?.ok_or_else(missing)?.0);
-        }
-        Ok(Parameters(match names {
-            None => Params::Positional(converted),
-            Some(names) if names.len() == converted.len() => {
-                Params::Named(names.into_iter().zip(converted).collect())
-            }
-            Some(_) => return Err(missing()),
-        }))
+        let parts = unsafe { Array::from_napi_value(env, v)? };
+        let missing = || unexpected("shape of a statement");
+        let sql: String = parts.get(0)?.ok_or_else(missing)?;
+        let names: Option<Vec<String>> = parts.get(1)?.ok_or_else(missing)?;
+        let values: Vec<Parameter> = parts.get(2)?.ok_or_else(missing)?;
+        let values = values.into_iter().map(|it| it.0);
+        let params = match names {
+            None => Params::Positional(values.collect()),
+            Some(names) => Params::Named(names.into_iter().zip(values).collect()),
+        };
+        Ok(Sql(Statement::new(sql, params)))
     }
 }
 
-impl TypeName for Parameters {
+impl TypeName for Sql {
     fn type_name() -> &'static str {
         "Array"
     }
@@ -145,9 +96,8 @@ impl TypeName for Parameters {
     }
 }
 
-impl ValidateNapiValue for Parameters {}
+impl ValidateNapiValue for Sql {}
 
-/// A statement.
-pub(crate) fn statement(sql: String, params: Parameters) -> Statement {
-    Statement::new(sql, params.0)
+pub(crate) fn statements(batch: Vec<Sql>) -> Vec<Statement> {
+    batch.into_iter().map(|it| it.0).collect()
 }

@@ -2,33 +2,24 @@
 
 use std::path::PathBuf;
 
-use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
 use napi_derive::napi;
 use quorumlite::Error;
 
-use crate::operation::{OnCancel, start};
-use crate::outcome::Success;
+use crate::generated::{CheckReport, Recovery};
+use crate::operation::{Call, Reply};
 
-/// Starts to check a data directory.
 #[napi]
-pub fn check<'e>(env: &'e Env, dir: String) -> Result<Object<'e>> {
-    blocking(env, move || quorumlite::check(PathBuf::from(dir)).map(Success::Checked))
+pub fn check(dir: String) -> Call {
+    on_thread(move || quorumlite::check(PathBuf::from(dir)).map(CheckReport::from))
 }
 
-/// Starts to recover a lost quorum.
 #[napi]
-pub fn recover_lost_quorum<'e>(env: &'e Env, dir: String) -> Result<Object<'e>> {
-    blocking(env, move || {
-        quorumlite::recover_lost_quorum(PathBuf::from(dir)).map(Success::Recovered)
-    })
+pub fn recover_lost_quorum(dir: String) -> Call {
+    on_thread(move || quorumlite::recover_lost_quorum(PathBuf::from(dir)).map(Recovery::from))
 }
 
-fn blocking(
-    env: &Env,
-    work: impl FnOnce() -> quorumlite::Result<Success> + Send + 'static,
-) -> Result<Object<'_>> {
-    start(env, false, None, OnCancel::Detach, async move {
+fn on_thread<T: Reply>(work: impl FnOnce() -> quorumlite::Result<T> + Send + 'static) -> Call {
+    Call::detached(None, async move {
         let done = tokio::task::spawn_blocking(work).await;
         done.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
     })

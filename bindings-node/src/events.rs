@@ -3,56 +3,38 @@
 use std::sync::Arc;
 use std::task::Poll;
 
-use napi::bindgen_prelude::{Function, Null, Object};
-use napi::threadsafe_function::ThreadsafeFunctionCallMode;
-use napi::{Env, Error, Result};
+use napi::Result;
+use napi::bindgen_prelude::Function;
 use napi_derive::napi;
 use quorumlite::EventStream;
 
 use crate::generated::Event;
-use crate::runtime::runtime;
+use crate::outcome::Lazy;
+use crate::runtime::call_after;
 
 /// The native side of a stream of events.
 #[napi]
 pub struct NativeEvents {
-    events: Arc<EventStream>,
-}
-
-impl NativeEvents {
-    pub(crate) fn new(events: EventStream) -> Self {
-        NativeEvents { events: Arc::new(events) }
-    }
+    pub(crate) events: Arc<EventStream>,
 }
 
 #[napi]
 impl NativeEvents {
-    /// Calls `callback` once `take` returns something. That does not keep the process alive.
+    /// Calls `callback` once `take` returns something.
     #[napi]
     pub fn ready(&self, callback: Function<'_, (), ()>) -> Result<()> {
-        let wake = callback
-            .build_threadsafe_function::<()>()
-            .weak::<true>()
-            .callee_handled::<false>()
-            .build()?;
         let events = self.events.clone();
-        let runtime = runtime().map_err(|e| Error::from_reason(e.to_string()))?;
-        runtime.spawn(async move {
-            events.ready().await;
-            wake.call((), ThreadsafeFunctionCallMode::NonBlocking);
-        });
-        Ok(())
+        call_after(async move { events.ready().await }, callback)
     }
 
     /// `{ value }`: the next event, or null at the end; `{}` where that is not known yet.
     #[napi]
-    pub fn take<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        let mut o = Object::new(env)?;
-        match self.events.try_next() {
-            Poll::Pending => {}
-            Poll::Ready(None) => o.set("value", Null)?,
-            Poll::Ready(Some(next)) => o.set("value", Event::from(next))?,
-        }
-        Ok(o)
+    pub fn take(&self) -> Lazy {
+        let next = self.events.try_next();
+        Lazy::object(move |o| match next {
+            Poll::Pending => Ok(()),
+            Poll::Ready(next) => o.set("value", next.map(Event::from)),
+        })
     }
 
     /// Ends the stream. Further calls do nothing.

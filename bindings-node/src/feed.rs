@@ -1,19 +1,17 @@
 //! [`NativeFeed`]: the core's change feeds for JavaScript.
 
-use std::str::FromStr;
 use std::time::UNIX_EPOCH;
 
 use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
 use napi_derive::napi;
-use quorumlite::{Commit, Feed, Value, WebhookFormat};
+use quorumlite::{Commit, Feed};
 
 use crate::config::seconds;
 use crate::generated::FeedInfo;
 use crate::node::NativeNode;
-use crate::operation::{Cancel, OnCancel, guarded, outcome, start};
-use crate::outcome::{Success, given};
-use crate::value::{Integer, JsSqlValue};
+use crate::operation::{Call, Cancel};
+use crate::outcome::Lazy;
+use crate::value::{Integer, values};
 
 /// The options of `createFeed`, described in `ts/changes.ts`.
 #[napi(object, object_to_js = false)]
@@ -33,78 +31,49 @@ pub struct Webhook {
 }
 
 fn webhook(from: Webhook) -> quorumlite::Result<quorumlite::Webhook> {
-    let format =
-        from.format.as_deref().map(WebhookFormat::from_str).transpose()?.unwrap_or_default();
+    let format = from.format.map(|it| it.parse()).transpose()?.unwrap_or_default();
     Ok(quorumlite::Webhook { url: from.url, credential: from.credential, format })
 }
 
 /// See `Node.createFeed` in `ts/node.ts`; likewise for the functions below.
 #[napi]
-pub fn create_feed<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    name: String,
-    options: FeedOptions,
-    cancel: Cancel<'_>,
-) -> Result<Object<'e>> {
+pub fn create_feed(node: &NativeNode, name: String, o: FeedOptions, cancel: Cancel<'_>) -> Call {
     let node = node.node.clone();
-    start(env, false, cancel, OnCancel::Detach, async move {
+    Call::detached(cancel, async move {
         let options = quorumlite::FeedOptions {
-            tables: options.tables,
-            snapshot: options.snapshot.unwrap_or_default(),
-            max_bytes: options.max_bytes.map(|bytes| bytes as u64),
-            webhook: options.webhook.map(webhook).transpose()?,
+            tables: o.tables,
+            snapshot: o.snapshot.unwrap_or_default(),
+            max_bytes: o.max_bytes.map(|bytes| bytes as u64),
+            webhook: o.webhook.map(webhook).transpose()?,
         };
-        node.create_feed(&name, options).await.map(|()| Success::Done)
+        node.create_feed(&name, options).await
     })
 }
 
 #[napi]
-pub fn drop_feed<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    name: String,
-    cancel: Cancel<'_>,
-) -> Result<Object<'e>> {
+pub fn drop_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
     let node = node.node.clone();
-    let work = async move { node.drop_feed(&name).await.map(|()| Success::Done) };
-    start(env, false, cancel, OnCancel::Detach, work)
+    Call::detached(cancel, async move { node.drop_feed(&name).await })
 }
 
 #[napi]
-pub fn resume_feed<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    name: String,
-    cancel: Cancel<'_>,
-) -> Result<Object<'e>> {
+pub fn resume_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
     let node = node.node.clone();
-    let work = async move { node.resume_feed(&name).await.map(|()| Success::Done) };
-    start(env, false, cancel, OnCancel::Detach, work)
+    Call::detached(cancel, async move { node.resume_feed(&name).await })
 }
 
 #[napi]
-pub fn feeds<'e>(env: &'e Env, node: &NativeNode, cancel: Cancel<'_>) -> Result<Object<'e>> {
+pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call {
     let node = node.node.clone();
-    start(env, false, cancel, OnCancel::Abandon, async move {
-        let feeds: Vec<_> = node.feeds().await?.into_iter().map(FeedInfo::from).collect();
-        Ok(Success::custom(move |env, _| given(env, feeds)))
+    Call::abandoned(cancel, async move {
+        Ok(Vec::from_iter(node.feeds().await?.into_iter().map(FeedInfo::from)))
     })
 }
 
-/// Resolves to a `NativeFeed`.
 #[napi]
-pub fn open_feed<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    name: String,
-    cancel: Cancel<'_>,
-) -> Result<Object<'e>> {
+pub fn open_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
     let (bigint, node) = (node.bigint, node.node.clone());
-    start(env, bigint, cancel, OnCancel::Abandon, async move {
-        let feed = node.feed(&name).await?;
-        Ok(Success::custom(move |env, bigint| given(env, NativeFeed { feed, bigint })))
-    })
+    Call::abandoned(cancel, async move { Ok(NativeFeed { feed: node.feed(&name).await?, bigint }) })
 }
 
 /// The native side of a consumer. When garbage collected, it is closed.
@@ -118,71 +87,58 @@ pub struct NativeFeed {
 impl NativeFeed {
     /// Resolves to the next commit, or to null after `timeout` seconds or `close`.
     #[napi]
-    pub fn next<'e>(&self, env: &'e Env, timeout: Option<f64>) -> Result<Object<'e>> {
-        let feed = self.feed.clone();
-        start(env, self.bigint, None, OnCancel::Detach, async move {
-            let next = feed.next(seconds("timeout", timeout)?).await?;
-            let Some(next) = next else { return Ok(Success::Done) };
-            Ok(Success::custom(move |env, bigint| given(env, commit(env, &next, bigint)?)))
+    pub fn next(&self, timeout: Option<f64>) -> Call {
+        let (feed, bigint) = (self.feed.clone(), self.bigint);
+        Call::detached(None, async move {
+            Ok(feed.next(seconds("timeout", timeout)?).await?.map(|next| commit(next, bigint)))
         })
     }
 
     /// See `Feed.ack` in `ts/feed.ts`.
     #[napi]
-    pub fn ack<'e>(&self, env: &'e Env, position: f64, cancel: Cancel<'_>) -> Result<Object<'e>> {
+    pub fn ack(&self, position: f64, cancel: Cancel<'_>) -> Call {
         let feed = self.feed.clone();
-        let work = async move { feed.ack(position as u64).await.map(|()| Success::Done) };
-        start(env, false, cancel, OnCancel::Detach, work)
+        Call::detached(cancel, async move { feed.ack(position as u64).await })
     }
 
-    /// `{ value }` or `{ failure }`, not a promise.
     #[napi]
-    pub fn ack_statement<'e>(&self, env: &'e Env, position: f64) -> Result<Object<'e>> {
-        let statement = guarded(|| self.feed.ack_statement(position as u64));
-        outcome(env, false, statement.map(|statement| Success::Text(statement.sql)))
+    pub fn ack_statement(&self, position: f64) -> Call {
+        Call::now(|| Ok(self.feed.ack_statement(position as u64)?.sql))
     }
 
     /// Closes at once, and resolves when a standby can take over.
     #[napi]
-    pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        let released = self.feed.close();
-        start(env, false, None, OnCancel::Detach, async move {
-            released.await;
-            Ok(Success::Done)
-        })
+    pub fn close(&self) -> Call {
+        Call::finishing(self.feed.close())
     }
 }
 
-fn row(values: &[Value], bigint: bool) -> Vec<JsSqlValue<'_>> {
-    values.iter().map(|value| JsSqlValue(value, bigint)).collect()
-}
-
-/// A `NativeCommit` of `ts/native.ts`.
-fn commit<'e>(env: &'e Env, from: &Commit, bigint: bool) -> Result<Object<'e>> {
-    let mut changes = env.create_array(0)?;
-    let mut columns = None;
-    for change in &from.changes {
-        let mut c = Object::new(env)?;
-        c.set("op", change.op.as_str())?;
-        c.set("table", &*change.table)?;
-        c.set("before", change.before.as_deref().map(|values| row(values, bigint)))?;
-        c.set("after", change.after.as_deref().map(|values| row(values, bigint)))?;
-        c.set("oldRowid", change.old_rowid.map(|rowid| Integer(rowid, bigint)))?;
-        c.set("newRowid", change.new_rowid.map(|rowid| Integer(rowid, bigint)))?;
-        c.set("keyChanged", change.key_changed)?;
-        c.set("sql", change.sql.as_deref())?;
-        if columns != Some(&change.columns) {
-            columns = Some(&change.columns);
-            c.set("columns", change.columns.to_vec())?;
+/// A `NativeCommit` of `ts/native-types.ts`.
+fn commit(from: Commit, bigint: bool) -> Lazy {
+    Lazy::new(move |env| {
+        let (mut changes, mut columns) = (env.create_array(0)?, None);
+        for change in &from.changes {
+            let mut c = Object::new(env)?;
+            c.set("op", change.op.as_str())?;
+            c.set("table", &*change.table)?;
+            c.set("before", change.before.as_deref().map(|row| values(row, bigint)))?;
+            c.set("after", change.after.as_deref().map(|row| values(row, bigint)))?;
+            c.set("oldRowid", change.old_rowid.map(|rowid| Integer(rowid, bigint)))?;
+            c.set("newRowid", change.new_rowid.map(|rowid| Integer(rowid, bigint)))?;
+            c.set("keyChanged", change.key_changed)?;
+            c.set("sql", change.sql.as_deref())?;
+            if columns.replace(&change.columns) != Some(&change.columns) {
+                c.set("columns", change.columns.to_vec())?;
+            }
+            changes.insert(c)?;
         }
-        changes.insert(c)?;
-    }
-    let mut o = Object::new(env)?;
-    o.set("position", from.position as f64)?;
-    o.set("index", from.index as f64)?;
-    o.set("time", from.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as f64)?;
-    o.set("last", from.last)?;
-    o.set("snapshot", from.snapshot)?;
-    o.set("changes", changes)?;
-    Ok(o)
+        let mut o = Object::new(env)?;
+        o.set("position", from.position as f64)?;
+        o.set("index", from.index as f64)?;
+        o.set("time", from.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as f64)?;
+        o.set("last", from.last)?;
+        o.set("snapshot", from.snapshot)?;
+        o.set("changes", changes)?;
+        Ok(o)
+    })
 }

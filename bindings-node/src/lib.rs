@@ -4,11 +4,10 @@
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 
 mod backup;
-mod blocking;
 mod config;
-mod connection;
 mod convert;
 mod directory;
+mod driver;
 mod events;
 mod feed;
 mod generated;
@@ -20,7 +19,6 @@ mod operation;
 mod outbox;
 mod outcome;
 mod queue;
-mod redirect;
 mod rows;
 mod runtime;
 mod session;

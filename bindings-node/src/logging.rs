@@ -1,13 +1,12 @@
 //! Forwards the core's log records to JavaScript.
 
-use napi::bindgen_prelude::{Function, Null, Object};
+use napi::Result;
+use napi::bindgen_prelude::Function;
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
-use napi::{Env, Result};
 use napi_derive::napi;
 use quorumlite::host;
 
-use crate::operation::ended;
-use crate::outcome::given;
+use crate::operation::Call;
 
 /// A record, as `ts/logging.ts` takes it.
 #[napi(object, object_from_js = false)]
@@ -33,11 +32,10 @@ impl From<host::LogRecord> for NativeLogRecord {
 
 /// Has `callback` called with lists of records, which does not keep the process alive.
 #[napi]
-pub fn start_logging<'e>(
-    env: &'e Env,
+pub fn start_logging(
     level: String,
     callback: Function<'_, Vec<NativeLogRecord>, ()>,
-) -> Result<Object<'e>> {
+) -> Result<Call> {
     let emit = callback
         .build_threadsafe_function::<Vec<NativeLogRecord>>()
         .weak::<true>()
@@ -49,8 +47,5 @@ pub fn start_logging<'e>(
         let records = records.into_iter().map(NativeLogRecord::from).collect();
         emit.call(records, ThreadsafeFunctionCallMode::Blocking);
     };
-    match host::start_logging(&level, sink) {
-        Ok(()) => given(env, Null),
-        Err(e) => ended(env, e),
-    }
+    Ok(Call::now(|| host::start_logging(&level, sink)))
 }

@@ -1,19 +1,17 @@
-//! [`NativeNode`]: the core's `Node` for JavaScript. Each verb starts an operation.
+//! [`NativeNode`]: the core's `Node` for JavaScript.
 
-use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
+use napi::bindgen_prelude::JavaScriptClassExt;
 use napi_derive::napi;
-use quorumlite::host::absolute;
-use quorumlite::{BackupOptions, Config, LoadOptions, Node, ReadOptions, WriteOptions};
+use quorumlite::{Config, Node, ReadOptions, Result, ScriptSummary};
 
-use crate::backup::{NativeBackup, NativeUpload};
 use crate::config::{seconds, voter_policy};
-use crate::convert::{Parameters, statement};
+use crate::convert::{Sql, statements};
 use crate::events::NativeEvents;
-use crate::generated::Status;
-use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
-use crate::outcome::{Success, given};
+use crate::generated::{ContentHash, Member, Status};
+use crate::operation::{Call, Cancel, block};
+use crate::outcome::Lazy;
 use crate::queue::NativeQueuedWrite;
+use crate::rows::{executed, rows};
 use crate::runtime::{Handle, register, runtime, unregister};
 use crate::session::{NativeSession, SessionOptions};
 use crate::stream::NativeStream;
@@ -26,16 +24,62 @@ pub struct OpenOptions {
     pub bigint: Option<bool>,
 }
 
-/// Starts to open a node.
+/// The options of `query` and `queryStream`.
+#[napi(object, object_to_js = false)]
+pub struct QueryOptions {
+    pub consistency: Option<String>,
+    pub max_staleness: Option<f64>,
+    pub timeout: Option<f64>,
+    pub idle_timeout: Option<f64>,
+}
+
+/// The options of a write.
+#[napi(object, object_to_js = false)]
+pub struct WriteOptions {
+    pub timeout: Option<f64>,
+    pub key: Option<String>,
+}
+
+/// The arguments of an `AdminCommand`, or of `keepVoters`.
+#[napi(object, object_to_js = false)]
+pub struct AdminArguments {
+    pub node_id: Option<String>,
+    pub force: Option<bool>,
+    pub replace_after: Option<f64>,
+    pub remove_after: Option<f64>,
+    pub timeout: Option<f64>,
+}
+
+fn read_options(options: Option<QueryOptions>) -> Result<ReadOptions> {
+    let Some(o) = options else { return Ok(ReadOptions::default()) };
+    Ok(ReadOptions {
+        consistency: o.consistency.map(|level| level.parse()).transpose()?,
+        max_staleness: seconds("maxStaleness", o.max_staleness)?,
+        timeout: seconds("timeout", o.timeout)?,
+        idle_timeout: seconds("idleTimeout", o.idle_timeout)?,
+        ..ReadOptions::default()
+    })
+}
+
+fn write_options(o: WriteOptions) -> Result<quorumlite::WriteOptions> {
+    Ok(quorumlite::WriteOptions { timeout: seconds("timeout", o.timeout)?, key: o.key })
+}
+
+fn script_summary(summary: ScriptSummary) -> Lazy {
+    Lazy::object(move |o| {
+        o.set("statements", summary.statements as f64)?;
+        o.set("rowsAffected", summary.rows_affected as f64)?;
+        o.set("index", summary.index as f64)?;
+        o.set("commands", summary.commands as f64)
+    })
+}
+
 #[napi]
-pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Result<Object<'e>> {
-    let bigint = options.bigint.unwrap_or_default();
-    match Config::try_from(options.config) {
-        Ok(config) => start(env, bigint, cancel, OnCancel::Abandon, async move {
-            Node::open(config).await.map(Handle::Owned).map(NativeNode::success)
-        }),
-        Err(e) => ended(env, e),
-    }
+pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call {
+    let (config, bigint) = (Config::try_from(options.config), options.bigint.unwrap_or_default());
+    Call::abandoned(cancel, async move {
+        Ok(NativeNode::lazy(Handle::Owned(Node::open(config?).await?), bigint))
+    })
 }
 
 /// The native side of a node. Dropped without `close`, it closes in the background.
@@ -43,34 +87,17 @@ pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Resul
 pub struct NativeNode {
     pub(crate) node: Node,
     pub(crate) key: u64,
+    /// Every INTEGER becomes a BigInt, also one that a number could hold.
     pub(crate) bigint: bool,
 }
 
 impl NativeNode {
-    /// A node that is open, owned by the environment `env`.
-    pub(crate) fn new(env: Env, handle: Handle, bigint: bool) -> Result<Self> {
-        let node = handle.node().clone();
-        let key = register(env, handle)?;
-        Ok(NativeNode { node, key, bigint })
-    }
-
-    /// Starts a read, which stops if it is cancelled.
-    fn start_read<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        start(env, self.bigint, cancel, OnCancel::Abandon, work)
-    }
-
-    fn start<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        start(env, self.bigint, cancel, OnCancel::Detach, work)
-    }
-
-    pub(crate) fn success(node: Handle) -> Success {
-        Success::custom(move |env, bigint| given(env, NativeNode::new(*env, node, bigint)?))
+    /// The environment that receives the node owns it.
+    pub(crate) fn lazy(handle: Handle, bigint: bool) -> Lazy {
+        Lazy::new(move |env| {
+            let (node, key) = (handle.node().clone(), register(*env, handle)?);
+            Ok(NativeNode { node, key, bigint }.into_instance(env)?.as_object(env))
+        })
     }
 }
 
@@ -84,387 +111,181 @@ impl Drop for NativeNode {
     }
 }
 
-fn write_options(timeout: Option<f64>, key: Option<String>) -> quorumlite::Result<WriteOptions> {
-    Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
-}
-
-/// The options of `query`, described in `ts/types.ts`.
-#[napi(object, object_to_js = false)]
-pub struct QueryOptions {
-    pub consistency: Option<String>,
-    pub max_staleness: Option<f64>,
-    pub timeout: Option<f64>,
-    /// Of `queryStream` only.
-    pub idle_timeout: Option<f64>,
-}
-
-/// The arguments of an `AdminCommand`, and its timeout in seconds.
-#[napi(object, object_to_js = false)]
-pub struct AdminArguments {
-    pub node_id: Option<String>,
-    pub index: Option<f64>,
-    pub force: Option<bool>,
-    pub timeout: Option<f64>,
-}
-
-fn read_options(o: QueryOptions) -> quorumlite::Result<ReadOptions> {
-    Ok(ReadOptions {
-        consistency: o.consistency.map(|level| level.parse()).transpose()?,
-        max_staleness: seconds("maxStaleness", o.max_staleness)?,
-        timeout: seconds("timeout", o.timeout)?,
-        idle_timeout: seconds("idleTimeout", o.idle_timeout)?,
-        ..ReadOptions::default()
-    })
-}
-
 #[napi]
 impl NativeNode {
     /// See `Node.execute` in `ts/node.ts`; likewise for the methods below.
     #[napi]
-    pub fn execute<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        timeout: Option<f64>,
-        key: Option<String>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (node, statement) = (self.node.clone(), statement(sql, params));
-        match write_options(timeout, key) {
-            Ok(options) => self.start(env, cancel, async move {
-                node.execute_with(statement, options).await.map(Success::Executed)
-            }),
-            Err(e) => ended(env, e),
-        }
+    pub fn execute(&self, sql: Sql, options: WriteOptions, cancel: Cancel<'_>) -> Call {
+        let (node, bigint) = (self.node.clone(), self.bigint);
+        Call::detached(cancel, async move {
+            Ok(executed(node.execute_with(sql.0, write_options(options)?).await?, bigint))
+        })
     }
 
     #[napi]
-    pub fn driver_consistency(&self) -> &'static str {
-        quorumlite::driver::default_consistency(&self.node).as_str()
-    }
-
-    /// `sqls` and `params` have the same length.
-    #[napi]
-    pub fn execute_batch<'e>(
+    pub fn execute_batch(
         &self,
-        env: &'e Env,
-        sqls: Vec<String>,
-        params: Vec<Parameters>,
-        timeout: Option<f64>,
-        key: Option<String>,
+        batch: Vec<Sql>,
+        options: WriteOptions,
         cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        let statements = sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
-        match write_options(timeout, key) {
-            Ok(options) => self.start(env, cancel, async move {
-                node.execute_batch_with(statements, options).await.map(Success::Batch)
-            }),
-            Err(e) => ended(env, e),
-        }
+    ) -> Call {
+        let (node, bigint) = (self.node.clone(), self.bigint);
+        Call::detached(cancel, async move {
+            let results =
+                node.execute_batch_with(statements(batch), write_options(options)?).await?;
+            Ok(Vec::from_iter(results.into_iter().map(|it| executed(it, bigint))))
+        })
     }
 
     /// A write that is cancelled while the queue is full is not queued.
     #[napi]
-    pub fn enqueue<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        timeout: Option<f64>,
-        key: Option<String>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        match write_options(timeout, key) {
-            Ok(options) => {
-                // This fixes the write's position in the queue.
-                let taken = self.node.enqueue_with(statement(sql, params), options);
-                start(env, self.bigint, cancel, OnCancel::Abandon, async move {
-                    taken.await.map(NativeQueuedWrite::success)
-                })
-            }
-            Err(e) => ended(env, e),
-        }
+    pub fn enqueue(&self, sql: Sql, options: WriteOptions, cancel: Cancel<'_>) -> Call {
+        // This fixes the write's position in the queue.
+        let taken = write_options(options).map(|options| self.node.enqueue_with(sql.0, options));
+        let bigint = self.bigint;
+        Call::abandoned(
+            cancel,
+            async move { Ok(NativeQueuedWrite { write: taken?.await?, bigint }) },
+        )
     }
 
     #[napi]
-    pub fn flush<'e>(
-        &self,
-        env: &'e Env,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
+    pub fn flush(&self, timeout: Option<f64>, cancel: Cancel<'_>) -> Call {
         let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => {
-                self.start(
-                    env,
-                    cancel,
-                    async move { node.flush(timeout).await.map(|()| Success::Done) },
-                )
-            }
-            Err(e) => ended(env, e),
-        }
+        Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
     }
 
+    /// With `inline`, a read that needs no waiting runs on this thread.
     #[napi]
-    pub fn query<'e>(
+    pub fn query(
         &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        options: Option<QueryOptions>,
+        sql: Sql,
+        o: Option<QueryOptions>,
         inline: bool,
         cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let statement = statement(sql, params);
-        let options = match options.map(read_options).transpose() {
-            Ok(options) => options.unwrap_or_default(),
-            Err(e) => return ended(env, e),
-        };
-        if inline
-            && let Ok(Some(rows)) = guarded(|| self.node.try_query_inline(&statement, &options))
-        {
-            return outcome(env, self.bigint, Ok(Success::Rows(rows)));
+    ) -> Call {
+        let (options, bigint) = (read_options(o), self.bigint);
+        let read = || self.node.try_query_inline(&sql.0, options.as_ref().ok()?).ok()?;
+        if inline && let Some(ended) = Call::try_now(|| Some(rows(read()?, bigint))) {
+            return ended;
         }
         let node = self.node.clone();
-        self.start_read(env, cancel, async move {
-            node.query_with(statement, options).await.map(Success::Rows)
+        Call::abandoned(
+            cancel,
+            async move { Ok(rows(node.query_with(sql.0, options?).await?, bigint)) },
+        )
+    }
+
+    #[napi]
+    pub fn query_sync(&self, sql: Sql, options: Option<QueryOptions>) -> Call {
+        Call::now(|| {
+            let options = read_options(options)?;
+            let now = self.node.try_query_blocking(&sql.0, &options).transpose();
+            Ok(rows(
+                now.unwrap_or_else(|| block(self.node.query_with(sql.0, options)))?,
+                self.bigint,
+            ))
         })
     }
 
-    /// `{ value }` or `{ failure }`, not a promise.
     #[napi]
-    pub fn query_sync<'e>(
+    pub fn query_stream(
         &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
+        sql: Sql,
         options: Option<QueryOptions>,
-    ) -> Result<Object<'e>> {
-        let statement = statement(sql, params);
-        let options = match options.map(read_options).transpose() {
-            Ok(options) => options.unwrap_or_default(),
-            Err(e) => return ended(env, e),
-        };
-        let now = guarded(|| self.node.try_query_blocking(&statement, &options)).transpose();
-        let rows = now.unwrap_or_else(|| block(self.node.query_with(statement, options)));
-        outcome(env, self.bigint, rows.map(Success::Rows))
-    }
-
-    #[napi]
-    pub fn query_stream<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        options: QueryOptions,
         cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (node, statement) = (self.node.clone(), statement(sql, params));
-        match read_options(options) {
-            Ok(options) => self.start_read(env, cancel, async move {
-                node.query_stream(statement, options).await.map(NativeStream::success)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    /// `{ value }` or `{ failure }`, not a promise.
-    #[napi]
-    pub fn attempts<'e>(&self, env: &'e Env, options: TransactionOptions) -> Result<Object<'e>> {
-        match quorumlite::TransactionOptions::try_from(options) {
-            Ok(options) => {
-                given(env, NativeAttempts::new(self.node.attempts(options), self.bigint))
-            }
-            Err(e) => ended(env, e),
-        }
-    }
-
-    /// `{ value }` or `{ failure }`, not a promise.
-    #[napi]
-    pub fn session<'e>(&self, env: &'e Env, options: SessionOptions) -> Result<Object<'e>> {
-        match NativeSession::open(&self.node, options, self.bigint) {
-            Ok(session) => given(env, session),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn execute_script<'e>(
-        &self,
-        env: &'e Env,
-        script: String,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match write_options(timeout, None) {
-            Ok(options) => self.start(env, cancel, async move {
-                node.execute_script(script, options).await.map(Success::Script)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn execute_script_file<'e>(
-        &self,
-        env: &'e Env,
-        path: String,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match write_options(timeout, None) {
-            Ok(options) => self.start(env, cancel, async move {
-                node.execute_script_file(path, options).await.map(Success::Script)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    /// As `status`. Without a path its steps have the bytes.
-    #[napi]
-    #[allow(clippy::too_many_arguments, reason = "one per option of the TypeScript API")]
-    pub fn backup<'e>(
-        &self,
-        env: &'e Env,
-        path: Option<String>,
-        format: String,
-        overwrite: bool,
-        vacuum: bool,
-        compress: bool,
-        after: f64,
-    ) -> Result<Object<'e>> {
-        let (path, after) = (path.map(|path| absolute(path.into())), after as u64);
-        match format.parse() {
-            Ok(format) => {
-                let options = BackupOptions {
-                    format,
-                    overwrite,
-                    vacuum,
-                    compress,
-                    after,
-                    ..BackupOptions::default()
-                };
-                given(env, NativeBackup { backup: self.node.begin_backup(path, options).into() })
-            }
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn upload(&self) -> NativeUpload {
-        NativeUpload { upload: self.node.begin_load().into() }
-    }
-
-    #[napi]
-    pub fn load<'e>(&self, env: &'e Env, path: String, cancel: Cancel<'_>) -> Result<Object<'e>> {
-        let (node, path) = (self.node.clone(), absolute(path.into()));
-        self.start_read(env, cancel, async move {
-            node.load(path, LoadOptions::default()).await.map(Success::Backup)
-        })
-    }
-
-    /// `{ value }` or `{ failure }`, not a promise.
-    #[napi]
-    pub fn status<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        match self.node.status() {
-            Ok(s) => given(env, Status::from(s)),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    /// As `status`.
-    #[napi]
-    pub fn events<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        match self.node.events() {
-            Ok(events) => given(env, NativeEvents::new(events)),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    /// As `status`.
-    #[napi]
-    pub fn metrics_text<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        match self.node.metrics_text() {
-            Ok(text) => given(env, text),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn members<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        self.start(env, cancel, async move { node.members().await.map(Success::Members) })
-    }
-
-    #[napi]
-    pub fn wait_for_leader<'e>(
-        &self,
-        env: &'e Env,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.wait_for_leader(timeout).await.map(Success::Text)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    /// Starts `Node::admin`.
-    #[napi]
-    pub fn admin<'e>(
-        &self,
-        env: &'e Env,
-        name: String,
-        arguments: AdminArguments,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        let command = quorumlite::AdminCommand {
-            name,
-            node_id: arguments.node_id.unwrap_or_default(),
-            index: arguments.index.unwrap_or_default() as u64,
-            force: arguments.force.unwrap_or_default(),
-        };
-        self.start(env, cancel, async move {
-            node.admin(command, seconds("timeout", arguments.timeout)?)
-                .await
-                .map(|()| Success::Done)
+    ) -> Call {
+        let (node, bigint) = (self.node.clone(), self.bigint);
+        Call::abandoned(cancel, async move {
+            Ok(NativeStream::new(node.query_stream(sql.0, read_options(options)?).await?, bigint))
         })
     }
 
     #[napi]
-    pub fn keep_voters<'e>(
-        &self,
-        env: &'e Env,
-        voters: Option<u32>,
-        replace_after: Option<f64>,
-        remove_after: Option<f64>,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        let options = voter_policy(voters, replace_after, remove_after)
-            .and_then(|policy| Ok((policy, seconds("timeout", timeout)?)));
-        match options {
-            Ok((policy, timeout)) => self.start(env, cancel, async move {
-                node.keep_voters(policy, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
+    pub fn attempts(&self, options: TransactionOptions) -> Call {
+        let bigint = self.bigint;
+        Call::now(|| {
+            Ok(NativeAttempts { attempts: self.node.attempts(options.try_into()?).into(), bigint })
+        })
     }
 
     #[napi]
-    pub fn content_hash<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
+    pub fn session(&self, options: SessionOptions) -> Call {
+        Call::now(|| NativeSession::open(&self.node, options, self.bigint))
+    }
+
+    #[napi]
+    pub fn execute_script(&self, script: String, o: WriteOptions, cancel: Cancel<'_>) -> Call {
         let node = self.node.clone();
-        self.start(env, cancel, async move { node.content_hash().await.map(Success::Hash) })
+        Call::detached(cancel, async move {
+            node.execute_script(script, write_options(o)?).await.map(script_summary)
+        })
+    }
+
+    #[napi]
+    pub fn execute_script_file(&self, path: String, o: WriteOptions, cancel: Cancel<'_>) -> Call {
+        let node = self.node.clone();
+        Call::detached(cancel, async move {
+            node.execute_script_file(path, write_options(o)?).await.map(script_summary)
+        })
+    }
+
+    #[napi]
+    pub fn status(&self) -> Call {
+        Call::now(|| self.node.status().map(Status::from))
+    }
+
+    #[napi]
+    pub fn events(&self) -> Call {
+        Call::now(|| Ok(NativeEvents { events: self.node.events()?.into() }))
+    }
+
+    #[napi]
+    pub fn metrics_text(&self) -> Call {
+        Call::now(|| self.node.metrics_text())
+    }
+
+    #[napi]
+    pub fn members(&self, cancel: Cancel<'_>) -> Call {
+        let node = self.node.clone();
+        Call::detached(cancel, async move {
+            Ok(Vec::from_iter(node.members().await?.into_iter().map(Member::from)))
+        })
+    }
+
+    #[napi]
+    pub fn wait_for_leader(&self, timeout: Option<f64>, cancel: Cancel<'_>) -> Call {
+        let node = self.node.clone();
+        Call::detached(
+            cancel,
+            async move { node.wait_for_leader(seconds("timeout", timeout)?).await },
+        )
+    }
+
+    #[napi]
+    pub fn admin(&self, name: String, o: AdminArguments, cancel: Cancel<'_>) -> Call {
+        let (node_id, force) = (o.node_id.unwrap_or_default(), o.force.unwrap_or_default());
+        let (node, command) =
+            (self.node.clone(), quorumlite::AdminCommand { name, node_id, force });
+        Call::detached(
+            cancel,
+            async move { node.admin(command, seconds("timeout", o.timeout)?).await },
+        )
+    }
+
+    #[napi]
+    pub fn keep_voters(&self, voters: Option<u32>, o: AdminArguments, cancel: Cancel<'_>) -> Call {
+        let node = self.node.clone();
+        Call::detached(cancel, async move {
+            let policy = voter_policy(voters, o.replace_after, o.remove_after)?;
+            node.keep_voters(policy, seconds("timeout", o.timeout)?).await
+        })
+    }
+
+    #[napi]
+    pub fn content_hash(&self, cancel: Cancel<'_>) -> Call {
+        let node = self.node.clone();
+        Call::detached(cancel, async move { node.content_hash().await.map(ContentHash::from) })
     }
 
     #[napi]
@@ -474,12 +295,12 @@ impl NativeNode {
 
     /// Further calls wait for the same shutdown.
     #[napi]
-    pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
+    pub fn close(&self) -> Call {
         let (node, key) = (self.node.clone(), self.key);
-        self.start(env, None, async move {
+        Call::detached(None, async move {
             let closed = node.close().await;
             unregister(key);
-            closed.map(|()| Success::Done)
+            closed
         })
     }
 }

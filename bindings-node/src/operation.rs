@@ -1,23 +1,22 @@
-//! Runs one call on the core and returns its outcome to the event loop. Cancellation stops a read;
-//! a write always runs to completion.
+//! [`Call`]: runs one call on the core and returns its outcome to the event loop.
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use napi::bindgen_prelude::{ClassInstance, Object};
-use napi::{Env, Result};
+use napi::bindgen_prelude::{ClassInstance, ToNapiValue};
+use napi::{Env, JsValue, sys};
 use napi_derive::napi;
-use quorumlite::driver;
+use quorumlite::{Result, driver};
 use tokio::sync::Notify;
 
-use crate::outcome::{Completion, Failure, Outcome, Success};
+use crate::outcome::{Lazy, outcome, panicked};
 use crate::runtime::runtime;
 
 /// How long one poll of a synchronous call waits for a reply from another process.
-pub(crate) const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
+const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 
 /// Cancels one call that has an `AbortSignal`.
 #[napi]
@@ -43,91 +42,103 @@ impl Cancellation {
 /// A [`Cancellation`], if the call has one.
 pub(crate) type Cancel<'a> = Option<ClassInstance<'a, Cancellation>>;
 
-/// The effect of cancellation on the call.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnCancel {
-    /// The call continues in the background.
-    Detach,
-    /// The call is dropped: a read stops, and `open` closes what it has opened.
-    Abandon,
+/// A value that can be sent to the event loop's thread and converted there.
+pub(crate) trait Reply: ToNapiValue + Send + 'static {}
+impl<T: ToNapiValue + Send + 'static> Reply for T {}
+
+/// JavaScript receives an [`outcome`], or a promise of one. The work starts when this is returned.
+pub enum Call {
+    Ended(Lazy),
+    Pending {
+        work: Pin<Box<dyn Future<Output = Lazy> + Send>>,
+        cancelled: Option<Arc<Notify>>,
+        is_abandoned: bool,
+    },
 }
 
-/// Starts `work`; the promise resolves to its outcome.
-pub(crate) fn start<'e, F>(
-    env: &'e Env,
-    bigint: bool,
-    cancel: Cancel<'_>,
-    on_cancel: OnCancel,
-    work: F,
-) -> Result<Object<'e>>
-where
-    F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-{
-    let runtime = match runtime() {
-        Ok(runtime) => runtime,
-        Err(e) => return ended(env, e),
-    };
-    let cancelled = cancel.map(|c| c.notify.clone());
-    let (deferred, promise) = env.create_deferred()?;
-    runtime.spawn(async move {
-        // A separate task survives cancellation and contains panics.
-        let mut call = tokio::spawn(work);
-        let waiting = async {
-            match (&mut call).await {
-                Ok(Ok(success)) => Completion::Success(Box::new(success)),
-                Ok(Err(e)) => Completion::Failure(e.into()),
-                Err(_) => Completion::Failure(Failure::Panic),
-            }
+impl Call {
+    /// Runs `work` on this thread.
+    pub(crate) fn now<T: Reply>(work: impl FnOnce() -> Result<T>) -> Call {
+        Call::Ended(catch_unwind(AssertUnwindSafe(work)).map_or_else(|_| panicked(), outcome))
+    }
+
+    /// Runs `work` on this thread. Returns `None` if it has no result, for whatever reason.
+    pub(crate) fn try_now<T: Reply>(work: impl FnOnce() -> Option<T>) -> Option<Call> {
+        let value = catch_unwind(AssertUnwindSafe(work)).ok()??;
+        Some(Call::Ended(outcome(Ok(value))))
+    }
+
+    /// If the call is cancelled, `work` continues in the background, as a write must.
+    pub(crate) fn detached<T: Reply>(
+        cancel: Cancel<'_>,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Call {
+        Call::pending(cancel, false, work)
+    }
+
+    /// If the call is cancelled, `work` is dropped: a read stops, and `open` closes its node.
+    pub(crate) fn abandoned<T: Reply>(
+        cancel: Cancel<'_>,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Call {
+        Call::pending(cancel, true, work)
+    }
+
+    /// A call that can neither fail nor be cancelled.
+    pub(crate) fn finishing<T: Reply>(work: impl Future<Output = T> + Send + 'static) -> Call {
+        Call::detached(None, async move { Ok(work.await) })
+    }
+
+    fn pending<T: Reply>(
+        cancel: Cancel<'_>,
+        is_abandoned: bool,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Call {
+        let work = Box::pin(async move { outcome(work.await) });
+        Call::Pending { work, cancelled: cancel.map(|it| it.notify.clone()), is_abandoned }
+    }
+}
+
+impl ToNapiValue for Call {
+    unsafe fn to_napi_value(raw: sys::napi_env, call: Call) -> napi::Result<sys::napi_value> {
+        let env = Env::from_raw(raw);
+        let (work, cancelled, is_abandoned) = match call {
+            Call::Ended(ended) => return Ok(ended.build(&env)?.raw()),
+            Call::Pending { work, cancelled, is_abandoned } => (work, cancelled, is_abandoned),
         };
-        let completion = match cancelled {
-            None => waiting.await,
-            Some(cancelled) => {
-                tokio::select! {
-                    completion = waiting => completion,
-                    () = cancelled.notified() => Completion::Cancelled,
+        let runtime = match runtime() {
+            Ok(runtime) => runtime,
+            Err(error) => return Ok(outcome::<()>(Err(error)).build(&env)?.raw()),
+        };
+        let (deferred, promise) = env.create_deferred()?;
+        runtime.spawn(async move {
+            // A separate task survives cancellation and contains panics.
+            let mut task = tokio::spawn(work);
+            let ended = tokio::select! {
+                ended = &mut task => ended.unwrap_or_else(|_| panicked()),
+                Some(()) = notified(cancelled) => {
+                    if is_abandoned {
+                        task.abort();
+                    }
+                    Lazy::object(|_| Ok(()))
                 }
-            }
-        };
-        if matches!(completion, Completion::Cancelled) && on_cancel == OnCancel::Abandon {
-            call.abort();
-        }
-        let outcome = Outcome { completion, bigint };
-        // The resolver runs on the event loop's thread, unless that has ended.
-        deferred.resolve(move |_: Env| Ok(outcome));
-    });
-    Ok(promise)
+            };
+            // The resolver runs on the event loop's thread, unless that has ended.
+            deferred.resolve(move |_: Env| Ok(ended));
+        });
+        Ok(promise.raw())
+    }
 }
-
-/// Calls the core on this thread and catches panics.
-pub(crate) fn guarded<T>(call: impl FnOnce() -> quorumlite::Result<T>) -> Blocked<T> {
-    Ok(catch_unwind(AssertUnwindSafe(call)).map_err(|_| Failure::Panic)??)
-}
-
-/// The result of a blocking call.
-pub(crate) type Blocked<T> = std::result::Result<T, Failure>;
 
 /// Blocks on `work`. The core never needs the event loop, so this cannot deadlock.
-pub(crate) fn block<T>(work: impl Future<Output = quorumlite::Result<T>>) -> Blocked<T> {
+pub(crate) fn block<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let mut work = pin!(work);
     let polls = poll_fn(|context| driver::blocking(BLOCKING_LIMIT, || work.as_mut().poll(context)));
-    guarded(|| runtime()?.block_on(polls))
+    runtime()?.block_on(polls)
 }
 
-/// Like [`start`], but blocks and returns the outcome itself.
-pub(crate) fn wait<'e>(
-    env: &'e Env,
-    work: impl Future<Output = quorumlite::Result<Success>>,
-) -> Result<Object<'e>> {
-    outcome(env, false, block(work))
-}
-
-/// The outcome of a call that has ended on this thread.
-pub(crate) fn outcome(env: &Env, bigint: bool, result: Blocked<Success>) -> Result<Object<'_>> {
-    let completion = result.map_or_else(Completion::Failure, |s| Completion::Success(Box::new(s)));
-    Outcome { completion, bigint }.into_object(env)
-}
-
-/// An outcome that needs no waiting.
-pub(crate) fn ended<'e>(env: &'e Env, failure: impl Into<Failure>) -> Result<Object<'e>> {
-    Outcome { completion: Completion::Failure(failure.into()), bigint: false }.into_object(env)
+/// Returns `None` at once if the call cannot be cancelled.
+async fn notified(cancelled: Option<Arc<Notify>>) -> Option<()> {
+    cancelled?.notified().await;
+    Some(())
 }

@@ -1,88 +1,65 @@
 //! The core's durable outbox for JavaScript. See `ts/outbox.ts`.
 
 use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
 use napi_derive::napi;
 use quorumlite::{OutboxWrite, Params};
 
 use crate::config::seconds;
-use crate::convert::{Parameters, statement};
+use crate::convert::{Sql, statements};
 use crate::node::NativeNode;
-use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::{Success, failure, given};
-use crate::value::JsSqlValue;
+use crate::operation::{Call, Cancel};
+use crate::outcome::{Lazy, failure};
+use crate::value::{JsSqlValue, values};
 
-/// `sqls` and `params` have the same length.
 #[napi]
-pub fn outbox_add<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    sqls: Vec<String>,
-    params: Vec<Parameters>,
-) -> Result<Object<'e>> {
-    let outbox = node.node.outbox();
-    let statements: Vec<_> = sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
-    let work = outbox.add_batch(statements);
-    start(env, false, None, OnCancel::Detach, async move { work.await.map(Success::Number) })
+pub fn outbox_add(node: &NativeNode, batch: Vec<Sql>) -> Call {
+    let added = node.node.outbox().add_batch(statements(batch));
+    Call::detached(None, async move { Ok(added.await? as f64) })
 }
 
-/// Resolves to an array of `NativeOutboxWrite`.
 #[napi]
-pub fn outbox_list<'e>(env: &'e Env, node: &NativeNode, rejected: bool) -> Result<Object<'e>> {
-    let outbox = node.node.outbox();
-    start(env, node.bigint, None, OnCancel::Abandon, async move {
+pub fn outbox_list(node: &NativeNode, rejected: bool) -> Call {
+    let (outbox, bigint) = (node.node.outbox(), node.bigint);
+    Call::abandoned(None, async move {
         let writes = if rejected { outbox.rejected().await? } else { outbox.pending().await? };
-        Ok(Success::custom(move |env, bigint| {
-            let writes = writes.into_iter().map(|write| write_object(env, write, bigint));
-            given(env, writes.collect::<Result<Vec<_>>>()?)
-        }))
+        Ok(Vec::from_iter(writes.into_iter().map(|it| write(it, bigint))))
     })
 }
 
 #[napi]
-pub fn outbox_dismiss<'e>(env: &'e Env, node: &NativeNode, id: f64) -> Result<Object<'e>> {
+pub fn outbox_dismiss(node: &NativeNode, id: f64) -> Call {
     let outbox = node.node.outbox();
-    let work = async move { outbox.dismiss(id as u64).await.map(|()| Success::Done) };
-    start(env, false, None, OnCancel::Detach, work)
+    Call::detached(None, async move { outbox.dismiss(id as u64).await })
 }
 
 #[napi]
-pub fn outbox_flush<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    timeout: Option<f64>,
-    cancel: Cancel<'_>,
-) -> Result<Object<'e>> {
+pub fn outbox_flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call {
     let outbox = node.node.outbox();
-    start(env, false, cancel, OnCancel::Abandon, async move {
-        outbox.flush(seconds("timeout", timeout)?).await.map(|()| Success::Done)
-    })
+    Call::abandoned(cancel, async move { outbox.flush(seconds("timeout", timeout)?).await })
 }
 
-fn write_object(env: &Env, write: OutboxWrite, bigint: bool) -> Result<Object<'_>> {
-    let mut statements = env.create_array(0)?;
-    for statement in write.statements {
-        let mut pair = env.create_array(0)?;
-        pair.insert(statement.sql)?;
-        match statement.params {
-            Params::Positional(values) => {
-                pair.insert(Vec::from_iter(values.iter().map(|v| JsSqlValue(v, bigint))))?;
-            }
-            Params::Named(values) => {
-                let mut named = Object::new(env)?;
-                for (name, value) in &values {
-                    named.set(name, JsSqlValue(value, bigint))?;
+/// A `NativeOutboxWrite` of `ts/native-types.ts`.
+fn write(write: OutboxWrite, bigint: bool) -> Lazy {
+    Lazy::new(move |env| {
+        let mut statements = env.create_array(0)?;
+        for statement in write.statements {
+            match statement.params {
+                Params::Positional(all) => {
+                    statements.insert((statement.sql, values(&all, bigint)))?
                 }
-                pair.insert(named)?;
+                Params::Named(all) => {
+                    let mut named = Object::new(env)?;
+                    for (name, value) in &all {
+                        named.set(name, JsSqlValue(value, bigint))?;
+                    }
+                    statements.insert((statement.sql, named))?;
+                }
             }
         }
-        statements.insert(pair)?;
-    }
-    let mut object = Object::new(env)?;
-    object.set("id", write.id as f64)?;
-    object.set("statements", statements)?;
-    if let Some(error) = write.error {
-        object.set("failure", failure(env, &error.into())?)?;
-    }
-    Ok(object)
+        let mut o = Object::new(env)?;
+        o.set("id", write.id as f64)?;
+        o.set("statements", statements)?;
+        o.set("failure", write.error.map(failure))?;
+        Ok(o)
+    })
 }

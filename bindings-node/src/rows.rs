@@ -3,12 +3,13 @@
 use std::cell::RefCell;
 use std::{ptr, vec};
 
-use napi::bindgen_prelude::{Object, ToNapiValue, Unknown};
+use napi::bindgen_prelude::{ToNapiValue, Unknown};
 use napi::{Env, JsValue, Result, check_status, sys};
 use napi_derive::napi;
-use quorumlite::{Rows, Value};
+use quorumlite::{ExecuteResult, Rows, Value};
 
-use crate::value::JsSqlValue;
+use crate::outcome::Lazy;
+use crate::value::{Integer, JsSqlValue, values};
 
 /// The number of rows per handle scope.
 const ROWS_PER_SCOPE: usize = 64;
@@ -32,26 +33,28 @@ fn chunk(rows: &[Vec<Value>]) -> usize {
     last.map_or(rows.len(), |last| last + 1)
 }
 
-/// `{ columns, declaredTypes, rows }`, with each row an array. A large result is in `chunks`
-/// instead.
-pub(crate) fn rows(env: &Env, rows: Rows, bigint: bool) -> Result<Object<'_>> {
-    let mut o = Object::new(env)?;
-    o.set("columns", rows.columns().to_vec())?;
-    o.set("declaredTypes", rows.declared_types().collect::<Vec<_>>())?;
-    let mut array = env.create_array(0)?;
-    if chunk(rows.values()) < rows.len() {
-        o.set(
-            "chunks",
-            NativeChunks { rest: RefCell::new(rows.into_values().into_iter()), bigint },
-        )?;
-    } else {
-        for (i, values) in (0..u32::MAX).zip(rows.values()) {
-            array
-                .set(i, values.iter().map(|value| JsSqlValue(value, bigint)).collect::<Vec<_>>())?;
+/// A `NativeRows` of `ts/native-types.ts`.
+pub(crate) fn rows(rows: Rows, bigint: bool) -> Lazy {
+    Lazy::object(move |o| {
+        o.set("columns", rows.columns().to_vec())?;
+        o.set("declaredTypes", Vec::from_iter(rows.declared_types()))?;
+        if chunk(rows.values()) == rows.len() {
+            return o
+                .set("rows", Vec::from_iter(rows.values().iter().map(|it| values(it, bigint))));
         }
-    }
-    o.set("rows", array)?;
-    Ok(o)
+        o.set("rows", Vec::<()>::new())?;
+        o.set("chunks", NativeChunks { rest: rows.into_values().into_iter().into(), bigint })
+    })
+}
+
+/// A `NativeResult` of `ts/native-types.ts`.
+pub(crate) fn executed(result: ExecuteResult, bigint: bool) -> Lazy {
+    Lazy::object(move |o| {
+        o.set("rowsAffected", result.rows_affected as f64)?;
+        o.set("lastInsertRowid", Integer(result.last_insert_rowid, bigint))?;
+        o.set("index", result.index as f64)?;
+        o.set("rows", rows(result.rows, bigint))
+    })
 }
 
 /// The rows of a large result that were not taken yet.
@@ -69,7 +72,11 @@ impl NativeChunks {
         let mut rest = self.rest.take();
         let count = chunk(rest.as_slice());
         let next: Vec<_> = rest.by_ref().take(count).collect();
-        add_rows(env, &add, &into, &next, self.bigint)?;
+        let mut arguments = Vec::new();
+        for some in next.chunks(ROWS_PER_SCOPE) {
+            let add = |row: &Vec<_>| call(env, &add, &into, row, self.bigint, &mut arguments);
+            env.run_in_scope(|| some.iter().try_for_each(add))?;
+        }
         let more = rest.len() > 0;
         if more {
             self.rest.replace(rest);
@@ -78,24 +85,7 @@ impl NativeChunks {
     }
 }
 
-/// Calls `add` on `into` with the values of each row: one call makes an object faster than one for each property.
-pub(crate) fn add_rows(
-    env: &Env,
-    add: &Unknown<'_>,
-    into: &Unknown<'_>,
-    rows: &[Vec<Value>],
-    bigint: bool,
-) -> Result<()> {
-    let mut arguments = Vec::with_capacity(rows.first().map_or(0, Vec::len));
-    let mut add_all = |rows: &[Vec<Value>]| {
-        rows.iter().try_for_each(|row| call(env, add, into, row, bigint, &mut arguments))
-    };
-    if rows.len() <= ROWS_PER_SCOPE {
-        return add_all(rows);
-    }
-    rows.chunks(ROWS_PER_SCOPE).try_for_each(|some| env.run_in_scope(|| add_all(some)))
-}
-
+/// One call makes an array faster than one for each element.
 fn call(
     env: &Env,
     function: &Unknown<'_>,

@@ -7,6 +7,8 @@ use std::sync::{LazyLock, OnceLock, mpsc};
 use std::time::Duration;
 
 use napi::Env;
+use napi::bindgen_prelude::Function;
+use napi::threadsafe_function::ThreadsafeFunctionCallMode;
 use napi_derive::napi;
 use parking_lot::Mutex;
 use quorumlite::Node;
@@ -71,6 +73,20 @@ pub(crate) fn runtime() -> quorumlite::Result<&'static Runtime> {
     quorumlite_http::install();
     let runtime = quorumlite::host::runtime()?;
     Ok(RUNTIME.get_or_init(|| runtime))
+}
+
+/// Calls `callback` once `event` has happened. That does not keep the process alive.
+pub(crate) fn call_after(
+    event: impl Future<Output = ()> + Send + 'static,
+    callback: Function<'_, (), ()>,
+) -> napi::Result<()> {
+    let wake = callback.build_threadsafe_function::<()>().weak::<true>();
+    let wake = wake.callee_handled::<false>().build()?;
+    runtime().map_err(|e| napi::Error::from_reason(e.to_string()))?.spawn(async move {
+        event.await;
+        wake.call((), ThreadsafeFunctionCallMode::NonBlocking);
+    });
+    Ok(())
 }
 
 /// Registers a node to close when its environment exits. The key is for [`unregister`].

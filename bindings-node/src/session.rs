@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
 use napi_derive::napi;
-use quorumlite::ConnectionSetting::{DqsDdl, DqsDml, ForeignKeys};
-use quorumlite::{Node, RowStream, Session, TransactionResult, driver};
+use quorumlite::{Node, Result, Session, StatementInfo};
 use tokio::sync::OnceCell;
 
 use crate::config::seconds;
-use crate::convert::{Parameters, statement};
-use crate::operation::{Blocked, Cancel, OnCancel, block, guarded, outcome, start};
-use crate::outcome::{Success, given};
+use crate::convert::{Sql, statements};
+use crate::operation::{Call, Cancel};
+use crate::outcome::Lazy;
 use crate::stream::NativeStream;
 use crate::transaction::NativeTransactionResult;
 use crate::value::Integer;
@@ -28,47 +26,6 @@ pub struct SessionOptions {
     pub lossy_text: Option<bool>,
     pub transaction_mode: Option<String>,
     pub busy_timeout: Option<f64>,
-    pub foreign_keys: Option<bool>,
-    pub double_quoted_strings: Option<bool>,
-}
-
-impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
-    type Error = quorumlite::Error;
-
-    fn try_from(o: SessionOptions) -> quorumlite::Result<Self> {
-        let default = quorumlite::SessionOptions::default();
-        Ok(quorumlite::SessionOptions {
-            consistency: o.consistency.map(|level| level.parse()).transpose()?,
-            timeout: seconds("timeout", o.timeout)?,
-            idle_timeout: seconds("idleTimeout", o.idle_timeout)?.unwrap_or(default.idle_timeout),
-            total_timeout: seconds("totalTimeout", o.total_timeout)?
-                .unwrap_or(default.total_timeout),
-            after: o.after.map_or(default.after, |index| index as u64),
-            lossy_text: o.lossy_text.unwrap_or(default.lossy_text),
-            transaction_mode: o
-                .transaction_mode
-                .map_or(Ok(default.transaction_mode), |mode| mode.parse())?,
-            settings: default
-                .settings
-                .with(ForeignKeys, o.foreign_keys)
-                .with(DqsDml, o.double_quoted_strings)
-                .with(DqsDdl, o.double_quoted_strings),
-        })
-    }
-}
-
-/// A PRAGMA that runs before the first statement that needs it. In a client it is a call to the
-/// owner, for which the event loop must not wait.
-struct DeferredPragma {
-    sql: String,
-    done: OnceCell<()>,
-}
-
-impl DeferredPragma {
-    async fn run(&self, session: &Session) -> quorumlite::Result<()> {
-        let run = || async move { session.execute(self.sql.clone(), ()).await.map(drop) };
-        self.done.get_or_try_init(run).await.copied()
-    }
 }
 
 /// The native side of a session. When garbage collected, it rolls back.
@@ -76,130 +33,100 @@ impl DeferredPragma {
 pub struct NativeSession {
     session: Session,
     bigint: bool,
-    busy_timeout: Option<Arc<DeferredPragma>>,
+    /// Milliseconds for `PRAGMA busy_timeout`, and whether that has run.
+    busy_timeout: Option<(i32, Arc<OnceCell<()>>)>,
 }
 
 impl NativeSession {
-    /// Opens a session without waiting. With `bigint`, all integers are returned as BigInts.
-    pub(crate) fn open(node: &Node, options: SessionOptions, bigint: bool) -> Blocked<Self> {
-        let timeout = seconds("busyTimeout", options.busy_timeout)?;
-        let session = node.session(options.try_into()?)?;
-        let mut busy_timeout = None;
-        if let Some(timeout) = timeout {
-            let ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-            let sql = format!("PRAGMA busy_timeout = {ms}");
-            if node.is_owner() {
-                // The PRAGMA only stores a number.
-                block(session.execute(sql, ()))?;
-            } else {
-                busy_timeout = Some(Arc::new(DeferredPragma { sql, done: OnceCell::new() }));
-            }
-        }
+    /// Opens a session without waiting.
+    pub(crate) fn open(node: &Node, o: SessionOptions, bigint: bool) -> Result<Self> {
+        let default = quorumlite::SessionOptions::default();
+        let mode = o.transaction_mode.map(|mode| mode.parse()).transpose()?;
+        let session = node.session(quorumlite::SessionOptions {
+            consistency: o.consistency.map(|level| level.parse()).transpose()?,
+            timeout: seconds("timeout", o.timeout)?,
+            idle_timeout: seconds("idleTimeout", o.idle_timeout)?.unwrap_or(default.idle_timeout),
+            total_timeout: seconds("totalTimeout", o.total_timeout)?
+                .unwrap_or(default.total_timeout),
+            after: o.after.map_or(default.after, |index| index as u64),
+            lossy_text: o.lossy_text.unwrap_or(default.lossy_text),
+            transaction_mode: mode.unwrap_or(default.transaction_mode),
+            ..default
+        })?;
+        let busy_timeout = o.busy_timeout.map(|it| ((it * 1e3).round() as i32, Arc::default()));
         Ok(NativeSession { session, bigint, busy_timeout })
     }
 
-    /// Wraps a session that is already configured.
-    pub(crate) fn new(session: Session) -> Self {
-        NativeSession { session, bigint: false, busy_timeout: None }
-    }
-
-    /// Starts a statement. Cancelling it abandons its transaction.
-    fn run<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        start(env, self.bigint, cancel, OnCancel::Abandon, work)
+    /// The PRAGMA opens the connection, so it is left to the first statement that needs one.
+    fn configured(&self) -> impl Future<Output = Result<Session>> + use<> {
+        let (session, busy_timeout) = (self.session.clone(), self.busy_timeout.clone());
+        async move {
+            if let Some((ms, done)) = busy_timeout {
+                let sql = format!("PRAGMA busy_timeout = {ms}");
+                done.get_or_try_init(|| async { session.execute(sql, ()).await.map(drop) }).await?;
+            }
+            Ok(session)
+        }
     }
 }
 
 #[napi]
 impl NativeSession {
-    /// See `Session.execute` in `ts/session.ts`; likewise for the methods below.
+    /// See `Session.execute` in `ts/session.ts`; likewise for the methods below. Cancelling a
+    /// statement abandons its transaction.
     ///
-    /// With `streaming`, a large result is `[result, stream]` instead of an error.
+    /// Resolves to `[result, stream]`. If it `streams`, that has the other rows of a large result.
     #[napi]
-    pub fn execute<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        inline: bool,
-        streaming: bool,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (session, statement) = (self.session.clone(), statement(sql, params));
-        if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
-            return outcome(env, self.bigint, Ok(NativeTransactionResult::success(result)));
+    pub fn execute(&self, sql: Sql, inline: bool, streams: bool, cancel: Cancel<'_>) -> Call {
+        let bigint = self.bigint;
+        let reply = move |(result, rest): (_, Option<_>)| {
+            (
+                NativeTransactionResult { result, bigint },
+                rest.map(|it| NativeStream::new(it, bigint)),
+            )
+        };
+        let read = || Some(reply((self.session.try_query_inline(&sql.0).ok()??, None)));
+        if inline && let Some(ended) = Call::try_now(read) {
+            return ended;
         }
-        let busy_timeout = self.busy_timeout.clone();
-        self.run(env, cancel, async move {
-            let (sql, params) = (statement.sql, statement.params);
-            if let Some(pragma) = busy_timeout
-                && !driver::first_keyword(&sql).eq_ignore_ascii_case("SELECT")
-            {
-                pragma.run(&session).await?;
-            }
-            match streaming {
-                true => session.execute_streaming(sql, params).await.map(streaming_success),
-                false => session.execute(sql, params).await.map(NativeTransactionResult::success),
+        let session = self.configured();
+        Call::abandoned(cancel, async move {
+            let (session, sql, params) = (session.await?, sql.0.sql, sql.0.params);
+            match streams {
+                true => session.execute_streaming(sql, params).await.map(reply),
+                false => Ok(reply((session.execute(sql, params).await?, None))),
             }
         })
     }
 
-    /// Returns a stream that computes rows on demand, or null if the query needs session state.
+    /// Resolves to a stream that computes rows on demand, or to null if the query needs session state.
     #[napi]
-    pub fn query_stream<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (session, statement) = (self.session.clone(), statement(sql, params));
-        self.run(env, cancel, async move {
-            Ok(session.query_stream(&statement).await?.map_or(Success::Done, NativeStream::success))
-        })
-    }
-
-    /// `sqls` and `params` have the same length.
-    #[napi]
-    pub fn execute_batch<'e>(
-        &self,
-        env: &'e Env,
-        sqls: Vec<String>,
-        params: Vec<Parameters>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let session = self.session.clone();
-        let statements: Vec<_> =
-            sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
-        let busy_timeout = self.busy_timeout.clone();
-        self.run(env, cancel, async move {
-            if let Some(pragma) = busy_timeout {
-                pragma.run(&session).await?;
-            }
-            session.execute_batch(statements).await.map(NativeTransactionResult::batch_success)
+    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+        let (session, bigint) = (self.session.clone(), self.bigint);
+        Call::abandoned(cancel, async move {
+            Ok(session.query_stream(&sql.0).await?.map(|it| NativeStream::new(it, bigint)))
         })
     }
 
     #[napi]
-    pub fn describe<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let session = self.session.clone();
-        self.run(env, cancel, async move { session.describe(sql).await.map(Success::Described) })
+    pub fn execute_batch(&self, batch: Vec<Sql>, cancel: Cancel<'_>) -> Call {
+        let (session, bigint) = (self.configured(), self.bigint);
+        Call::abandoned(cancel, async move {
+            let results = session.await?.execute_batch(statements(batch)).await?;
+            Ok(NativeTransactionResult::all(results, bigint))
+        })
     }
 
     #[napi]
-    pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
+    pub fn describe(&self, sql: String, cancel: Cancel<'_>) -> Call {
         let session = self.session.clone();
-        start(env, self.bigint, None, OnCancel::Detach, async move {
-            session.close().await;
-            Ok(Success::Done)
-        })
+        Call::abandoned(cancel, async move { session.describe(sql).await.map(described) })
+    }
+
+    #[napi]
+    pub fn close(&self) -> Call {
+        let session = self.session.clone();
+        Call::finishing(async move { session.close().await })
     }
 
     #[napi(getter)]
@@ -233,10 +160,24 @@ impl NativeSession {
     }
 }
 
-fn streaming_success((first, rest): (TransactionResult, Option<RowStream>)) -> Success {
-    let Some(rest) = rest else { return NativeTransactionResult::success(first) };
-    Success::custom(move |env, bigint| {
-        let rest = NativeStream::new(rest, bigint);
-        given(env, (NativeTransactionResult::new(first, bigint), rest))
+/// A `StatementInfo` of `ts/types.ts`.
+fn described(info: StatementInfo) -> Lazy {
+    Lazy::new(move |env| {
+        let mut columns = env.create_array(0)?;
+        for column in info.columns {
+            let mut c = Object::new(env)?;
+            c.set("name", column.name)?;
+            c.set("declaredType", column.declared_type)?;
+            c.set("origin", column.origin)?;
+            c.set("table", column.table)?;
+            c.set("database", column.database)?;
+            columns.insert(c)?;
+        }
+        let mut o = Object::new(env)?;
+        o.set("parameters", info.parameters)?;
+        o.set("columns", columns)?;
+        o.set("readOnly", info.read_only)?;
+        o.set("tail", info.tail)?;
+        Ok(o)
     })
 }

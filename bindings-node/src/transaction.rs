@@ -3,15 +3,13 @@
 
 use std::sync::Arc;
 
-use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
 use napi_derive::napi;
 use quorumlite::{Attempts, Transaction, TransactionResult};
 
 use crate::config::seconds;
-use crate::convert::{Parameters, statement};
-use crate::operation::{Cancel, OnCancel, ended, start};
-use crate::outcome::{Success, given};
+use crate::convert::{Sql, statements};
+use crate::operation::{Call, Cancel};
+use crate::outcome::Lazy;
 use crate::rows::rows;
 use crate::stream::NativeStream;
 use crate::value::Integer;
@@ -52,40 +50,22 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
 /// Tracks the retries of a transaction.
 #[napi]
 pub struct NativeAttempts {
-    attempts: Arc<Attempts>,
-    bigint: bool,
-}
-
-impl NativeAttempts {
-    /// With `bigint`, all integers are returned as BigInts.
-    pub(crate) fn new(attempts: Attempts, bigint: bool) -> Self {
-        NativeAttempts { attempts: Arc::new(attempts), bigint }
-    }
+    pub(crate) attempts: Arc<Attempts>,
+    pub(crate) bigint: bool,
 }
 
 #[napi]
 impl NativeAttempts {
-    /// `{ value }` or `{ failure }`, not a promise.
     #[napi]
-    pub fn begin<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        match self.attempts.begin() {
-            Ok(tx) => given(env, NativeTransaction { tx, bigint: self.bigint }),
-            Err(e) => ended(env, e),
-        }
+    pub fn begin(&self) -> Call {
+        Call::now(|| Ok(NativeTransaction { tx: self.attempts.begin()?, bigint: self.bigint }))
     }
 
     /// Whether to retry after the transaction `last`.
     #[napi]
-    pub fn prepare_retry<'e>(
-        &self,
-        env: &'e Env,
-        last: &NativeTransaction,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
+    pub fn prepare_retry(&self, last: &NativeTransaction, cancel: Cancel<'_>) -> Call {
         let (attempts, last) = (self.attempts.clone(), last.tx.clone());
-        start(env, self.bigint, cancel, OnCancel::Abandon, async move {
-            Ok(Success::Bool(attempts.prepare_retry(&last).await))
-        })
+        Call::abandoned(cancel, async move { Ok(attempts.prepare_retry(&last).await) })
     }
 }
 
@@ -96,106 +76,58 @@ pub struct NativeTransaction {
     pub(crate) bigint: bool,
 }
 
-impl NativeTransaction {
-    /// Starts a statement. Cancelling it abandons the transaction.
-    fn run<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        start(env, self.bigint, cancel, OnCancel::Abandon, work)
-    }
-}
-
 #[napi]
 impl NativeTransaction {
-    /// See `Transaction.query` in `ts/transaction.ts`; likewise for the methods below.
+    /// See `Transaction.query` in `ts/transaction.ts`; likewise for the methods below. Cancelling a
+    /// statement abandons the transaction.
     #[napi]
-    pub fn query<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (tx, statement) = (self.tx.clone(), statement(sql, params));
-        self.run(env, cancel, async move {
-            tx.query(statement.sql, statement.params).await.map(Success::Rows)
+    pub fn query(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+        let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
+        Call::abandoned(cancel, async move { Ok(rows(tx.query(s.sql, s.params).await?, bigint)) })
+    }
+
+    #[napi]
+    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+        let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
+        Call::abandoned(cancel, async move {
+            Ok(NativeStream::new(tx.query_stream(s.sql, s.params).await?, bigint))
         })
     }
 
     #[napi]
-    pub fn query_stream<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (tx, s) = (self.tx.clone(), statement(sql, params));
-        self.run(env, cancel, async move {
-            tx.query_stream(s.sql, s.params).await.map(NativeStream::success)
+    pub fn execute(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+        let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
+        Call::abandoned(cancel, async move {
+            Ok(NativeTransactionResult { result: tx.execute(s.sql, s.params).await?, bigint })
         })
     }
 
     #[napi]
-    pub fn execute<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (tx, statement) = (self.tx.clone(), statement(sql, params));
-        self.run(env, cancel, async move {
-            tx.execute(statement.sql, statement.params).await.map(NativeTransactionResult::success)
+    pub fn execute_batch(&self, batch: Vec<Sql>, cancel: Cancel<'_>) -> Call {
+        let (tx, bigint) = (self.tx.clone(), self.bigint);
+        Call::abandoned(cancel, async move {
+            Ok(NativeTransactionResult::all(tx.execute_batch(statements(batch)).await?, bigint))
         })
     }
 
-    /// `sqls` and `params` have the same length.
+    /// Resolves to the number for `endSavepoint`.
     #[napi]
-    pub fn execute_batch<'e>(
-        &self,
-        env: &'e Env,
-        sqls: Vec<String>,
-        params: Vec<Parameters>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
+    pub fn begin_savepoint(&self, cancel: Cancel<'_>) -> Call {
         let tx = self.tx.clone();
-        let statements: Vec<_> =
-            sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
-        self.run(env, cancel, async move {
-            tx.execute_batch(statements).await.map(NativeTransactionResult::batch_success)
-        })
-    }
-
-    /// Returns the number for `endSavepoint`.
-    #[napi]
-    pub fn begin_savepoint<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
-        let tx = self.tx.clone();
-        self.run(env, cancel, async move { tx.begin_savepoint().await.map(Success::Number) })
+        Call::abandoned(cancel, async move { Ok(tx.begin_savepoint().await? as f64) })
     }
 
     #[napi]
-    pub fn end_savepoint<'e>(
-        &self,
-        env: &'e Env,
-        number: f64,
-        keep: bool,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
+    pub fn end_savepoint(&self, number: f64, keep: bool, cancel: Cancel<'_>) -> Call {
         let tx = self.tx.clone();
-        self.run(env, cancel, async move {
-            tx.end_savepoint(number as u64, keep).await.map(|()| Success::Done)
-        })
+        Call::abandoned(cancel, async move { tx.end_savepoint(number as u64, keep).await })
     }
 
     /// A cancelled commit continues in the background.
     #[napi]
-    pub fn commit<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
+    pub fn commit(&self, cancel: Cancel<'_>) -> Call {
         let tx = self.tx.clone();
-        start(env, self.bigint, cancel, OnCancel::Detach, async move {
-            tx.commit().await.map(|_| Success::Done)
-        })
+        Call::detached(cancel, async move { tx.commit().await.map(drop) })
     }
 
     #[napi(getter)]
@@ -204,57 +136,40 @@ impl NativeTransaction {
     }
 
     #[napi]
-    pub fn rollback<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
+    pub fn rollback(&self) -> Call {
         let tx = self.tx.clone();
-        start(env, self.bigint, None, OnCancel::Detach, async move {
-            tx.rollback().await;
-            Ok(Success::Done)
-        })
+        Call::finishing(async move { tx.rollback().await })
     }
 }
 
 /// The result of a write in a transaction. Counters read before the commit are verified at commit.
 #[napi]
 pub struct NativeTransactionResult {
-    result: TransactionResult,
-    bigint: bool,
+    pub(crate) result: TransactionResult,
+    pub(crate) bigint: bool,
 }
 
 impl NativeTransactionResult {
-    /// With `bigint`, all integers are returned as BigInts.
-    pub(crate) fn new(result: TransactionResult, bigint: bool) -> Self {
-        NativeTransactionResult { result, bigint }
-    }
-
-    pub(crate) fn success(result: TransactionResult) -> Success {
-        Success::custom(move |env, bigint| given(env, Self::new(result, bigint)))
-    }
-
-    pub(crate) fn batch_success(results: Vec<TransactionResult>) -> Success {
-        Success::custom(move |env, bigint| {
-            given(env, results.into_iter().map(|r| Self::new(r, bigint)).collect::<Vec<_>>())
-        })
+    pub(crate) fn all(results: Vec<TransactionResult>, bigint: bool) -> Vec<Self> {
+        results.into_iter().map(|result| Self { result, bigint }).collect()
     }
 }
 
 #[napi]
 impl NativeTransactionResult {
-    /// Rows that the statement itself inserted, updated or deleted.
     #[napi]
     pub fn rows_affected(&self) -> f64 {
         self.result.rows_affected() as f64
     }
 
-    /// The rowid of the last row that the statement inserted; 0 if it inserted none.
     #[napi]
     pub fn last_insert_rowid(&self) -> Integer {
         Integer(self.result.last_insert_rowid(), self.bigint)
     }
 
-    /// Takes the RETURNING rows. They are not kept, because the garbage collector cannot see their
-    /// size.
+    /// Takes the rows. They are not kept, because the garbage collector cannot see their size.
     #[napi]
-    pub fn rows<'e>(&mut self, env: &'e Env) -> Result<Object<'e>> {
-        rows(env, self.result.take_rows(), self.bigint)
+    pub fn rows(&mut self) -> Lazy {
+        rows(self.result.take_rows(), self.bigint)
     }
 }

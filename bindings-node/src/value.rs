@@ -29,6 +29,11 @@ impl ToNapiValue for JsSqlValue<'_> {
     }
 }
 
+/// Converts a row to an array.
+pub(crate) fn values(row: &[Value], bigint: bool) -> Vec<JsSqlValue<'_>> {
+    row.iter().map(|value| JsSqlValue(value, bigint)).collect()
+}
+
 /// # Safety
 /// `env` must be the current environment.
 unsafe fn integer(env: sys::napi_env, i: i64, bigint: bool) -> Result<sys::napi_value> {

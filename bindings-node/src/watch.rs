@@ -2,30 +2,20 @@
 
 use std::sync::Arc;
 
-use napi::bindgen_prelude::Object;
-use napi::{Env, Result};
 use napi_derive::napi;
 use quorumlite::Watch;
 
 use crate::config::seconds;
-use crate::convert::{Parameters, statement};
+use crate::convert::Sql;
 use crate::node::NativeNode;
-use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::{Success, given};
+use crate::operation::{Call, Cancel};
+use crate::rows::rows;
 
-/// Resolves to a `NativeWatch`.
 #[napi]
-pub fn open_watch<'e>(
-    env: &'e Env,
-    node: &NativeNode,
-    sql: String,
-    params: Parameters,
-    cancel: Cancel<'_>,
-) -> Result<Object<'e>> {
-    let (bigint, node, statement) = (node.bigint, node.node.clone(), statement(sql, params));
-    start(env, bigint, cancel, OnCancel::Abandon, async move {
-        let watch = Arc::new(node.watch(statement.sql, statement.params).await?);
-        Ok(Success::custom(move |env, bigint| given(env, NativeWatch { watch, bigint })))
+pub fn open_watch(node: &NativeNode, sql: Sql, cancel: Cancel<'_>) -> Call {
+    let (bigint, node) = (node.bigint, node.node.clone());
+    Call::abandoned(cancel, async move {
+        Ok(NativeWatch { watch: node.watch(sql.0.sql, sql.0.params).await?.into(), bigint })
     })
 }
 
@@ -40,10 +30,10 @@ pub struct NativeWatch {
 impl NativeWatch {
     /// Resolves to the next result, or to null after `timeout` seconds or `close`.
     #[napi]
-    pub fn next<'e>(&self, env: &'e Env, timeout: Option<f64>) -> Result<Object<'e>> {
-        let watch = self.watch.clone();
-        start(env, self.bigint, None, OnCancel::Detach, async move {
-            watch.next(seconds("timeout", timeout)?).await.map(Success::Next)
+    pub fn next(&self, timeout: Option<f64>) -> Call {
+        let (watch, bigint) = (self.watch.clone(), self.bigint);
+        Call::detached(None, async move {
+            Ok(watch.next(seconds("timeout", timeout)?).await?.map(|next| rows(next, bigint)))
         })
     }
 

@@ -1,12 +1,9 @@
-// Run by drizzle-kit.mjs, with mocha, where drizzle-kit is installed and better-sqlite3 is ours.
+// Run by drizzle-kit.mjs, with mocha, where drizzle-kit is installed.
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
-import * as theirs from "drizzle-orm/better-sqlite3";
-import { migrate as theirMigrate } from "drizzle-orm/better-sqlite3/migrator";
 import { open } from "quorumlite";
-import Database from "quorumlite/compat";
 import { drizzle, migrate } from "quorumlite/drizzle";
 
 const CONFIG = { migrationsFolder: "migrations" };
@@ -32,64 +29,27 @@ function node(...args) {
 
 const kit = (command) => node("node_modules/drizzle-kit/bin.cjs", command);
 
-function withDatabase(work) {
-  const db = new Database("data");
-  try {
-    return work(db);
-  } finally {
-    db.close();
-  }
-}
+beforeEach(() => {
+  for (const path of ["data", "migrations"]) rmSync(path, { recursive: true, force: true });
+  const config = { dialect: "sqlite", schema: "schema.ts", out: "migrations" };
+  writeFileSync("drizzle.config.json", JSON.stringify(config));
+});
 
-/** Migrates to the first schema with `apply`, inserts rows, then migrates to the second. */
-async function rebuild(apply) {
+it("migrate rebuilds a table, and keeps the rows that refer to it", async () => {
+  const opened = await open("data", { timeoutMs: 60_000 });
+  const apply = () => migrate(drizzle(opened), CONFIG);
   schema("text()");
   kit("generate");
   await apply();
-  withDatabase((db) => db.exec(ROWS));
+  await opened.executeScript(ROWS);
   schema("text().notNull()");
   kit("generate");
   await apply();
   await apply();
-  withDatabase((db) => {
-    assert.equal(db.pragma("table_info(person)")[1].notnull, 1);
-    assert.deepEqual(db.prepare("SELECT * FROM post").all(), [{ id: 1, author: 1 }]);
-  });
-}
-
-beforeEach(() => {
-  for (const path of ["data", "migrations"]) rmSync(path, { recursive: true, force: true });
-  const config = { dialect: "sqlite", schema: "schema.ts", out: "migrations" };
-  writeFileSync(
-    "drizzle.config.json",
-    JSON.stringify({ ...config, dbCredentials: { url: "data" } }),
-  );
+  assert.equal((await opened.query("PRAGMA table_info(person)"))[1].notnull, 1);
+  assert.deepEqual([...(await opened.query("SELECT * FROM post"))], [{ id: 1, author: 1 }]);
+  await opened.close();
 });
-
-it("migrate of quorumlite/drizzle rebuilds a table, and keeps the rows that refer to it", () =>
-  rebuild(async () => {
-    const opened = await open("data", { timeoutMs: 60_000 });
-    await migrate(drizzle(opened), CONFIG).finally(() => opened.close());
-  }));
-
-it("Drizzle's migrate on compat keeps child rows", () =>
-  rebuild(() =>
-    withDatabase((db) => {
-      theirMigrate(theirs.drizzle(db), CONFIG);
-    }),
-  ));
-
-it("drizzle-kit push keeps child rows", () => rebuild(() => kit("push")));
-
-it("drizzle-kit push works while the application has the database open", () =>
-  withDatabase((db) => {
-    schema("text()");
-    kit("push");
-    db.exec(ROWS);
-    assert.equal(db.prepare("SELECT name FROM person").pluck().get(), "ann");
-  }));
-
-it("drizzle-kit migrate keeps child rows", () => rebuild(() => kit("migrate")));
 
 it("the types follow the schema", () => {
   schema("text().notNull()");

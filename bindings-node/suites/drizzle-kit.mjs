@@ -1,13 +1,12 @@
-// Runs drizzle-kit's migrations in every supported way: see drizzle-kit-scenario.mjs.
+// Runs drizzle-kit's migrations with `quorumlite/drizzle`: see drizzle-kit-scenario.mjs.
 
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
-import { HERE, mocha, project, installShim } from "./support.mjs";
+import { HERE, mocha, project } from "./support.mjs";
 
 export default function () {
   const packages = { "drizzle-orm": "0.45", "drizzle-kit": "0.31", mocha: "11" };
   const dir = project("drizzle-kit", packages, { type: "module" });
-  installShim(dir);
   copyFileSync(join(HERE, "drizzle-kit-scenario.mjs"), join(dir, "scenario.mjs"));
   const TSC = join(HERE, "..", "node_modules", "typescript", "lib", "tsc.js");
   return mocha(dir, ["scenario.mjs"], { TSC });

@@ -2,14 +2,35 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { prepared } from "./drizzle-compat.mjs";
-import { vitest, write } from "./support.mjs";
+import { project, testFiles, vitest, write } from "./support.mjs";
 
+const VERSION = "0.45.2";
+const TESTS = "integration-tests/tests";
 const FILES = ["libsql.test.js", "libsql-batch.test.js"];
 const CLIENT = `
   import { open } from "quorumlite";
   export const createClient = () => open(":memory:", { timeoutMs: 120_000 });
 `;
+
+/** Prepares `integration-tests` with the shared files and these files of `tests/sqlite`. */
+function prepared(...names) {
+  const packages = {
+    "drizzle-orm": VERSION,
+    vitest: "3",
+    vite: "6",
+    "async-retry": "1",
+    keyv: "5",
+  };
+  const dir = project("drizzle", packages, { type: "module" });
+  const files = [
+    "common.js",
+    "utils.js",
+    ...["sqlite-common.js", ...names].map((n) => `sqlite/${n}`),
+  ];
+  const paths = [...files.map((file) => `${TESTS}/${file}`), "integration-tests/drizzle2/sqlite"];
+  testFiles("drizzle", VERSION, paths, dir);
+  return join(dir, "integration-tests");
+}
 
 export default function () {
   const root = prepared("sqlite-common-cache.js", ...FILES);

@@ -6,7 +6,7 @@ const { mkdtempSync } = require("node:fs");
 const { join } = require("node:path");
 
 module.exports = (native, root) => {
-  const { open, openBlocking } = native;
+  const { open, openShared } = native;
   const onDisk = ({ config, ...rest }) => {
     const dir = config.dir === ":memory:" ? mkdtempSync(join(root, "memory-")) : config.dir;
     return { ...rest, config: { ...config, dir } };
@@ -16,5 +16,5 @@ module.exports = (native, root) => {
     return outcome;
   };
   native.open = async (options, cancel) => checked(await open(onDisk(options), cancel));
-  native.openBlocking = (options) => checked(openBlocking(onDisk(options)));
+  native.openShared = (options) => checked(openShared(onDisk(options)));
 };

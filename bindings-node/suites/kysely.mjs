@@ -1,6 +1,28 @@
 // Kysely's tests with DIALECTS=sqlite, with `quorumlite/kysely` in the place of their SqliteDialect.
 
-import suite from "./kysely-compat.mjs";
+import { readFileSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { link, mocha, project, testFiles, write } from "./support.mjs";
+
+const VERSION = "0.29.5";
+
+const PACKAGES = {
+  kysely: VERSION,
+  // The tests import the other drivers without using them.
+  "@electric-sql/pglite": "0.5",
+  "better-sqlite3": "13",
+  mysql2: "3",
+  pg: "8",
+  "pg-cursor": "2",
+  tarn: "3",
+  tedious: "20",
+  chai: "6",
+  "chai-as-promised": "8",
+  mocha: "11",
+  pathe: "2",
+  "prototype-pollution-vulnerable-lodash.merge-dont-upgrade": "npm:lodash.merge@4.6.1",
+  sinon: "22",
+};
 
 const IMPORTS = `
   import { QuorumliteError, open } from "quorumlite";
@@ -25,4 +47,13 @@ function adapted(name, source) {
   }, IMPORTS + source);
 }
 
-export default () => suite(adapted);
+export default function () {
+  const dir = project("kysely", PACKAGES, { type: "module" });
+  testFiles("kysely", VERSION, ["test/node/dist"], dir);
+  link(join(dir, "node_modules", "kysely", "dist"), join(dir, "dist"));
+  const tests = join(dir, "test", "node", "dist");
+  for (const name of readdirSync(tests).filter((n) => n.endsWith(".js"))) {
+    write(join(tests, name), adapted(name, readFileSync(join(tests, name), "utf8")));
+  }
+  return mocha(dir, ["test/node/dist/**/*.test.js"], { DIALECTS: "sqlite" });
+}

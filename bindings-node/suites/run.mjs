@@ -5,7 +5,7 @@
 // SUITE.txt lists the known failures, each below its reason; a trailing `*` is a wildcard.
 // The run fails if an unlisted test fails or a listed one passes.
 //
-// The libraries come from npm, without their tests. Set SUITE_TESTS_<NAME> (SUITE_TESTS_KNEX, for
+// The libraries come from npm, without their tests. Set SUITE_TESTS_<NAME> (SUITE_TESTS_KYSELY, for
 // example) to a directory of ready-to-run JavaScript tests; a suite prints the paths that it needs.
 // Nothing is cloned or built. Runs share SUITE_DIR, by default in the temporary directory.
 
@@ -15,23 +15,17 @@ import { parseArgs } from "node:util";
 import { HERE } from "./support.mjs";
 
 const SUITES = [
-  "better-sqlite3",
   "kysely",
-  "kysely-compat",
   "drizzle",
   "drizzle-1",
-  "drizzle-compat",
   "drizzle-kit",
-  "knex",
-  "typeorm",
   "prisma-adapter",
   "prisma",
-  "concurrency",
   "next",
   "pm2",
   "vitest-forks",
   "runtimes",
-  "pages",
+  "run-drivers",
   "tarball",
 ];
 /** Heads the list of tests for unsupported features, which are not counted. */
@@ -39,7 +33,7 @@ const OUT = "## Does not apply";
 
 /** The lines of a suite's list. */
 function known(name) {
-  const path = join(HERE, `${name === "kysely-compat" ? "kysely" : name}.txt`);
+  const path = join(HERE, `${name}.txt`);
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n") : [];
   const out = lines.includes(OUT) ? lines.indexOf(OUT) : lines.length;
   return lines
@@ -51,15 +45,15 @@ function matches(line, title) {
   return line.endsWith("*") ? title.startsWith(line.slice(0, -1)) : title === line;
 }
 
-/** Prints the results `{ title, error, applies }` and returns whether they match the list. */
+/** Prints the results `{ title, error }` and returns whether they match the list. */
 function judge(name, tests, verbose) {
   const list = known(name);
   const count = { passed: 0, listed: 0, out: 0, failed: 0 };
-  for (const { title, error, applies = true } of tests) {
+  for (const { title, error } of tests) {
     const entry = list.find(({ line }) => matches(line, title));
     if (error !== undefined && entry) entry.used = true;
     const passed = error === undefined;
-    const out = !applies || entry?.applies === false;
+    const out = entry?.applies === false;
     const kind = out ? "out" : passed ? "passed" : entry ? "listed" : "failed";
     count[kind] += 1;
     if (kind === "failed" || (verbose && !passed)) {

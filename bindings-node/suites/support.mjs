@@ -47,13 +47,6 @@ export function link(target, path) {
   symlinkSync(target, path);
 }
 
-/** Replaces `better-sqlite3` in a project with `quorumlite/compat`, for every path. */
-export function installShim(dir) {
-  const folder = join(dir, "node_modules", "better-sqlite3");
-  write(join(folder, "package.json"), '{ "name": "better-sqlite3", "version": "12.99.0" }\n');
-  write(join(folder, "index.js"), 'module.exports = require("quorumlite/compat");\n');
-}
-
 /** Copies `paths` into `dir` from the user's directory of ready-to-run JavaScript tests. */
 export function testFiles(name, version, paths, dir) {
   const variable = `SUITE_TESTS_${name.toUpperCase().replaceAll("-", "_")}`;
@@ -81,7 +74,7 @@ export function report(dir, args, env = {}) {
   return JSON.parse(readFileSync(path, "utf8"));
 }
 
-export const oneLine = (text) => text.replace(/\s+/g, " ").trim();
+const oneLine = (text) => text.replace(/\s+/g, " ").trim();
 
 /** Runs mocha; a hook that fails counts as a test, and those that it kept from running do not. */
 export function mocha(dir, args, env) {

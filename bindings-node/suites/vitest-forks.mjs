@@ -6,15 +6,15 @@ import { project, vitest, write } from "./support.mjs";
 
 const FILES = ["a.test.js", "b.test.js", "c.test.js"];
 const TEST = `
-  import Database from "quorumlite/compat";
+  import { open } from "quorumlite";
   import { expect, test } from "vitest";
   test("all forks have the database open together", async () => {
-    const db = new Database("data");
-    db.exec("CREATE TABLE IF NOT EXISTS fork(pid UNIQUE)");
-    db.prepare("INSERT INTO fork VALUES (?)").run(process.pid);
-    const count = db.prepare("SELECT count(*) FROM fork").pluck();
-    await expect.poll(() => count.get(), { timeout: 60_000 }).toBe(${FILES.length});
-    db.close();
+    const node = await open("data");
+    await node.execute("CREATE TABLE IF NOT EXISTS fork(pid UNIQUE)");
+    await node.execute("INSERT INTO fork VALUES (?)", [process.pid]);
+    const count = async () => (await node.query("SELECT * FROM fork")).length;
+    await expect.poll(count, { timeout: 60_000 }).toBe(${FILES.length});
+    await node.close();
   });
 `;
 

@@ -119,9 +119,18 @@ test("sibling nested transactions roll back independently", async (t) => {
 test("a transaction is begun by transaction(), and takes no statement afterwards", async (t) => {
   const db = await database(t);
   const because = (pattern) => (e) => pattern.test(e.cause.message);
-  await assert.rejects(db.run(sql`BEGIN`), because(/use db.transaction/));
-  await assert.rejects(db.run(sql`CREATE TEMP TABLE x(a)`), because(/within one transaction/));
+  await assert.rejects(db.run(sql`BEGIN`), because(/transaction\(\)/));
   const kept = await db.transaction(async (tx) => tx);
-  await assert.rejects(kept.delete(post), because(/transaction has ended/));
+  // The next transaction has the same session.
+  await db.transaction(() => assert.rejects(kept.delete(post), because(/transaction has ended/)));
   assert.equal(await db.$count(post), 1);
+});
+
+test("a temporary table outlives its statement, and concurrent ones find it", async (t) => {
+  const db = await database(t);
+  await Promise.all([db.delete(post).where(eq(post.id, 0)), db.$count(post)]);
+  await db.run(sql`CREATE TEMP TABLE post(id, author)`);
+  assert.deepEqual(await Promise.all([db.$count(post), db.$count(post)]), [0, 0]);
+  await db.run(sql`DROP TABLE temp.post`);
+  assert.equal(await db.transaction(() => db.$count(post)), 1);
 });

@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Kysely, Migrator, SqliteDialect, sql } from "kysely";
-import Database from "quorumlite/compat";
+import { Kysely, Migrator, sql } from "kysely";
 import { QuorumliteDialect } from "quorumlite/kysely";
 import { SLOW, cluster, standalone } from "./support.mjs";
 
@@ -48,8 +47,6 @@ test("an optimistic transaction blocks no other caller, and throws on conflict",
   const node = await standalone(t);
   await node.executeScript(COUNTER);
   const own = kysely(t, node, { transactionMode: "optimistic" });
-  const database = new Database(node, { transactionMode: "optimistic" });
-  const theirs = new Kysely({ dialect: new SqliteDialect({ database }) });
   const overtaken = (db) =>
     db.transaction().execute(async (tx) => {
       const { n } = await tx.selectFrom("t").select("n").executeTakeFirstOrThrow();
@@ -60,8 +57,7 @@ test("an optimistic transaction blocks no other caller, and throws on conflict",
         .execute();
     });
   await assert.rejects(overtaken(own), { kind: "Conflict" });
-  await assert.rejects(overtaken(theirs), { code: /^SQLITE_BUSY/ });
-  assert.deepEqual(await own.selectFrom("t").selectAll().execute(), [{ n: 3 }]);
+  assert.deepEqual(await own.selectFrom("t").selectAll().execute(), [{ n: 2 }]);
 });
 
 test("six clients on three nodes commit every transaction without retries", async (t) => {

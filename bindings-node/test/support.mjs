@@ -108,3 +108,8 @@ export function run(command, args, { cwd = PACKAGE, timeout = 60_000, env = proc
 
 /** Options for a test that `make node-test` leaves to `make node-release-test`. */
 export const SLOW = { skip: Boolean(process.env.QUORUMLITE_SKIP_SLOW) && "slow" };
+
+const [major, minor] = process.versions.node.split(".").map(Number);
+
+/** Options for a test that needs `node:sqlite`, or the version of better-sqlite3 that is installed here. */
+export const REAL_DRIVERS = { skip: major * 100 + minor < 2213 && "needs Node.js 22.13" };

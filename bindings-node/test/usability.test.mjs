@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { open, real, sql } from "quorumlite";
-import { PACKAGE, directory, program, run, standalone } from "./support.mjs";
+import { PACKAGE, REAL_DRIVERS, directory, program, run, standalone } from "./support.mjs";
 
 /** An empty project, as `npm init -y` leaves it, in which this package is installed. */
 function project(t) {
@@ -107,10 +107,7 @@ test("the types need neither @types/node nor compiler settings", async (t) => {
   writeFileSync(
     join(dir, "a.mts"),
     `import { open } from "quorumlite";
-     import Database from "quorumlite/compat";
-     import { DatabaseSync } from "quorumlite/sqlite";
      const [row] = await (await open("d")).query("SELECT 1");
-     export const bytes: Uint8Array[] = [new Database().serialize(), new DatabaseSync("d").serialize()];
      // @ts-expect-error it is not any
      export const wrong: boolean = row.a;`,
   );
@@ -142,11 +139,11 @@ test("the types resolve without support for exports", async (t) => {
   assert.equal(status, 0, stdout);
 });
 
-for (const [page, printed] of [
-  ["getting-started-node.md", "1 ann\n"],
-  ["node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"],
+for (const [page, printed, options] of [
+  ["getting-started-node.md", "1 ann\n", {}],
+  ["node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n", REAL_DRIVERS],
 ]) {
-  test(`the first program of docs/${page} runs as it is written`, async (t) => {
+  test(`the first program of docs/${page} runs as it is written`, options, async (t) => {
     const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
     const [, name, program] = /Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/.exec(text);
     const cwd = project(t);

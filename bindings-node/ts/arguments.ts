@@ -7,7 +7,7 @@ import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import { datesOption, storedDate } from "./dates.js";
 import { OPTIONS } from "./generated/options.js";
-import type { NativeOpenOptions, NativeParams } from "./native.js";
+import type { NativeOpenOptions, NativeSql } from "./native.js";
 import type { Dates } from "./types.js";
 
 /** The longest accepted duration: a day, as in the core. */
@@ -65,7 +65,7 @@ export function text(v: unknown, location: string): string {
   return v;
 }
 
-function value(v: unknown, dates: Dates | undefined, location: string): NativeParams[1][number] {
+function value(v: unknown, dates: Dates | undefined, location: string): NativeSql[2][number] {
   switch (typeof v) {
     case "number":
     case "boolean":
@@ -93,15 +93,17 @@ function value(v: unknown, dates: Dates | undefined, location: string): NativePa
   );
 }
 
-/** Parameters of one statement; `location` is empty or names the statement. */
-export function params(v: unknown, dates: Dates | undefined, location = ""): NativeParams {
-  if (v === undefined || v === null) return [null, []];
+/** A text with its parameters `v`. `place` is empty or names the statement. */
+function bound(given: unknown, v: unknown, dates: Dates | undefined, place = ""): NativeSql {
+  const sql = text(given, place ? `${place}: sql` : "sql");
+  const location = place && `${place}, `;
+  if (v === undefined || v === null) return [sql, null, []];
   if (Array.isArray(v)) {
-    const values: NativeParams[1] = [];
+    const values: NativeSql[2] = [];
     for (let i = 0; i < v.length; i++) {
       values.push(value(v[i], dates, `${location}parameter ${i + 1}`));
     }
-    return [null, values];
+    return [sql, null, values];
   }
   const isPlain =
     typeof v === "object" &&
@@ -120,12 +122,12 @@ export function params(v: unknown, dates: Dates | undefined, location = ""): Nat
     );
   }
   const names: string[] = [];
-  const values: NativeParams[1] = [];
+  const values: NativeSql[2] = [];
   for (const [name, member] of Object.entries(v as object)) {
     names.push(text(name, `${location}the name of a parameter`));
     values.push(value(member, dates, `${location}parameter '${name}'`));
   }
-  return [names, values];
+  return [sql, names, values];
 }
 
 /** Whether the value has the shape `{ sql, params }` that the `sql` tag returns. */
@@ -135,49 +137,32 @@ function isWhole(v: unknown): v is { sql: unknown; params?: unknown } {
 }
 
 /** The first two arguments of a call: a text and its parameters, or both in one. */
-export function statement(
-  sql: unknown,
-  given: unknown,
-  dates: Dates | undefined,
-): [sql: string, params: NativeParams] {
-  if (!isWhole(sql)) return [text(sql, "sql"), params(given, dates)];
+export function statement(sql: unknown, given: unknown, dates: Dates | undefined): NativeSql {
+  if (!isWhole(sql)) return bound(sql, given, dates);
   if (given !== undefined && given !== null) {
     throw new TypeError(
       "this statement already has parameters: pass null as params, then the options",
     );
   }
-  return [text(sql.sql, "sql"), params(sql.params, dates)];
+  return bound(sql.sql, sql.params, dates);
 }
 
 /** The statements of a batch. */
-export function statements(
-  list: unknown,
-  dates: Dates | undefined,
-): { sqls: string[]; params: NativeParams[] } {
+export function statements(list: unknown, dates: Dates | undefined): NativeSql[] {
   const shape =
     'executeBatch takes an array, or another iterable, whose items are "sql" or ["sql", params] or { sql, params }';
   if (typeof list !== "object" || list === null || !(Symbol.iterator in list)) {
     throw new TypeError(`${shape}; it was given ${describe(list)}`);
   }
-  const result = { sqls: [] as string[], params: [] as NativeParams[] };
-  let i = -1;
-  for (const item of list as Iterable<unknown>) {
-    i += 1;
-    const location = `statement ${i + 1}`;
-    if (typeof item === "string") {
-      result.sqls.push(text(item, `${location}: sql`));
-      result.params.push([null, []]);
-    } else if (Array.isArray(item) && (item.length === 1 || item.length === 2)) {
-      result.sqls.push(text(item[0], `${location}: sql`));
-      result.params.push(params(item[1], dates, `${location}, `));
-    } else if (isWhole(item)) {
-      result.sqls.push(text(item.sql, `${location}: sql`));
-      result.params.push(params(item.params, dates, `${location}, `));
-    } else {
-      throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
+  return Array.from(list as Iterable<unknown>, (item, i) => {
+    const place = `statement ${i + 1}`;
+    if (typeof item === "string") return bound(item, null, dates, place);
+    if (isWhole(item)) return bound(item.sql, item.params, dates, place);
+    if (Array.isArray(item) && (item.length === 1 || item.length === 2)) {
+      return bound(item[0], item[1], dates, place);
     }
-  }
-  return result;
+    throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
+  });
 }
 
 /** From milliseconds to the seconds of the native addon; undefined and null stay undefined. */
@@ -313,6 +298,17 @@ export function signal(v: unknown): AbortSignal | undefined {
   return s;
 }
 
+/** The signal of a call that has no other option. */
+export function signalOption(v: unknown, call: string): AbortSignal | undefined {
+  return signal(options(v, call, ["signal"]).signal);
+}
+
+/** The options of a call that has only a timeout and a signal. */
+export function callOptions(v: unknown, call: string) {
+  const o = options(v, call, ["timeoutMs", "signal"]);
+  return { timeout: duration(o.timeoutMs, "timeoutMs"), signal: signal(o.signal) };
+}
+
 function texts(v: unknown, name: string): object {
   if (typeof v !== "object" || v === null || Symbol.iterator in v) {
     throw new TypeError(`${name} must be an object of strings, not ${describe(v)}`);
@@ -364,6 +360,11 @@ function checkGroup(group: Group, given: Record<string, unknown>): object {
 /** A data directory. */
 export function directory(dir: unknown): string {
   return path(dir, "dir");
+}
+
+/** The directory and the `NodeOptions` of a real driver. */
+export function config(dir: unknown, v: unknown): object {
+  return { dir: directory(dir), ...checkGroup("Config", options(v, "node", namesOf("Config"))) };
 }
 
 /** The directory and the options of `open`. */

@@ -2,7 +2,7 @@
 
 import * as check from "./arguments.js";
 import { AbortError } from "./errors.js";
-import type { NativeNode } from "./native.js";
+import { type NativeNode, native } from "./native.js";
 import { call, onAbort, unwrap } from "./outcome.js";
 import type { BackupOptions, BackupSummary, BackupTarget } from "./types.js";
 
@@ -31,14 +31,13 @@ export async function backup(
   }
   const onProgress = options?.progress;
   const steps = unwrap(
-    node.backup(
-      path,
-      check.optional(o.format, "format", check.text) ?? "sqlite",
-      check.optional(o.overwrite, "overwrite", check.boolean) ?? false,
-      check.optional(o.vacuum, "vacuum", check.boolean) ?? false,
-      check.optional(o.compress, "compress", check.boolean) ?? false,
-      check.optional(o.after, "after", check.logIndex) ?? 0,
-    ),
+    native.beginBackup(node, path, {
+      format: check.optional(o.format, "format", check.text) ?? "sqlite",
+      overwrite: check.optional(o.overwrite, "overwrite", check.boolean) ?? false,
+      vacuum: check.optional(o.vacuum, "vacuum", check.boolean) ?? false,
+      compress: check.optional(o.compress, "compress", check.boolean) ?? false,
+      after: check.optional(o.after, "after", check.logIndex) ?? 0,
+    }),
   );
   let sink: Sink | undefined;
   try {
@@ -85,7 +84,7 @@ export async function upload(
   from: AsyncIterable<Uint8Array>,
   signal: AbortSignal | undefined,
 ): Promise<BackupSummary> {
-  const received = node.upload();
+  const received = native.beginLoad(node);
   const receive = async () => {
     for await (const chunk of from) {
       if (!ArrayBuffer.isView(chunk)) {

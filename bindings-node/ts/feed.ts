@@ -42,7 +42,7 @@ export class Feed<R = Row> extends Subscription<Commit<R>> {
    */
   async ack(position: number, options?: SignalOptions): Promise<void> {
     checkPosition(position, "position");
-    const signal = check.signal(check.options(options, "ack", ["signal"]).signal);
+    const signal = check.signalOption(options, "ack");
     await call(signal, (cancel) => this.#native.ack(position, cancel));
   }
 

@@ -137,7 +137,7 @@ export async function* watchLock(node: NativeNode, name: string, signal: AbortSi
     const known = holder?.token;
     yield holder;
     try {
-      holder = await call(signal, (cancel) => native.nextLockHolder(node, name, known, cancel));
+      holder = await call(signal, (cancel) => native.nextHolder(node, name, known, cancel));
     } catch (e) {
       if (e instanceof QuorumliteError && e.kind === "Closed") return;
       throw e;

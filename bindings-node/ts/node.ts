@@ -47,7 +47,6 @@ import type {
   TokenInfo,
   TokenOptions,
   TransactionOptions,
-  VoidOptions,
   VoterOptions,
   WriteOptions,
 } from "./types.js";
@@ -57,13 +56,8 @@ import { type Watch, openWatch } from "./watch.js";
 const MADE_BY_OPEN = Symbol("made by open");
 let make: (opened: NativeNode, dates: Dates | undefined) => Node;
 
-/** The native addon, for the synchronous drivers. */
+/** The native side of a node, for the drivers. */
 export let nativeOf: (node: Node) => NativeNode;
-
-function callOptions(options: unknown, name: string) {
-  const o = check.options(options, name, ["timeoutMs", "signal"]);
-  return { timeout: check.duration(o.timeoutMs, "timeoutMs"), signal: check.signal(o.signal) };
-}
 
 function writeOptions(options: unknown, name: string) {
   const o = check.options(options, name, ["timeoutMs", "key", "signal"]);
@@ -105,17 +99,13 @@ const TRANSACTION_OPTIONS = [
   "signal",
 ] as const;
 
-function signalOption(options: unknown, name: string) {
-  return check.signal(check.options(options, name, ["signal"]).signal);
-}
-
 /**
  * Opens a node in the data directory `dir`, creating it if needed. Without `listen`, the node is
  * standalone and uses no network. If any process already has the directory open, the result is
  * another handle on the same node. When the process that runs the node exits, another takes over.
  *
- * The database file is locked against another SQLite (`node:sqlite`, `better-sqlite3`): read
- * through the node.
+ * Any SQLite can read the file `main.db` in the directory. To write to it with `node:sqlite` or
+ * better-sqlite3, use `quorumlite/sqlite` or `quorumlite/compat`.
  *
  * An open node does not keep the process alive; a pending call does, until its timeout.
  *
@@ -195,10 +185,10 @@ export class Node {
     params?: Bindable<P> | null,
     options?: WriteOptions,
   ): Promise<ExecuteResult<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
-    const { timeout, key, signal } = writeOptions(options, "execute");
+    const statement = check.statement(sql, params, this.#dates);
+    const o = writeOptions(options, "execute");
     return toResult<R>(
-      await call(signal, (cancel) => this.#native.execute(statement, bound, timeout, key, cancel)),
+      await call(o.signal, (cancel) => this.#native.execute(statement, o, cancel)),
     );
   }
 
@@ -218,11 +208,9 @@ export class Node {
     statements: Iterable<Statement> & object,
     options?: WriteOptions,
   ): Promise<ExecuteResult[]> {
-    const { sqls, params } = check.statements(statements, this.#dates);
-    const { timeout, key, signal } = writeOptions(options, "executeBatch");
-    const results = await call(signal, (cancel) =>
-      this.#native.executeBatch(sqls, params, timeout, key, cancel),
-    );
+    const batch = check.statements(statements, this.#dates);
+    const o = writeOptions(options, "executeBatch");
+    const results = await call(o.signal, (cancel) => this.#native.executeBatch(batch, o, cancel));
     return Promise.all(results.map((r) => toResult<Row>(r)));
   }
 
@@ -249,10 +237,10 @@ export class Node {
     params?: Bindable<P> | null,
     options?: WriteOptions,
   ): Promise<QueuedWrite> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
-    const { timeout, key, signal } = writeOptions(options, "enqueue");
+    const statement = check.statement(sql, params, this.#dates);
+    const o = writeOptions(options, "enqueue");
     return toQueuedWrite(
-      await call(signal, (cancel) => this.#native.enqueue(statement, bound, timeout, key, cancel)),
+      await call(o.signal, (cancel) => this.#native.enqueue(statement, o, cancel)),
     );
   }
 
@@ -268,7 +256,7 @@ export class Node {
    * stay queued.
    */
   async flush(options?: CallOptions): Promise<void> {
-    const { timeout, signal } = callOptions(options, "flush");
+    const { timeout, signal } = check.callOptions(options, "flush");
     await call(signal, (cancel) => this.#native.flush(timeout, cancel));
   }
 
@@ -294,13 +282,11 @@ export class Node {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<Rows<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const o = check.options(options, "query", READ_OPTIONS);
     const given = options ? readOptions(o) : undefined;
     const rows = await call(check.signal(o.signal), (cancel) =>
-      maybeInline((may) =>
-        this.#native.query(statement, bound, given, may && !this.closed, cancel),
-      ),
+      maybeInline((may) => this.#native.query(statement, given, may && !this.closed, cancel)),
     );
     return toRows<R>(rows);
   }
@@ -316,11 +302,11 @@ export class Node {
     params?: Bindable<P> | null,
     options?: Omit<QueryOptions, "signal">,
   ): Rows<R> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const names = ["consistency", "maxStalenessMs", "timeoutMs"] as const;
     const given =
       options === undefined ? undefined : readOptions(check.options(options, "querySync", names));
-    return toRowsSync<R>(unwrap(this.#native.querySync(statement, bound, given)));
+    return toRowsSync<R>(unwrap(this.#native.querySync(statement, given)));
   }
 
   /**
@@ -343,7 +329,7 @@ export class Node {
     params?: Bindable<P> | null,
     options?: StreamOptions,
   ): Promise<RowStream<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const o = check.options(options, "queryStream", [...READ_OPTIONS, "idleTimeoutMs"]);
     const given = {
       ...readOptions(o),
@@ -352,7 +338,7 @@ export class Node {
     const signal = check.signal(o.signal);
     const opened = await call(
       signal,
-      (cancel) => this.#native.queryStream(statement, bound, given, cancel),
+      (cancel) => this.#native.queryStream(statement, given, cancel),
       (late) => late.close(),
     );
     return toStream<R>(opened, signal);
@@ -378,8 +364,8 @@ export class Node {
     params?: Bindable<P> | null,
     options?: SubscriptionOptions,
   ): Promise<Watch<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
-    return openWatch<R>(this.#native, statement, bound, signalOption(options, "watch"));
+    const statement = check.statement(sql, params, this.#dates);
+    return openWatch<R>(this.#native, statement, check.signalOption(options, "watch"));
   }
 
   /**
@@ -464,8 +450,8 @@ export class Node {
    */
   async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
     const text = check.text(script, "script");
-    const { timeout, signal } = callOptions(options, "executeScript");
-    return call(signal, (cancel) => this.#native.executeScript(text, timeout, cancel));
+    const { timeout, signal } = check.callOptions(options, "executeScript");
+    return call(signal, (cancel) => this.#native.executeScript(text, { timeout }, cancel));
   }
 
   /**
@@ -477,8 +463,8 @@ export class Node {
    */
   async executeScriptFile(path: string | URL, options?: CallOptions): Promise<ScriptSummary> {
     const file = check.path(path, "path");
-    const { timeout, signal } = callOptions(options, "executeScriptFile");
-    return call(signal, (cancel) => this.#native.executeScriptFile(file, timeout, cancel));
+    const { timeout, signal } = check.callOptions(options, "executeScriptFile");
+    return call(signal, (cancel) => this.#native.executeScriptFile(file, { timeout }, cancel));
   }
 
   /**
@@ -521,13 +507,13 @@ export class Node {
     path: string | URL | AsyncIterable<Uint8Array>,
     options?: SignalOptions,
   ): Promise<BackupSummary> {
-    const signal = signalOption(options, "load");
+    const signal = check.signalOption(options, "load");
     let summary: BackupSummary;
     if (typeof path === "object" && path !== null && Symbol.asyncIterator in path) {
       summary = await upload(this.#native, path, signal);
     } else {
       const file = check.path(path, "path");
-      summary = await call(signal, (cancel) => this.#native.load(file, cancel));
+      summary = await call(signal, (cancel) => native.load(this.#native, file, cancel));
     }
     for (const warning of summary.warnings ?? []) process.emitWarning(warning, "QuorumliteWarning");
     return summary;
@@ -585,7 +571,7 @@ export class Node {
    * @throws {@link QuorumliteError} `Config` if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
    */
   async revokeToken(name: string, options?: SignalOptions): Promise<void> {
-    const signal = signalOption(options, "revokeToken");
+    const signal = check.signalOption(options, "revokeToken");
     await call(signal, (cancel) =>
       native.revokeToken(this.#native, check.text(name, "name"), cancel),
     );
@@ -597,7 +583,9 @@ export class Node {
    * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
    */
   async tokens(options?: SignalOptions): Promise<TokenInfo[]> {
-    return call(signalOption(options, "tokens"), (cancel) => native.tokens(this.#native, cancel));
+    return call(check.signalOption(options, "tokens"), (cancel) =>
+      native.tokens(this.#native, cancel),
+    );
   }
 
   /**
@@ -617,7 +605,7 @@ export class Node {
    * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
    */
   async dropFeed(name: string, options?: SignalOptions): Promise<void> {
-    const signal = signalOption(options, "dropFeed");
+    const signal = check.signalOption(options, "dropFeed");
     await call(signal, (cancel) => native.dropFeed(this.#native, check.text(name, "name"), cancel));
   }
 
@@ -627,7 +615,7 @@ export class Node {
    * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
    */
   async resumeFeed(name: string, options?: SignalOptions): Promise<void> {
-    const signal = signalOption(options, "resumeFeed");
+    const signal = check.signalOption(options, "resumeFeed");
     await call(signal, (cancel) =>
       native.resumeFeed(this.#native, check.text(name, "name"), cancel),
     );
@@ -639,7 +627,9 @@ export class Node {
    * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
    */
   async feeds(options?: SignalOptions): Promise<FeedInfo[]> {
-    return call(signalOption(options, "feeds"), (cancel) => native.feeds(this.#native, cancel));
+    return call(check.signalOption(options, "feeds"), (cancel) =>
+      native.feeds(this.#native, cancel),
+    );
   }
 
   /**
@@ -659,7 +649,7 @@ export class Node {
    * ```
    */
   async feed<R = Row>(name: string, options?: SubscriptionOptions): Promise<Feed<R>> {
-    return openFeed<R>(this.#native, check.text(name, "name"), signalOption(options, "feed"));
+    return openFeed<R>(this.#native, check.text(name, "name"), check.signalOption(options, "feed"));
   }
 
   /**
@@ -719,7 +709,7 @@ export class Node {
    * (`CONFIG_LOCK`).
    */
   async lockHolder(name: string, options?: SignalOptions): Promise<LockHolder | null> {
-    return locks.lockHolder(this.#native, name, signalOption(options, "lockHolder"));
+    return locks.lockHolder(this.#native, name, check.signalOption(options, "lockHolder"));
   }
 
   /**
@@ -729,7 +719,7 @@ export class Node {
    * (`CONFIG_LOCK`).
    */
   watchLock(name: string, options?: SignalOptions): AsyncGenerator<LockHolder | null, void> {
-    return locks.watchLock(this.#native, name, signalOption(options, "watchLock"));
+    return locks.watchLock(this.#native, name, check.signalOption(options, "watchLock"));
   }
 
   /**
@@ -764,7 +754,7 @@ export class Node {
 
   /** Lists the members of the cluster, and checks whether each is reachable. */
   async members(options?: SignalOptions): Promise<Member[]> {
-    const signal = signalOption(options, "members");
+    const signal = check.signalOption(options, "members");
     return call(signal, (cancel) => this.#native.members(cancel));
   }
 
@@ -775,7 +765,7 @@ export class Node {
    * (`NO_LEADER`).
    */
   async waitForLeader(options?: CallOptions): Promise<string> {
-    const { timeout, signal } = callOptions(options, "waitForLeader");
+    const { timeout, signal } = check.callOptions(options, "waitForLeader");
     return call(signal, (cancel) => this.#native.waitForLeader(timeout, cancel));
   }
 
@@ -790,7 +780,7 @@ export class Node {
     check.text(nodeId, "nodeId");
     await this.#admin("transfer_leadership", {
       nodeId,
-      ...callOptions(options, "transferLeadership"),
+      ...check.callOptions(options, "transferLeadership"),
     });
   }
 
@@ -802,7 +792,7 @@ export class Node {
    */
   async promote(nodeId: string, options?: CallOptions): Promise<void> {
     check.text(nodeId, "nodeId");
-    await this.#admin("promote", { nodeId, ...callOptions(options, "promote") });
+    await this.#admin("promote", { nodeId, ...check.callOptions(options, "promote") });
   }
 
   /**
@@ -853,29 +843,8 @@ export class Node {
     const removeAfter = check.duration(o.removeAfterMs, "removeAfterMs");
     const timeout = check.duration(o.timeoutMs, "timeoutMs");
     await call(check.signal(o.signal), (cancel) =>
-      this.#native.keepVoters(count, replaceAfter, removeAfter, timeout, cancel),
+      this.#native.keepVoters(count, { replaceAfter, removeAfter, timeout }, cancel),
     );
-  }
-
-  /**
-   * Makes all nodes skip the log entry in `status().halted`, which none could apply, and waits
-   * until this node has.
-   *
-   * @throws {@link QuorumliteError} `Config` if a node has applied that entry, or none has halted
-   * at it (`CONFIG_VOID`).
-   */
-  async voidCommand(index: number, options?: VoidOptions): Promise<void> {
-    const at = check.logIndex(index, "index");
-    await this.#admin("void_command", { index: at, ...memberOptions(options, "voidCommand") });
-  }
-
-  /**
-   * Retries, on this node only, the command that halted it.
-   *
-   * @throws {@link QuorumliteError} If the command stops the node again.
-   */
-  async retryApply(options?: CallOptions): Promise<void> {
-    await this.#admin("retry_apply", callOptions(options, "retryApply"));
   }
 
   /**
@@ -885,7 +854,7 @@ export class Node {
    * clock (`CONFIG_CLOCK`).
    */
   async resetClock(options?: CallOptions): Promise<void> {
-    await this.#admin("reset_clock", callOptions(options, "resetClock"));
+    await this.#admin("reset_clock", check.callOptions(options, "resetClock"));
   }
 
   /**
@@ -897,7 +866,7 @@ export class Node {
    * @throws {@link QuorumliteError} `Unavailable` if the node has stopped after a failure.
    */
   async suspend(options?: CallOptions): Promise<void> {
-    await this.#admin("suspend", callOptions(options, "suspend"));
+    await this.#admin("suspend", check.callOptions(options, "suspend"));
   }
 
   /**
@@ -906,10 +875,10 @@ export class Node {
    * @throws {@link QuorumliteError} `Unavailable` if the node has stopped after a failure.
    */
   async resume(options?: CallOptions): Promise<void> {
-    await this.#admin("resume", callOptions(options, "resume"));
+    await this.#admin("resume", check.callOptions(options, "resume"));
   }
 
-  #admin(name: string, args: AdminArguments & { signal: AbortSignal | undefined }): Promise<null> {
+  #admin(name: string, args: AdminArguments & { signal: AbortSignal | undefined }): Promise<void> {
     return call(args.signal, (cancel) => this.#native.admin(name, args, cancel));
   }
 
@@ -919,7 +888,7 @@ export class Node {
    * @throws {@link QuorumliteError} `Corruption` if the local database is damaged.
    */
   async contentHash(options?: SignalOptions): Promise<ContentHash> {
-    const signal = signalOption(options, "contentHash");
+    const signal = check.signalOption(options, "contentHash");
     return call(signal, (cancel) => this.#native.contentHash(cancel));
   }
 

@@ -84,12 +84,12 @@ export function outboxOf(node: NativeNode, dates: Dates | undefined): Outbox {
     }));
   return {
     async add(sql, params) {
-      const [statement, bound] = check.statement(sql, params, dates);
-      return unwrap(await native.outboxAdd(node, [statement], [bound]));
+      const statement = check.statement(sql, params, dates);
+      return unwrap(await native.outboxAdd(node, [statement]));
     },
     async addBatch(statements) {
-      const { sqls, params } = check.statements(statements, dates);
-      return unwrap(await native.outboxAdd(node, sqls, params));
+      const batch = check.statements(statements, dates);
+      return unwrap(await native.outboxAdd(node, batch));
     },
     pending: () => list(false),
     rejected: () => list(true),
@@ -97,9 +97,8 @@ export function outboxOf(node: NativeNode, dates: Dates | undefined): Outbox {
       unwrap(await native.outboxDismiss(node, check.writeId(id, "id")));
     },
     async flush(options) {
-      const o = check.options(options, "flush", ["timeoutMs", "signal"]);
-      const timeout = check.duration(o.timeoutMs, "timeoutMs");
-      await call(check.signal(o.signal), (cancel) => native.outboxFlush(node, timeout, cancel));
+      const { timeout, signal } = check.callOptions(options, "flush");
+      await call(signal, (cancel) => native.outboxFlush(node, timeout, cancel));
     },
   };
 }

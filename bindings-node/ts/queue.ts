@@ -34,7 +34,7 @@ export class QueuedWrite {
    * a timeout.
    */
   async wait<R = Row>(options?: SignalOptions): Promise<ExecuteResult<R>> {
-    const signal = check.signal(check.options(options, "wait", ["signal"]).signal);
+    const signal = check.signalOption(options, "wait");
     return toResult<R>(await call(signal, (cancel) => this.#native.wait(cancel)));
   }
 }

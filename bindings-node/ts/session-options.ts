@@ -1,8 +1,8 @@
-/** Validates the options of a session, and supplies the defaults of the compatibility layers. */
+/** Validates the options of a session. */
 
 import * as check from "./arguments.js";
 import type { NativeNode, NativeSessionOptions } from "./native.js";
-import type { Consistency, SessionOptions } from "./types.js";
+import type { Consistency } from "./types.js";
 
 /** The `consistency` that the application passed when it opened each node, if any. */
 export const chosenConsistency = new WeakMap<NativeNode, Consistency | undefined>();
@@ -28,19 +28,5 @@ export function sessionOptions(options: unknown): NativeSessionOptions {
     lossyText: check.optional(o.lossyText, "lossyText", check.boolean),
     transactionMode: check.optional(o.transactionMode, "transactionMode", check.text),
     busyTimeout: check.duration(o.busyTimeoutMs, "busyTimeoutMs"),
-  };
-}
-
-/** Whether the node has an address, so that other nodes may write too. */
-export function isClustered(node: NativeNode): boolean {
-  return Boolean(node.status().value?.address);
-}
-
-/** Programs written for SQLite expect a read to see every acknowledged write. */
-export function withSqliteDefaults(node: NativeNode, options: SessionOptions): SessionOptions {
-  return {
-    ...options,
-    consistency: options.consistency ?? chosenConsistency.get(node) ?? node.driverConsistency(),
-    lossyText: options.lossyText ?? true,
   };
 }

@@ -1,13 +1,8 @@
-/** `Session`: a SQLite-style connection. */
+/** `Session`: a SQLite connection. */
 
 import * as check from "./arguments.js";
 import { maybeInline } from "./inline.js";
-import type {
-  NativeParams,
-  NativeSession,
-  NativeStream,
-  NativeTransactionResult,
-} from "./native.js";
+import type { NativeSession, NativeSql } from "./native.js";
 import { inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toRows, toTransactionResult } from "./rows.js";
@@ -41,19 +36,10 @@ export let executeUnlimited: <R = Row>(
 /** For drivers: yields a result of any size in batches, inside or outside a transaction. */
 export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGenerator<R[]>;
 
-/** The result with the first rows, and the stream of the other rows or null. */
-function parts(from: NativeTransactionResult | [NativeTransactionResult, NativeStream]) {
-  return Array.isArray(from) ? from : ([from, null] as const);
-}
-
-function signalOption(options: unknown, name: string) {
-  return check.signal(check.options(options, name, ["signal"]).signal);
-}
-
 /**
- * A SQLite-style connection, created by `node.session`.
+ * A SQLite connection of its own, created by `node.session`.
  *
- * It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL. Outside a transaction, each
+ * It accepts all of SQLite, including BEGIN, PRAGMAs, temporary objects and ATTACH. Outside a transaction, each
  * statement commits by itself. A transaction takes the cluster-wide write lock at its first write
  * or at BEGIN IMMEDIATE. Writers wait for it in order, without blocking the event loop, and a
  * `signal` cancels the wait. BEGIN CONCURRENT starts an optimistic transaction instead.
@@ -97,27 +83,25 @@ export class Session {
     params?: Bindable<P> | null,
     options?: SignalOptions,
   ): Promise<TransactionResult<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
-    const signal = signalOption(options, "execute");
-    const [result] = parts(
-      await this.#inOrder(() => this.#execute(statement, bound, false, signal)),
-    );
+    const statement = check.statement(sql, params, this.#dates);
+    const signal = check.signalOption(options, "execute");
+    const [result] = await this.#inOrder(() => this.#execute(statement, false, signal));
     return toTransactionResult<R>(result);
   }
 
-  #execute(sql: string, params: NativeParams, streaming: boolean, signal: AbortSignal | undefined) {
+  #execute(sql: NativeSql, streaming: boolean, signal: AbortSignal | undefined) {
     return call(
       signal,
-      (cancel) => maybeInline((may) => this.#native.execute(sql, params, may, streaming, cancel)),
-      (late) => parts(late)[1]?.close(),
+      (cancel) => maybeInline((may) => this.#native.execute(sql, may, streaming, cancel)),
+      (late) => late[1]?.close(),
     );
   }
 
   async #executeUnlimited<R>(...[sql, params, signal]: DriverCall): Promise<TransactionResult<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     // A later `close` must wait for the last batch.
     return this.#inOrder(async () => {
-      const [first, rest] = parts(await this.#execute(statement, bound, true, signal));
+      const [first, rest] = await this.#execute(statement, true, signal);
       const result = await toTransactionResult<R>(first);
       if (rest === null) return result;
       for await (const rows of batches<R>(rest, signal)) {
@@ -129,16 +113,14 @@ export class Session {
   }
 
   async *#queryBatches<R>(...[sql, params, signal]: DriverCall): AsyncGenerator<R[]> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const [first, rest] = await this.#inOrder(async () => {
       const lazy = await call(
         signal,
-        (cancel) => this.#native.queryStream(statement, bound, cancel),
+        (cancel) => this.#native.queryStream(statement, cancel),
         (late) => late?.close(),
       );
-      return lazy
-        ? ([null, lazy] as const)
-        : parts(await this.#execute(statement, bound, true, signal));
+      return lazy ? ([null, lazy] as const) : await this.#execute(statement, true, signal);
     });
     try {
       if (first !== null) yield await toRows<R>(first.rows());
@@ -157,10 +139,10 @@ export class Session {
     statements: Iterable<Statement> & object,
     options?: SignalOptions,
   ): Promise<TransactionResult[]> {
-    const { sqls, params } = check.statements(statements, this.#dates);
-    const signal = signalOption(options, "executeBatch");
+    const batch = check.statements(statements, this.#dates);
+    const signal = check.signalOption(options, "executeBatch");
     const results = await this.#inOrder(() =>
-      call(signal, (cancel) => this.#native.executeBatch(sqls, params, cancel)),
+      call(signal, (cancel) => this.#native.executeBatch(batch, cancel)),
     );
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }
@@ -172,7 +154,7 @@ export class Session {
    */
   async describe(sql: string, options?: SignalOptions): Promise<StatementInfo> {
     const statement = check.text(sql, "sql");
-    const signal = signalOption(options, "describe");
+    const signal = check.signalOption(options, "describe");
     return this.#inOrder(() => call(signal, (cancel) => this.#native.describe(statement, cancel)));
   }
 
@@ -181,7 +163,7 @@ export class Session {
     return this.#native.inTransaction;
   }
 
-  /** Whether it has temporary tables or views: a name may then mean something else here than in other sessions. */
+  /** Whether it has ever created a temporary object: a name may then mean something else here than in other sessions. */
   get hasTemporary(): boolean {
     return this.#native.hasTemporary;
   }

@@ -67,9 +67,9 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<Rows<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const rows = await this.#inOrder(() =>
-      call(this.#signal, (cancel) => this.#native.query(statement, bound, cancel)),
+      call(this.#signal, (cancel) => this.#native.query(statement, cancel)),
     );
     return toRows<R>(rows);
   }
@@ -83,11 +83,11 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<RowStream<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const opened = await this.#inOrder(() =>
       call(
         this.#signal,
-        (cancel) => this.#native.queryStream(statement, bound, cancel),
+        (cancel) => this.#native.queryStream(statement, cancel),
         (late) => late.close(),
       ),
     );
@@ -107,9 +107,9 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<TransactionResult<R>> {
-    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#dates);
     const result = await this.#inOrder(() =>
-      call(this.#signal, (cancel) => this.#native.execute(statement, bound, cancel)),
+      call(this.#signal, (cancel) => this.#native.execute(statement, cancel)),
     );
     return toTransactionResult<R>(result);
   }
@@ -120,9 +120,9 @@ export class Transaction {
    * @throws {@link QuorumliteError} As for `execute`.
    */
   async executeBatch(statements: Iterable<Statement> & object): Promise<TransactionResult[]> {
-    const { sqls, params } = check.statements(statements, this.#dates);
+    const batch = check.statements(statements, this.#dates);
     const results = await this.#inOrder(() =>
-      call(this.#signal, (cancel) => this.#native.executeBatch(sqls, params, cancel)),
+      call(this.#signal, (cancel) => this.#native.executeBatch(batch, cancel)),
     );
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }

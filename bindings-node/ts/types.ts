@@ -203,7 +203,7 @@ export interface LogRecord {
   index: number | null;
 }
 
-/** Options of `open`. The synchronous drivers take only `NodeOptions`. */
+/** Options of `open`. The real drivers take only `NodeOptions`. */
 export interface OpenOptions extends NodeOptions {
   /** Returns every INTEGER as a `bigint`, even if a `number` could hold it. */
   bigint?: boolean | undefined;
@@ -300,12 +300,6 @@ export interface VoterOptions extends CallOptions {
   replaceAfterMs?: number | undefined;
   /** Milliseconds after which an unreachable learner is removed; never by default. */
   removeAfterMs?: number | undefined;
-}
-
-/** Options of `voidCommand`. */
-export interface VoidOptions extends CallOptions {
-  /** Ignores what the other members report as applied. */
-  force?: boolean | undefined;
 }
 
 /** Options of calls without a deadline of their own. */

@@ -1,6 +1,6 @@
 /** `Watch`: a live query. */
 
-import { type NativeNode, type NativeParams, native } from "./native.js";
+import { type NativeNode, type NativeSql, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { toRows } from "./rows.js";
 import { Subscription } from "./subscription.js";
@@ -15,13 +15,12 @@ export type Watch<R = Row> = Subscription<Rows<R>>;
 /** Starts a live query; `signal` closes it. */
 export async function openWatch<R>(
   node: NativeNode,
-  sql: string,
-  params: NativeParams,
+  sql: NativeSql,
   signal: AbortSignal | undefined,
 ): Promise<Watch<R>> {
   const watch = await call(
     signal,
-    (cancel) => native.openWatch(node, sql, params, cancel),
+    (cancel) => native.openWatch(node, sql, cancel),
     (late) => late.close(),
   );
   const next = async (timeout: number | undefined) => {

@@ -1,46 +1,54 @@
-/** `quorumlite/compat`: the module is the constructor, as that of better-sqlite3 is. */
+/** `quorumlite/compat`: the application's own better-sqlite3, on the database of a node. */
 
-import type * as prepared from "../blocking/prepared.js";
-import * as database from "./database.js";
-import * as error from "./error.js";
-import type * as statement from "./statement.js";
-import type * as types from "./types.js";
+import type Real from "better-sqlite3";
+import { type FileOptions, NodeFile } from "../node-file.js";
+import type { Node } from "../node.js";
+
+/** A data directory, `":memory:"`, or an open node. The bytes of `serialize()` use no node. */
+type Source = string | Node | Buffer | null | undefined;
 
 interface DatabaseConstructor {
-  new (source?: database.Source, options?: types.Options): database.Database;
-  (source?: database.Source, options?: types.Options): database.Database;
-  prototype: database.Database;
-  SqliteError: typeof error.SqliteError;
+  new (source?: Source, options?: Database.Options): Real.Database;
+  (source?: Source, options?: Database.Options): Real.Database;
+  prototype: Real.Database;
+  SqliteError: typeof Real.SqliteError;
 }
 
-// A class cannot be called without `new`.
-const Database = function Database(...args: unknown[]): unknown {
-  return Reflect.construct(database.Database, args, new.target ?? Database);
-} as DatabaseConstructor;
-Database.prototype = database.Database.prototype;
-Database.prototype.constructor = Database;
-Database.SqliteError = error.SqliteError;
-// Node.js needs this line to detect the named export when another package re-exports this one.
-exports.SqliteError = error.SqliteError;
+try {
+  require.resolve("better-sqlite3");
+} catch (cause) {
+  throw new Error("quorumlite/compat needs its driver: npm install better-sqlite3", { cause });
+}
+const Driver: typeof Real = require("better-sqlite3");
+const files = new WeakMap<Real.Database, NodeFile>();
 
-type Database = database.Database;
+// The driver can be called without `new`, which a class cannot.
+const Database = function Database(source?: Source, options?: Database.Options) {
+  const target: Function = new.target ?? Database;
+  const open = (file: unknown): Real.Database => Reflect.construct(Driver, [file, options], target);
+  if (Buffer.isBuffer(source)) return open(source);
+  const mustExist = Boolean(options?.readonly || options?.fileMustExist);
+  const file = new NodeFile(source || ":memory:", options, mustExist);
+  const scratch = () => new Driver(":memory:", { nativeBinding: options?.nativeBinding });
+  const database = file.connect(scratch, () => open(file.path));
+  files.set(database, file);
+  return database;
+} as DatabaseConstructor;
+
+Object.setPrototypeOf(Database.prototype, Driver.prototype);
+Database.prototype.close = function (this: Real.Database) {
+  Driver.prototype.close.call(this);
+  files.get(this)?.release();
+  return this;
+};
+Database.SqliteError = Driver.SqliteError;
+
+type Database = Real.Database;
 
 declare namespace Database {
-  type Database = database.Database;
-  type Statement<
-    Parameters extends unknown[] | {} = unknown[],
-    Result = unknown,
-  > = statement.Statement<Parameters extends unknown[] ? Parameters : [Parameters], Result>;
-  type Transaction<F extends (...args: any[]) => unknown = (...args: any[]) => unknown> =
-    types.Transaction<F>;
-  type SqliteError = error.SqliteError;
-  type ColumnDefinition = prepared.ColumnDefinition;
-  type Options = types.Options;
-  type RunResult = types.RunResult;
-  type RegistrationOptions = types.RegistrationOptions;
-  type AggregateOptions<T = unknown> = types.AggregateOptions<T>;
-  type BackupMetadata = types.BackupMetadata;
-  type BackupOptions = types.BackupOptions;
+  type Database = Real.Database;
+  /** The options of better-sqlite3, and those of the node. */
+  type Options = Real.Options & FileOptions;
 }
 
 export = Database;

@@ -1,28 +1,16 @@
-/**
- * `Connection`: runs Drizzle's statements. Outside a transaction each has its own session, so they
- * run concurrently.
- */
+/** `Connection`: runs Drizzle's statements, inside or outside a transaction. */
 
-import { checkInTransaction, refuseTemporary } from "../driven.js";
-import type { Node } from "../node.js";
-import { inOrder } from "../order.js";
-import { type Session, executeUnlimited } from "../session.js";
-import type { Param, SessionOptions, Sql, TransactionResult } from "../types.js";
+import type { Within } from "../pool.js";
+import { executeUnlimited } from "../session.js";
+import type { Param, Sql, TransactionResult } from "../types.js";
 
 export type Executed = TransactionResult;
 
-/** Runs statements, inside or outside a transaction. */
 export class Connection {
-  readonly #node: Node;
-  readonly #options: SessionOptions;
-  /** The transaction's session. */
-  readonly #session: Session | undefined;
-  readonly #inOrder = inOrder();
+  readonly #within: Within;
 
-  constructor(node: Node, options: SessionOptions, session?: Session) {
-    this.#node = node;
-    this.#options = options;
-    this.#session = session;
+  constructor(within: Within) {
+    this.#within = within;
   }
 
   execute(sql: string, params?: readonly Param[]): Promise<Executed> {
@@ -41,23 +29,6 @@ export class Connection {
     });
   }
 
-  /** Commits unless `work` throws. `behavior` is the keyword after BEGIN, if any. */
-  async transaction<T>(
-    behavior: string | undefined,
-    work: (connection: Connection) => Promise<T>,
-  ): Promise<T> {
-    const session = this.#node.session(this.#options);
-    const inside = new Connection(this.#node, this.#options, session);
-    try {
-      await session.execute(`begin ${behavior ?? ""}`);
-      const result = await work(inside);
-      await inside.execute("commit");
-      return result;
-    } finally {
-      await session.close();
-    }
-  }
-
   /** Rolls back the writes of `work` if it throws. */
   async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
     await this.execute(`savepoint ${name}`);
@@ -66,30 +37,12 @@ export class Connection {
       await this.execute(`release ${name}`);
       return result;
     } catch (e) {
-      // Some errors have already ended the transaction.
-      if (this.#session?.inTransaction) {
-        await this.execute(`rollback to ${name}`);
-        await this.execute(`release ${name}`);
-      }
+      // Some errors have already ended the transaction. Any other failure here ends it too.
+      await this.#within(async (session) => {
+        await session.execute(`rollback to ${name}`).catch(() => session.execute("rollback"));
+        await session.execute(`release ${name}`);
+      }).catch(() => {});
       throw e;
     }
-  }
-
-  async #within<T>(work: (session: Session) => Promise<T>): Promise<T> {
-    const own = this.#session;
-    if (own !== undefined) {
-      return this.#inOrder(() => {
-        checkInTransaction(own);
-        return work(own);
-      });
-    }
-    const session = this.#node.session(this.#options);
-    const result = await work(session);
-    await refuseTemporary(session);
-    if (!session.inTransaction) return result;
-    await session.close();
-    throw new TypeError(
-      "the next statement would not be in this transaction: use db.transaction()",
-    );
   }
 }

@@ -3,12 +3,11 @@
 import type * as orm from "drizzle-orm";
 import type * as core from "drizzle-orm/sqlite-core";
 import type { SqliteRemoteDatabase } from "drizzle-orm/sqlite-proxy";
-import { driverOptions } from "../driven.js";
 import type { Node } from "../node.js";
+import { SessionPool } from "../pool.js";
 import type { SessionOptions } from "../types.js";
 import type { RunResult } from "./client.mjs";
-import { Connection } from "./connection.mjs";
-import { proxyDatabase } from "./proxy.mjs";
+import { pooledDatabase } from "./proxy.mjs";
 
 export { migrate } from "./migrate.mjs";
 export type { RunResult };
@@ -41,6 +40,9 @@ export type QuorumliteTransaction<S extends Schema> = Parameters<
   Parameters<QuorumliteDatabase<S>["transaction"]>[0]
 >[0];
 
+/** Drizzle has no `close`, and some applications call `drizzle` for each request. */
+const defaultPools = new WeakMap<Node, SessionPool>();
+
 /** `drizzle(await open("data"), options)`. The node's error is the `cause` of Drizzle's error. */
 export function drizzle<S extends Schema = ByVersion<Record<string, never>, {}>>(
   node: Node,
@@ -49,6 +51,7 @@ export function drizzle<S extends Schema = ByVersion<Record<string, never>, {}>>
   if (typeof node?.session !== "function") {
     throw new TypeError("drizzle takes an open node: drizzle(await open(dir), options)");
   }
-  const db = proxyDatabase(new Connection(node, driverOptions(node, config.session)), config);
-  return Object.assign(db, { $client: node }) as QuorumliteDatabase<S>;
+  const pool = (!config.session && defaultPools.get(node)) || new SessionPool(node, config.session);
+  if (!config.session) defaultPools.set(node, pool);
+  return Object.assign(pooledDatabase(pool, config), { $client: node }) as QuorumliteDatabase<S>;
 }

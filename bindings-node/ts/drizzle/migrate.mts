@@ -6,7 +6,6 @@ import { migrate as migrateProxy } from "drizzle-orm/sqlite-proxy/migrator";
 import { native } from "../native.js";
 import type { Node } from "../node.js";
 import type { Session } from "../session.js";
-import { Connection } from "./connection.mjs";
 import { proxyDatabase } from "./proxy.mjs";
 
 /** A longer wait means a hung process, or a migration too slow to run at startup. */
@@ -39,7 +38,7 @@ export async function migrate(db: { $client: Node }, config: MigrationConfig): P
       await session.execute(statement);
     }
   };
-  const inside = proxyDatabase(new Connection(node, {}, session)) as SqliteRemoteDatabase;
+  const inside = proxyDatabase((work) => work(session)) as object as SqliteRemoteDatabase;
   await migrateProxy(inside, apply, config);
   if (before === undefined) return;
   for (const [table, count] of await dangling(session)) {

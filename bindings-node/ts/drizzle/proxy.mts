@@ -10,8 +10,9 @@ import { DefaultLogger, type DrizzleConfig } from "drizzle-orm";
 import { SQLiteProxyTransaction, drizzle } from "drizzle-orm/sqlite-proxy";
 import { npmVersion } from "drizzle-orm/version";
 import { inOrder } from "../order.js";
+import type { SessionPool, Within } from "../pool.js";
 import { batchCallback, callback, executors } from "./client.mjs";
-import type { Connection } from "./connection.mjs";
+import { Connection } from "./connection.mjs";
 
 interface Transactional {
   transaction(
@@ -77,10 +78,24 @@ function transaction(db: ProxyDatabase, connection: Connection, depth = 0): Tran
   return tx;
 }
 
-/** Returns Drizzle's database object. Its type depends on the installed version. */
-export function proxyDatabase(connection: Connection, config: Config = {}): object {
-  const db = (IS_V0 ? createV0 : createV1)(connection, config);
-  db.session.transaction = (work, options) =>
-    connection.transaction(options?.behavior, (own) => work(transaction(db, own)));
+/** Returns Drizzle's database object, whose statements run `within`. Its type depends on the version. */
+export function proxyDatabase(within: Within, config: Config = {}): ProxyDatabase {
+  return (IS_V0 ? createV0 : createV1)(new Connection(within), config);
+}
+
+/** The same on a pool, from which each transaction takes a session. */
+export function pooledDatabase(pool: SessionPool, config: Config): object {
+  const db = proxyDatabase(pool.alone, config);
+  db.session.transaction = async (work, options) => {
+    const { within, end } = await pool.begin(`begin ${options?.behavior ?? ""}`);
+    const connection = new Connection(within);
+    try {
+      const result = await work(transaction(db, connection));
+      await connection.execute("commit");
+      return result;
+    } finally {
+      await end();
+    }
+  };
   return db;
 }

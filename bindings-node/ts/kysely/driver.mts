@@ -7,9 +7,9 @@ import {
   type QueryResult,
   type TransactionSettings,
 } from "kysely";
-import { checkInTransaction, driverOptions, refuseTemporary } from "../driven.js";
 import { QuorumliteError } from "../errors.js";
 import type { Node } from "../node.js";
+import { SessionPool, checkInTransaction } from "../pool.js";
 import { type Session, executeUnlimited, queryBatches } from "../session.js";
 import type { SessionOptions, SignalOptions, TransactionMode } from "../types.js";
 
@@ -67,7 +67,7 @@ class Connection implements DatabaseConnection {
     const signal = this.#state === "beginning" ? this.#destroyed : options?.signal;
     let result;
     try {
-      if (this.#state === "open") checkInTransaction(this.session);
+      if (this.#state === "open") checkInTransaction(this.session.inTransaction);
       result = await executeUnlimited<R>(this.session, query.sql, query.parameters, signal);
     } catch (e) {
       // Only here does the async stack trace reach the application.
@@ -88,7 +88,7 @@ class Connection implements DatabaseConnection {
     chunkSize = 100,
     options?: SignalOptions,
   ): AsyncIterableIterator<QueryResult<R>> {
-    if (this.#state === "open") checkInTransaction(this.session);
+    if (this.#state === "open") checkInTransaction(this.session.inTransaction);
     const { sql, parameters } = query;
     const size = Math.max(1, chunkSize);
     for await (const rows of queryBatches<R>(this.session, sql, parameters, options?.signal)) {
@@ -104,40 +104,32 @@ async function send(connection: DatabaseConnection, sql: string): Promise<void> 
 /** The driver of `QuorumliteDialect`. */
 export class QuorumliteDriver implements Driver {
   readonly #config: QuorumliteDialectConfig;
-  readonly #all = new Set<Connection>();
-  readonly #idle: Connection[] = [];
+  readonly #connections = new WeakMap<Session, Connection>();
+  readonly #lent = new Set<Session>();
   readonly #destroyed = new AbortController();
   #node: Node | undefined;
-  /**
-   * The connection that has temporary tables. While it exists, all statements use it: elsewhere, a
-   * temporary table's name could resolve to a replicated table.
-   */
-  #only: Connection | undefined;
-  readonly #waiting: (() => void)[] = [];
+  #pool: SessionPool | undefined;
 
   constructor(config: QuorumliteDialectConfig) {
     this.#config = config;
   }
 
   async init(): Promise<void> {
-    const { node } = this.#config;
+    const { node, session, transactionMode = session?.transactionMode } = this.#config;
     this.#node = typeof node === "function" ? await node() : node;
+    this.#pool = new SessionPool(this.#node, { ...session, transactionMode });
   }
 
   async acquireConnection(): Promise<DatabaseConnection> {
-    while (this.#only !== undefined) {
-      const place = this.#idle.indexOf(this.#only);
-      if (place >= 0) return this.#idle.splice(place, 1)[0] as Connection;
-      await new Promise<void>((wake) => this.#waiting.push(wake));
+    if (this.#pool === undefined) throw new TypeError("call init() of the driver first");
+    const session = await this.#pool.acquire();
+    let connection = this.#connections.get(session);
+    if (connection === undefined) {
+      connection = new Connection(session, this.#destroyed.signal);
+      await this.#config.onCreateConnection?.(connection);
+      this.#connections.set(session, connection);
     }
-    const idle = this.#idle.pop();
-    if (idle !== undefined) return idle;
-    if (this.#node === undefined) throw new TypeError("call init() of the driver first");
-    const { session, transactionMode = session?.transactionMode } = this.#config;
-    const options = driverOptions(this.#node, { ...session, transactionMode });
-    const connection = new Connection(this.#node.session(options), this.#destroyed.signal);
-    await this.#config.onCreateConnection?.(connection);
-    this.#all.add(connection);
+    this.#lent.add(session);
     return connection;
   }
 
@@ -170,23 +162,21 @@ export class QuorumliteDriver implements Driver {
   }
 
   async releaseConnection(released: DatabaseConnection): Promise<void> {
-    const connection = released as Connection;
-    connection.ended();
-    const { session } = connection;
-    if (this.#only === connection) this.#only = undefined;
-    // The next user's writes must not join an abandoned transaction.
-    const isKept = !session.inTransaction && !(session.hasTemporary && this.#only !== undefined);
-    if (isKept && session.hasTemporary) this.#only = connection;
-    if (isKept) this.#idle.push(connection);
-    for (const wake of this.#waiting.splice(0)) wake();
-    if (isKept) return;
-    this.#all.delete(connection);
-    await (session.inTransaction ? session.close() : refuseTemporary(session));
+    const { session } = released as Connection;
+    const isAbandoned = session.inTransaction;
+    (released as Connection).ended();
+    this.#lent.delete(session);
+    if ((await this.#pool?.release(session)) || isAbandoned) return;
+    throw new TypeError(
+      "another connection has temporary objects, so these were dropped: create and drop them " +
+        "within one transaction",
+    );
   }
 
   async destroy(): Promise<void> {
     this.#destroyed.abort();
-    await Promise.all([...this.#all].map(({ session }) => session.close()));
+    await Promise.all([...this.#lent].map((session) => session.close()));
+    await this.#pool?.closeIdle();
     if (typeof this.#config.node === "function") await this.#node?.close();
   }
 }

@@ -1,7 +1,21 @@
 /** Maps the node's errors to Prisma's, such as P2002. */
 
-import { resultCode } from "../blocking/codes.js";
-import { QuorumliteError } from "../errors.js";
+import { type ErrorKind, QuorumliteError } from "../errors.js";
+
+type ResultCode = readonly [name: string, number: number];
+
+const BY_KIND: { [kind in ErrorKind]?: ResultCode } = {
+  Config: ["SQLITE_CANTOPEN", 14],
+  Corruption: ["SQLITE_CORRUPT", 11],
+  Constraint: ["SQLITE_CONSTRAINT", 19],
+  Forbidden: ["SQLITE_AUTH", 23],
+};
+
+/** SQLite's code for an error. Programs retry `SQLITE_BUSY`, so only a retryable error maps to it. */
+function resultCode({ code, kind, retryable, sqliteCode }: QuorumliteError): ResultCode {
+  if (sqliteCode !== null && code.startsWith("SQLITE_")) return [code, sqliteCode];
+  return retryable ? ["SQLITE_BUSY", sqliteCode ?? 5] : (BY_KIND[kind] ?? ["SQLITE_ERROR", 1]);
+}
 
 /** Prisma knows it by its name and its `cause`. */
 export function adapterError(message: string, cause: object): Error {

@@ -1,11 +1,10 @@
 /** `quorumlite/prisma`: a driver adapter for Prisma 7, whose calls leave the event loop free. */
 
 import * as check from "../arguments.js";
-import { checkInTransaction, driverOptions, refuseTemporary } from "../driven.js";
 import { native } from "../native.js";
 import { type Node, open } from "../node.js";
-import { inOrder } from "../order.js";
-import { type Session, executeUnlimited } from "../session.js";
+import { SessionPool, type Within } from "../pool.js";
+import { executeUnlimited } from "../session.js";
 import type { NodeOptions, SessionOptions } from "../types.js";
 import { adapterError, throwConverted } from "./errors.js";
 import type {
@@ -20,9 +19,6 @@ import { parameters, resultSet } from "./values.js";
 export type { PrismaQuorumliteConfig };
 
 const NAMES = { provider: "sqlite", adapterName: "quorumlite" } as const;
-
-/** Runs `work` with a session. */
-type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
 
 /** The form of the values and errors of one adapter. */
 interface Format {
@@ -42,30 +38,15 @@ function queryable(within: Within, format: Format): Queryable {
   };
 }
 
-async function transaction(
-  node: Node,
-  options: SessionOptions,
-  format: Format,
-): Promise<AdapterTransaction> {
-  const session = node.session(options);
-  const close = () => session.close();
-  await session.execute("BEGIN").catch(async (e: unknown) => {
-    await close();
-    throw e;
-  });
-  const next = inOrder();
-  const within: Within = (work) =>
-    next(() => {
-      checkInTransaction(session);
-      return work(session);
-    });
-  const inside = (sql: string) => within(() => session.execute(sql)).then(() => {}, format.rethrow);
+async function transaction(pool: SessionPool, format: Format): Promise<AdapterTransaction> {
+  const { within, end } = await pool.begin("BEGIN");
+  const inside = (sql: string) => within((it) => it.execute(sql)).then(() => {}, format.rethrow);
   return {
     ...queryable(within, format),
     // COMMIT and ROLLBACK are sent here, not by Prisma.
     options: { usePhantomQuery: true },
-    commit: () => inside("COMMIT").finally(close),
-    rollback: close,
+    commit: () => inside("COMMIT").finally(end),
+    rollback: async () => void (await end()),
     createSavepoint: (name) => inside(`SAVEPOINT ${name}`),
     rollbackToSavepoint: (name) => inside(`ROLLBACK TO ${name}`),
     releaseSavepoint: (name) => inside(`RELEASE ${name}`),
@@ -73,29 +54,15 @@ async function transaction(
 }
 
 function adapter(node: Node, format: Format, given?: SessionOptions): Adapter {
-  const options = driverOptions(node, given);
-  // A session for each call: they do not wait for each other.
-  const within: Within = async (work) => {
-    const session = node.session(options);
-    try {
-      return await work(session);
-    } finally {
-      // Otherwise it holds nothing, and to close it would take longer than a read.
-      if (session.inTransaction || session.hasTemporary) await session.close();
-    }
-  };
-  const alone: Within = (work) =>
-    within(async (session) => {
-      const result = await work(session);
-      await refuseTemporary(session);
-      return result;
-    });
+  const pool = new SessionPool(node, given);
   return {
-    ...queryable(alone, format),
-    executeScript: (script) =>
-      within(async (session) => {
-        for (const sql of native.splitScript(script)) await session.execute(sql);
-      }).catch(format.rethrow),
+    ...queryable(pool.alone, format),
+    async executeScript(script) {
+      // The PRAGMAs of a migration must not reach the pool.
+      await using session = pool.create();
+      for (const sql of native.splitScript(script))
+        await session.execute(sql).catch(format.rethrow);
+    },
     async startTransaction(level = "SERIALIZABLE") {
       if (level !== "SERIALIZABLE") {
         throw adapterError("transactions are serializable", {
@@ -103,9 +70,9 @@ function adapter(node: Node, format: Format, given?: SessionOptions): Adapter {
           level,
         });
       }
-      return transaction(node, options, format).catch(format.rethrow);
+      return transaction(pool, format).catch(format.rethrow);
     },
-    dispose: () => node.close(),
+    dispose: () => pool.closeIdle().then(() => node.close()),
   };
 }
 

@@ -1,4 +1,4 @@
-// The real SQLite drivers under `quorumlite run --pages`, each alone and then all in one process.
+// The real SQLite drivers under `quorumlite run`, each alone and then all in one process.
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, rmSync } from "node:fs";
@@ -52,7 +52,7 @@ export default function () {
     libsql: "0.5",
     "@libsql/client": "0.18",
   };
-  const dir = project("pages", packages);
+  const dir = project("run-drivers", packages);
   for (const name of ["better-sqlite3", "sqlite3"]) {
     if (!existsSync(join(dir, "node_modules", name, "build", "Release"))) {
       execFileSync("npm", ["rebuild", name], { cwd: dir, stdio: "inherit" });
@@ -60,14 +60,7 @@ export default function () {
   }
   write(join(dir, "program.mjs"), PROGRAM);
   const drivers = [...["node:sqlite"].filter(isBuiltin), ...Object.keys(packages)];
-  const run = [
-    "node_modules/quorumlite/dist/cli.js",
-    "run",
-    "--pages",
-    "--database",
-    "data/",
-    "--",
-  ];
+  const run = ["node_modules/quorumlite/dist/cli.js", "run", "--database", "data/", "--"];
   return [...drivers.map((name) => [name]), drivers].map((names) => {
     rmSync(join(dir, "data"), { recursive: true, force: true });
     mkdirSync(join(dir, "data"));

@@ -1,0 +1,53 @@
+//! The calls that put a real SQLite driver on a node's file (`ts/node-file.ts`), and that the
+//! adapters of ORMs need. All of them block.
+
+use std::path::Path;
+
+use napi_derive::napi;
+use quorumlite::Config;
+use quorumlite::driver::{self, SharedNode};
+
+use crate::node::{NativeNode, OpenOptions};
+use crate::operation::{Call, block};
+use crate::runtime::{Handle, unregister};
+
+/// Opens a node that lingers after its last connection has closed.
+#[napi]
+pub fn open_shared(options: OpenOptions) -> Call {
+    Call::now(|| {
+        let shared = block(SharedNode::open(Config::try_from(options.config)?))?;
+        Ok(NativeNode::lazy(Handle::Shared(shared), false))
+    })
+}
+
+/// Releases a node from `open_shared`. Further calls do nothing.
+#[napi]
+pub fn close_shared(node: &NativeNode) -> Call {
+    Call::now(|| unregister(node.key).map_or(Ok(()), |handle| block(handle.close())))
+}
+
+/// The path to open, and the PRAGMA to run on the new connection.
+#[napi]
+pub fn driver_file(node: &NativeNode, consistency: Option<String>) -> Call {
+    Call::now(|| {
+        let file = driver::file(&node.node, consistency.map(|it| it.parse()).transpose()?, None)?;
+        Ok((file.path.to_string_lossy().into_owned(), file.pragma))
+    })
+}
+
+#[napi]
+pub fn driver_consistency(node: &NativeNode) -> &'static str {
+    driver::default_consistency(&node.node).as_str()
+}
+
+/// Registers the VFS with the SQLite that the loaded `library` exports, if it has one.
+#[napi]
+pub fn vfs_register_in(library: String) -> Call {
+    Call::now(|| quorumlite::pages::register_in(Path::new(&library)))
+}
+
+/// The statements of a script.
+#[napi]
+pub fn split_script(script: String) -> Vec<String> {
+    driver::split_script(&script).map(str::to_owned).collect()
+}

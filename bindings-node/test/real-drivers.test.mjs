@@ -1,0 +1,249 @@
+// quorumlite/compat and quorumlite/sqlite, which hand a node's file to the real driver.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { cpSync, existsSync, rmSync } from "node:fs";
+import { createRequire, isBuiltin } from "node:module";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { Worker } from "node:worker_threads";
+import { open } from "quorumlite";
+import { PACKAGE, REAL_DRIVERS, cluster, directory, freeAddresses } from "./support.mjs";
+import { program, standalone } from "./support.mjs";
+
+const require = createRequire(import.meta.url);
+const path = (name) => JSON.stringify(require.resolve(name));
+
+/** `ours` and `real` are expressions, so that other threads and processes can use them too. */
+const DRIVERS = {
+  "better-sqlite3": {
+    ours: `require(${path("quorumlite/compat")})`,
+    real: `require("better-sqlite3")`,
+    readOnly: { readonly: true },
+  },
+  "node:sqlite": {
+    ours: `require(${path("quorumlite/sqlite")}).DatabaseSync`,
+    real: `require("node:sqlite").DatabaseSync`,
+    readOnly: { readOnly: true },
+  },
+};
+const evaluate = (expression) => new Function("require", `return ${expression}`)(require);
+const column = (db, sql) => Array.from(db.prepare(sql).all(), (row) => Object.values(row)[0]);
+const script = (source, ...args) => program(source, args, { type: "commonjs" });
+
+for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
+  const connect = (source, options) => new (evaluate(ours))(source, { timeout: 5000, ...options });
+
+  describe(name, REAL_DRIVERS, () => {
+    test("it is the real class, with all of SQLite and our functions", (t) => {
+      const db = connect(":memory:");
+      t.after(() => db.close());
+      assert.ok(db instanceof evaluate(real) && db instanceof evaluate(ours));
+      db.function("twice", (a) => 2 * a);
+      db.exec(`
+        CREATE TABLE t(a, id DEFAULT (uuid7()));
+        ATTACH ':memory:' AS other;
+        CREATE TABLE other.seen(a);
+        CREATE TEMP TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO seen VALUES (twice(new.a)); END;
+        INSERT INTO t(a) VALUES (4)`);
+      assert.deepEqual(column(db, "SELECT a FROM other.seen"), [8]);
+      assert.deepEqual(column(db, "SELECT a FROM t WHERE id REGEXP '^.{14}7'"), [4]);
+    });
+
+    test("the native API and a live query on another node see its commits", async (t) => {
+      const nodes = await cluster(t);
+      const [listen] = await freeAddresses(1);
+      const seed = nodes.get("n1").status().address;
+      const node = { listen, join: [seed], secret: "conformance", exclusive: true };
+      const db = connect(join(directory(t), "n4"), { node });
+      db.exec("CREATE TABLE t(a)");
+      const other = nodes.get("n2");
+      await other.query("SELECT * FROM t", [], { consistency: "linearizable" });
+      const watch = await other.watch("SELECT a FROM t");
+      assert.deepEqual(await watch.next(), []);
+      db.exec("INSERT INTO t VALUES (1)");
+      assert.deepEqual(await watch.next(), [{ a: 1 }]);
+      await other.execute("INSERT INTO t VALUES (2)");
+      assert.deepEqual(column(db, "SELECT a FROM t"), [1, 2]);
+      db.close();
+    });
+
+    test("a lock's guard lets a transaction commit only while the lock is held", async (t) => {
+      const node = await standalone(t);
+      const [db, lock] = [connect(node), await node.lock("job")];
+      db.exec(`CREATE TABLE t(a); BEGIN; ${lock.guard}; INSERT INTO t VALUES (1); COMMIT`);
+      db.exec(`BEGIN; ${lock.guard}; INSERT INTO t VALUES (2)`);
+      await lock.release();
+      assert.throws(() => db.exec("COMMIT"));
+      db.close();
+      assert.deepEqual(await node.query("SELECT a FROM t"), [{ a: 1 }]);
+    });
+
+    test("it waits only for its timeout if the event loop's own transaction has the lock", async (t) => {
+      for (const node of (await cluster(t)).values()) {
+        const [db, session] = [connect(node, { timeout: 100 }), node.session()];
+        db.exec("CREATE TABLE IF NOT EXISTS t(a)");
+        await session.execute("BEGIN IMMEDIATE");
+        const begin = Date.now();
+        assert.throws(() => db.exec("INSERT INTO t VALUES (1)"), /database is locked/);
+        assert.ok(Date.now() - begin < 10_000, "it has waited for the node's timeout");
+        await session.execute("COMMIT");
+        db.exec("INSERT INTO t VALUES (1)");
+        db.close();
+      }
+    });
+
+    test("close releases the node, and so does a constructor that fails", async (t) => {
+      const [dir, node] = [join(directory(t), "n"), { exclusive: true }];
+      assert.throws(() => connect(dir, readOnly), /unable to open/);
+      assert.ok(!existsSync(dir));
+      assert.throws(() => connect(dir, { node: { lisen: "" } }), /no option 'lisen'/);
+      assert.throws(() => connect(dir, { node, timeout: "long" }), TypeError);
+      const db = connect(dir, { node });
+      db.exec("CREATE TABLE t(a)");
+      await assert.rejects(open(dir), { code: "CONFIG_IN_USE" });
+      db.close();
+      const reader = connect(dir, { node, ...readOnly });
+      assert.throws(() => reader.exec("DROP TABLE t"), /readonly/);
+      reader.close();
+      await (await open(dir, node)).close();
+    });
+
+    test("a directory can be deleted and created again while its node lingers", (t) => {
+      const dir = join(directory(t), "n");
+      for (let i = 0; i < 3; i++) {
+        const db = connect(dir);
+        db.exec("CREATE TABLE t(a)");
+        db.close();
+        rmSync(dir, { recursive: true });
+      }
+    });
+
+    test("neither an open nor a lingering node delays the exit", async (t) => {
+      for (const end of ["db.close()", "", "db.exec('BEGIN; INSERT INTO t VALUES (1)')"]) {
+        const source = `
+          const db = new (${ours})(process.argv[1]);
+          db.exec("PRAGMA journal_mode = WAL; CREATE TABLE t(a)");
+          ${end};
+          console.log(Date.now());`;
+        const { status, stdout, stderr } = await script(source, directory(t));
+        assert.equal(status, 0, stderr);
+        assert.doesNotMatch(stderr, /quorumlite/);
+        assert.ok(Date.now() - Number(stdout) < 1900, end);
+      }
+    });
+
+    test("a worker that ends releases its write lock, but not the shared node", async (t) => {
+      const dir = directory(t);
+      const db = connect(dir);
+      db.exec("CREATE TABLE t(a)");
+      const source = `
+        globalThis.db = new (${ours})(require("node:worker_threads").workerData);
+        db.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)");`;
+      await once(new Worker(source, { eval: true, workerData: dir }), "exit");
+      db.exec("INSERT INTO t VALUES (3)");
+      assert.deepEqual(column(db, "SELECT a FROM t"), [1, 3]);
+      db.close();
+    });
+
+    test("a busy owner serves other processes, which take over from it", async (t) => {
+      const dir = directory(t);
+      const source = `
+        globalThis.db = new (${ours})(process.argv[1]);
+        db.exec("CREATE TABLE t(a)");
+        require("node:fs").writeSync(1, "open");
+        for (;;);`;
+      const stdio = ["ignore", "pipe", "inherit"];
+      const owner = spawn(process.execPath, ["--no-warnings", "-e", source, dir], { stdio });
+      t.after(() => owner.kill("SIGKILL"));
+      await once(owner.stdout, "data");
+      const node = await open(dir);
+      assert.deepEqual([node.isOwner, node.status().ownerPid], [false, owner.pid]);
+      await node.close();
+
+      const db = connect(dir);
+      db.exec("INSERT INTO t VALUES (1)");
+      owner.kill("SIGKILL");
+      await once(owner, "exit");
+      db.exec("INSERT INTO t VALUES (2)");
+      assert.deepEqual(column(db, "SELECT a FROM t"), [1, 2]);
+      db.close();
+    });
+
+    test("on a dial-out replica it reads offline", async (t) => {
+      const [dir, [listen]] = [directory(t), await freeAddresses(1)];
+      const secret = "a secret that only the tests share";
+      const node = { role: "learner", join: [listen], secret, exclusive: true };
+      const server = await open(join(dir, "server"), { listen, secret });
+      await server.executeBatch(["CREATE TABLE t(v)", "INSERT INTO t VALUES (7)"]);
+      await (await open(join(dir, "device"), node)).close();
+      await server.close();
+
+      const db = connect(join(dir, "device"), { node: { ...node, timeoutMs: 500 } });
+      db.exec("CREATE TABLE IF NOT EXISTS t(v)");
+      assert.throws(() => db.exec("DELETE FROM t"));
+      assert.deepEqual(column(db, "SELECT v FROM t"), [7]);
+      db.close();
+    });
+  });
+}
+
+test("better-sqlite3: import, subclasses, and a call without new", REAL_DRIVERS, async () => {
+  const { default: Database, SqliteError } = await import("quorumlite/compat");
+  assert.equal(Database, require("quorumlite/compat"));
+  class Mine extends Database {}
+  const [mine, called] = [new Mine(), Database()];
+  assert.ok(mine instanceof Mine && called instanceof Database);
+  assert.throws(() => called.exec("nonsense"), SqliteError);
+  const copy = new Database(mine.exec("CREATE TABLE t AS SELECT 7").serialize());
+  assert.deepEqual(column(copy, "SELECT * FROM t"), [7]);
+  for (const db of [mine, called, copy]) db.close().close();
+});
+
+test("node:sqlite: open() after close(), and dispose", REAL_DRIVERS, async (t) => {
+  const { DatabaseSync, StatementSync } = await import("quorumlite/sqlite");
+  const [dir, node] = [directory(t), { exclusive: true }];
+  const db = new DatabaseSync(dir, { open: false, node });
+  assert.throws(() => db.exec("SELECT 1"), /not open/);
+  db.open();
+  assert.throws(() => db.open(), /already open/);
+  db.exec("CREATE TABLE t(a)");
+  db.close();
+  db.open();
+  assert.ok(db.prepare("SELECT a FROM t") instanceof StatementSync);
+  db[Symbol.dispose]();
+  await (await open(dir, node)).close();
+
+  const memory = new DatabaseSync(":memory:");
+  memory.close();
+  assert.throws(() => memory.open(), /open a new one/);
+});
+
+/** A copy of the package that finds no driver beside it. */
+function copy(t) {
+  const cwd = directory(t);
+  for (const part of ["package.json", "dist", "native"]) {
+    cpSync(join(PACKAGE, part), join(cwd, "node_modules", "quorumlite", part), { recursive: true });
+  }
+  return cwd;
+}
+
+test("a missing driver is an error that says what to do", async (t) => {
+  const cwd = copy(t);
+  const error = async (name) => (await program(`import "${name}"`, [], { cwd })).stderr;
+  assert.match(await error("quorumlite/compat"), /npm install better-sqlite3/);
+  if (!isBuiltin("node:sqlite")) assert.match(await error("quorumlite/sqlite"), /Node\.js 22\.13/);
+});
+
+test(
+  "a second copy of the package does not write an unreplicated file",
+  REAL_DRIVERS,
+  async (t) => {
+    const source = `
+    new (${DRIVERS["node:sqlite"].ours})(":memory:").close();
+    new (require("quorumlite/sqlite").DatabaseSync)("data");`;
+    const { stderr } = await program(source, [], { cwd: copy(t), type: "commonjs" });
+    assert.match(stderr, /two copies of quorumlite/);
+  },
+);

@@ -1,0 +1,91 @@
+/** `NodeFile`: lets a real SQLite driver open the database of a node, through the VFS. */
+
+import { existsSync } from "node:fs";
+import * as check from "./arguments.js";
+import { type NativeNode, libraryPath, native } from "./native.js";
+import { Node, nativeOf } from "./node.js";
+import { unwrap } from "./outcome.js";
+import { chosenConsistency } from "./session-options.js";
+import type { Consistency, NodeOptions } from "./types.js";
+
+/** The options that are added to those of a real driver. */
+export interface FileOptions {
+  /** The options of `open`, such as those for joining a cluster. */
+  node?: NodeOptions | undefined;
+  /**
+   * How fresh reads are. By default it is the level that was passed to the node, or else
+   * `"acknowledged"` (`"session"` on a dial-out replica).
+   */
+  consistency?: Consistency | undefined;
+}
+
+/** What the synchronous drivers have in common. */
+interface Connection {
+  prepare(sql: string): { get(): unknown };
+  loadExtension(path: string): unknown;
+  close(): unknown;
+}
+
+/** Adds the VFS to the SQLite of `scratch`, for the rest of the process, and closes `scratch`. */
+export function loadVfs(scratch: Connection): void {
+  try {
+    // SQLite derives the entry point from the name of the file.
+    scratch.loadExtension(libraryPath);
+  } finally {
+    scratch.close();
+  }
+}
+
+/** A node's database file. The node stays open until `release`, or until this is garbage collected. */
+export class NodeFile {
+  /** The path for the driver. */
+  readonly path: string;
+  readonly #node: NativeNode | undefined;
+  readonly #isBorrowed: boolean;
+  readonly #pragma: string = "";
+
+  /** Blocks until the node in the directory `source` is open. An open node is borrowed. */
+  constructor(source: string | Node, options: FileOptions | undefined, mustExist: boolean) {
+    const consistency = check.optional(options?.consistency, "consistency", check.text);
+    let chosen = options?.node?.consistency;
+    this.#isBorrowed = source instanceof Node;
+    if (source instanceof Node) {
+      if (options?.node) throw new TypeError("the node is already open: omit the 'node' option");
+      this.#node = nativeOf(source);
+      chosen = chosenConsistency.get(this.#node);
+    } else if (mustExist && source !== ":memory:" && !existsSync(source)) {
+      // The driver then fails with its own error.
+      this.path = source;
+      return;
+    } else {
+      this.#node = unwrap(native.openShared({ config: check.config(source, options?.node) }));
+    }
+    const file = native.driverFile(this.#node, consistency ?? chosen);
+    if (file.failure) this.release();
+    [this.path, this.#pragma] = unwrap(file);
+  }
+
+  /** Returns the connection that `open` makes to `path`. Its SQLite must be that of `scratch`. */
+  connect<C extends Connection>(scratch: () => Connection, open: () => C): C {
+    let connection: C | undefined;
+    try {
+      if (this.#node) loadVfs(scratch());
+      connection = open();
+      // Plain SQLite ignores the PRAGMA, and its writes would not be replicated.
+      if (connection.prepare(this.#pragma).get() !== undefined) return connection;
+      throw new Error(
+        "this process has loaded two copies of quorumlite, and the driver uses the other one: " +
+          "install only one (npm dedupe)",
+      );
+    } catch (e) {
+      connection?.close();
+      this.release();
+      throw e;
+    }
+  }
+
+  /** Call it after the connection has closed. Further calls do nothing. */
+  release(): void {
+    if (this.#node && !this.#isBorrowed) unwrap(native.closeShared(this.#node));
+  }
+}

@@ -1,0 +1,138 @@
+/** `SessionPool`: the connections of Kysely, Drizzle and Prisma, none of which retries after a conflict. */
+
+import { QuorumliteError } from "./errors.js";
+import { native } from "./native.js";
+import { type Node, nativeOf } from "./node.js";
+import { inOrder } from "./order.js";
+import type { Session } from "./session.js";
+import { chosenConsistency } from "./session-options.js";
+import type { SessionOptions } from "./types.js";
+
+/** A day, the longest duration that an option accepts. */
+const STANDALONE_BUSY_TIMEOUT_MS = 86_400_000;
+/** In a cluster the wait is shorter, because it can depend on nodes that are unreachable. */
+const CLUSTER_BUSY_TIMEOUT_MS = 60_000;
+const MAX_IDLE = 16;
+
+/** Runs `work` with a session. */
+export type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
+
+/** Lends any number of sessions. The last one returned is the next one lent. */
+export class SessionPool {
+  readonly #node: Node;
+  readonly #options: SessionOptions;
+  readonly #idle: Session[] = [];
+  /**
+   * The session that has temporary objects. While it exists, all statements use it: elsewhere, a
+   * temporary table's name could resolve to a replicated table.
+   */
+  #only: Session | undefined;
+  readonly #waiting: (() => void)[] = [];
+
+  /**
+   * On SQLite these libraries queue transactions for one connection, so a burst neither conflicts
+   * nor times out, and reads see every write. The defaults here have the same effect.
+   */
+  constructor(node: Node, options: SessionOptions = {}) {
+    const own = nativeOf(node);
+    const wait = own.status().value?.address ? CLUSTER_BUSY_TIMEOUT_MS : STANDALONE_BUSY_TIMEOUT_MS;
+    this.#node = node;
+    this.#options = {
+      ...options,
+      consistency:
+        options.consistency ?? chosenConsistency.get(own) ?? native.driverConsistency(own),
+      lossyText: options.lossyText ?? true,
+      transactionMode: options.transactionMode ?? "immediate",
+      busyTimeoutMs: options.busyTimeoutMs ?? wait,
+    };
+  }
+
+  /** A session with the pool's options, which the caller closes. */
+  create(): Session {
+    return this.#node.session(this.#options);
+  }
+
+  async acquire(): Promise<Session> {
+    while (this.#only !== undefined) {
+      const place = this.#idle.indexOf(this.#only);
+      if (place >= 0) return this.#idle.splice(place, 1)[0] as Session;
+      await new Promise<void>((wake) => this.#waiting.push(wake));
+    }
+    return this.#idle.pop() ?? this.create();
+  }
+
+  /** Takes a session back. Returns false if that has discarded its transaction or its temporary objects. */
+  async release(session: Session): Promise<boolean> {
+    // The next user's writes must not join an abandoned transaction.
+    const isAbandoned = session.inTransaction;
+    const hasTemporary = !isAbandoned && session.hasTemporary && (await holdsTemporary(session));
+    if (this.#only === session) this.#only = undefined;
+    const isKept = !isAbandoned && !(hasTemporary && this.#only !== undefined);
+    if (isKept && hasTemporary) this.#only = session;
+    if (isKept) this.#idle.push(session);
+    if (this.#idle.length > MAX_IDLE && !this.#only) void this.#idle.shift()?.close();
+    for (const wake of this.#waiting.splice(0)) wake();
+    if (!isKept) await session.close();
+    return isKept;
+  }
+
+  async closeIdle(): Promise<void> {
+    this.#only = undefined;
+    await Promise.all(this.#idle.splice(0).map((session) => session.close()));
+  }
+
+  /** For statements outside a transaction. */
+  readonly alone: Within = async (work) => {
+    const session = await this.acquire();
+    const result = await work(session).catch(async (e: unknown) => {
+      await this.release(session);
+      throw e;
+    });
+    if (await this.release(session)) return result;
+    throw new TypeError(
+      "the next statement may use another connection, without this transaction or temporary " +
+        "object: use the library's transaction()",
+    );
+  };
+
+  /** Begins a transaction. Its statements go through `within`. `end` rolls back unless it has committed. */
+  async begin(sql: string): Promise<{ within: Within; end(): Promise<unknown> }> {
+    const [session, next] = [await this.acquire(), inOrder()];
+    let ended: Promise<unknown> | undefined;
+    const end = () => (ended ??= next(() => this.release(session)));
+    await session.execute(sql).catch(async (e: unknown) => {
+      await end();
+      throw e;
+    });
+    const within: Within = (work) => {
+      // By then, the session may be in the transaction of its next user.
+      const isLate = ended !== undefined;
+      return next(() => {
+        checkInTransaction(!isLate && session.inTransaction);
+        return work(session);
+      });
+    };
+    return { within, end };
+  }
+}
+
+/** `hasTemporary` stays true after the objects are dropped. */
+function holdsTemporary(session: Session): Promise<boolean> {
+  return session.execute("SELECT 1 FROM temp.sqlite_schema LIMIT 1").then(
+    ({ rows }) => rows.length > 0,
+    () => true,
+  );
+}
+
+/** Some errors end the transaction. If the application catches one, later statements must not autocommit. */
+export function checkInTransaction(isOpen: boolean): void {
+  if (isOpen) return;
+  throw new QuorumliteError({
+    kind: "Config",
+    code: "CONFIG_TRANSACTION_OVER",
+    message: "the transaction has ended or was rolled back by an error: begin a new one",
+    retryable: false,
+    leader: null,
+    sqliteCode: null,
+  });
+}

@@ -1,0 +1,74 @@
+/** `quorumlite/sqlite`: the module `node:sqlite`, on the database of a node. */
+
+import { isBuiltin } from "node:module";
+import type * as Real from "node:sqlite";
+import * as check from "./arguments.js";
+import { type FileOptions, NodeFile } from "./node-file.js";
+import { Node } from "./node.js";
+
+const driver: typeof Real = isBuiltin("node:sqlite") ? require("node:sqlite") : {};
+if (!driver.DatabaseSync?.prototype.loadExtension) {
+  throw new Error(
+    `quorumlite/sqlite needs node:sqlite of Node.js 22.13 or later, and this is ${process.version}: ` +
+      "upgrade Node.js, or use better-sqlite3 through quorumlite/compat",
+  );
+}
+
+/** The options of `node:sqlite`, and those of the node. */
+export type DatabaseSyncOptions = Real.DatabaseSyncOptions & FileOptions;
+
+/** A `DatabaseSync` of `node:sqlite` whose commits are replicated. */
+export class DatabaseSync extends driver.DatabaseSync {
+  readonly #acquire: () => NodeFile;
+  readonly #path: string;
+  #file: NodeFile | undefined;
+  #isConnected = false;
+
+  /** Opens a data directory or `":memory:"`, or borrows an open node. It blocks until the node is open. */
+  constructor(source: string | Uint8Array | URL | Node, options?: DatabaseSyncOptions) {
+    const name = source instanceof Uint8Array ? Buffer.from(source).toString() : source;
+    const where = name instanceof Node ? name : check.path(name, "path") || ":memory:";
+    const acquire = () => new NodeFile(where, options, options?.readOnly === true);
+    const file = acquire();
+    super(file.path, { ...options, open: false });
+    [this.#acquire, this.#path, this.#file] = [acquire, file.path, file];
+    if (options?.open !== false) this.#connect();
+  }
+
+  override open(): void {
+    if (this.#isConnected) super.open();
+    else this.#connect();
+  }
+
+  #connect(): void {
+    const file = this.#file ?? this.#acquire();
+    this.#file = undefined;
+    const scratch = () => new driver.DatabaseSync(":memory:", { allowExtension: true });
+    file.connect(scratch, () => {
+      if (file.path !== this.#path) throw new Error("the closed database is gone: open a new one");
+      super.open();
+      return this;
+    });
+    [this.#file, this.#isConnected] = [file, true];
+  }
+
+  override close(): void {
+    super.close();
+    this.#release();
+  }
+
+  override [Symbol.dispose](): void {
+    if (this.#isConnected) this.close();
+    else this.#release();
+  }
+
+  #release(): void {
+    const file = this.#file;
+    [this.#file, this.#isConnected] = [undefined, false];
+    file?.release();
+  }
+}
+
+export { DatabaseSync as Database };
+export const { StatementSync, backup, constants } = driver;
+export type StatementSync = Real.StatementSync;
