@@ -33,15 +33,6 @@ pub enum EventKind {
     PeerReachable,
     /// This node failed and must be reopened.
     Stopped,
-    /// This node cannot apply a command and has stopped applying: see
-    /// [`Status::halted`](crate::status::Status::halted).
-    Halted,
-    /// The command that halted this node was applied or voided.
-    Resumed,
-    /// The commands of a log entry were voided on all nodes.
-    CommandVoided,
-    /// Replicas have different content.
-    Diverged,
     /// A node started receiving a snapshot.
     SnapshotBegun,
     /// A node replaced its database with a snapshot.
@@ -76,10 +67,6 @@ impl EventKind {
             EventKind::PeerUnreachable => "peer_unreachable",
             EventKind::PeerReachable => "peer_reachable",
             EventKind::Stopped => "stopped",
-            EventKind::Halted => "halted",
-            EventKind::Resumed => "resumed",
-            EventKind::CommandVoided => "command_voided",
-            EventKind::Diverged => "diverged",
             EventKind::SnapshotBegun => "snapshot_begun",
             EventKind::SnapshotInstalled => "snapshot_installed",
             EventKind::BackupMade => "backup_made",
@@ -104,10 +91,6 @@ impl EventKind {
             "peer_unreachable" => EventKind::PeerUnreachable,
             "peer_reachable" => EventKind::PeerReachable,
             "stopped" => EventKind::Stopped,
-            "halted" => EventKind::Halted,
-            "resumed" => EventKind::Resumed,
-            "command_voided" => EventKind::CommandVoided,
-            "diverged" => EventKind::Diverged,
             "snapshot_begun" => EventKind::SnapshotBegun,
             "snapshot_installed" => EventKind::SnapshotInstalled,
             "backup_made" => EventKind::BackupMade,
@@ -139,7 +122,7 @@ pub struct Event {
     pub node_id: Option<String>,
     /// The leader's Raft term.
     pub term: Option<u64>,
-    /// The log index of a halted or voided command, or of a backup.
+    /// The log index of a backup.
     pub index: Option<u64>,
     /// The number of events dropped, if the kind is [`EventKind::Missed`].
     pub missed: u64,
@@ -356,7 +339,7 @@ mod tests {
     use super::*;
 
     fn event(index: u64) -> Event {
-        Event::new(EventKind::CommandVoided, "").at(index)
+        Event::new(EventKind::BackupMade, "").at(index)
     }
 
     #[tokio::test]

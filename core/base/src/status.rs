@@ -2,7 +2,6 @@
 //!
 //! Every language's types are generated from these structs: run `make generate` after a change.
 
-use crate::error::{Error, ErrorKind};
 use crate::role::Role;
 pub use crate::token::TokenInfo;
 
@@ -33,29 +32,21 @@ pub struct Status {
     pub commit_index: u64,
     /// The highest log index applied to this node's database.
     pub applied_index: u64,
-    /// The highest log index that the database file keeps after a power failure without replaying
-    /// the log.
+    /// The highest log index that the files keep after a power failure without replaying the log.
     pub durable_index: u64,
     /// The highest index purged from the log.
     pub purged_index: u64,
     /// The size of the log on disk, in bytes.
     pub log_bytes: u64,
-    /// The number of writes waiting for this node, as leader, to append them to the log.
+    /// The number of writes that this node, as leader, is running or has yet to run.
     pub waiting_proposals: u64,
     /// The number of committed log entries that this node has yet to apply.
     pub waiting_entries: u64,
-    /// The number of reads and streams running on this node.
-    pub running_reads: u64,
-    /// The number of reads and streams waiting for a permit to run.
-    pub waiting_reads: u64,
     /// The address at which other nodes reach this one, or `None` for a standalone node.
     pub address: Option<String>,
-    /// The latest log index at which this replica was verified to equal a majority, or 0 if it
-    /// never was. See `Config::check_interval`.
+    /// The log index at which the last scrub that found no damage began, or 0 if there was none since
+    /// the node opened. See `Config::check_interval`.
     pub checked_index: u64,
-    /// A difference between replicas that no majority of the voters settles, with the log index and
-    /// what to do. A replica that differs from a majority repairs itself instead.
-    pub divergence: Option<String>,
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or missing
     /// TLS.
     pub last_refusal: Option<String>,
@@ -77,12 +68,6 @@ pub struct Status {
     /// leader raises it once every member supports a newer one. It is 0 until this node has
     /// received an entry.
     pub cluster_feature_version: u32,
-    /// A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
-    /// Only members with equal fingerprints replicate to each other. SQLite's version may differ.
-    pub fingerprint: String,
-    /// The command at which this node stopped applying the log, if any. See `Node::void_command`
-    /// and `Node::retry_apply`.
-    pub halted: Option<Halted>,
     /// The progress of the current or latest snapshot transfer to this node, or `None` if there was
     /// none since it was opened.
     pub snapshot: Option<SnapshotProgress>,
@@ -91,14 +76,6 @@ pub struct Status {
     pub voters: Option<u32>,
     /// All members, as of the last poll a few seconds ago. `Node::members` polls them now.
     pub members: Vec<Member>,
-    /// The node whose transaction holds the write lock, or `None` if it is free. Nodes other than
-    /// the holder and the leader learn of it after about 250 ms.
-    pub write_lock_holder: Option<String>,
-    /// How long that transaction has held the write lock, in microseconds.
-    pub write_lock_held_us: Option<u64>,
-    /// The number of writers queued on this node for the write lock. A writer that waits only for
-    /// other nodes is queued on the leader.
-    pub write_lock_waiters: u64,
     /// The change feeds, by name, as far as this node has applied the log.
     pub feeds: Vec<FeedInfo>,
     /// The URL of this node's HTTP server, or `None` if it has none. See `Config::http`.
@@ -111,8 +88,6 @@ pub struct Status {
     pub space_warning: Option<String>,
     /// Why this replica is quarantined, and what its repair waits for. `None` if it is sound.
     pub damage: Option<String>,
-    /// Whether the database's pages have checksums. `VACUUM` adds them to an older database.
-    pub page_checksums: bool,
     /// Whether the node is suspended. See `Node::suspend`.
     pub suspended: bool,
     /// Whether this dial-out replica has a connection to a member, or this member has a leader.
@@ -179,18 +154,6 @@ pub struct FeedInfo {
     pub paused: bool,
     /// Why this node's last attempt to send the webhook failed, if it did.
     pub error: Option<String>,
-}
-
-/// A command that ended the process or stopped the node at every attempt. The node applies neither
-/// this command nor any later one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Halted {
-    /// The command's log index.
-    pub index: u64,
-    /// The number of attempts to apply it.
-    pub attempts: u32,
-    /// How the attempts failed.
-    pub reason: String,
 }
 
 /// The progress of a snapshot transfer, which copies the database from one node to another.
@@ -274,23 +237,4 @@ pub struct ContentHash {
     pub hash: String,
     /// The applied log index at which the hash was computed.
     pub index: u64,
-}
-
-impl Halted {
-    /// The error for calls that need entries beyond the halt.
-    #[doc(hidden)]
-    pub fn error(&self) -> Error {
-        let Halted { index, attempts, reason } = self;
-        Error::new(
-            ErrorKind::Unavailable,
-            "APPLY_HALTED",
-            format!(
-                "this node has stopped applying before the command at log index {index}, which it \
-                 tried {attempts} times without success ({reason}); reads at \"none\" and \
-                 \"session\" still work. void_command({index}) skips the command on all nodes; \
-                 retry_apply() retries it on this one"
-            ),
-        )
-        .with_retryable(false)
-    }
 }

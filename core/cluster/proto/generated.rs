@@ -10,15 +10,6 @@ pub struct ArchivedEntry {
     /// The body as stored in the log.
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: ::prost::bytes::Bytes,
-    /// A later entry voided it before it was applied.
-    #[prost(bool, tag = "4")]
-    pub voided: bool,
-    /// The result digest after this entry; 0 if unknown.
-    #[prost(fixed64, tag = "5")]
-    pub digest: u64,
-    /// The content hash after this entry, if a scrub had computed it before the upload.
-    #[prost(string, tag = "6")]
-    pub content_hash: ::prost::alloc::string::String,
 }
 /// The content of an archived log segment.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -60,92 +51,24 @@ pub struct Statement {
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "4")]
     pub named: bool,
-    /// `ConnectionSettings`: two bits for each setting. In the log only from feature version 9.
+    /// `ConnectionSettings`: two bits for each setting.
     #[prost(uint32, tag = "5")]
     pub settings: u32,
 }
-/// The statements of one client call, applied atomically.
+/// The statements of one call, applied atomically.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Command {
-    /// The client ID, 16 bytes.
-    #[prost(bytes = "vec", tag = "1")]
-    pub client: ::prost::alloc::vec::Vec<u8>,
-    #[prost(uint64, tag = "2")]
-    pub sequence: u64,
-    /// The client has the answers to every sequence below this one.
-    #[prost(uint64, tag = "3")]
-    pub acked_below: u64,
-    #[prost(fixed64, tag = "4")]
-    pub seed: u64,
-    #[prost(message, repeated, tag = "5")]
+pub struct Write {
+    /// It has no outcome yet.
+    #[prost(message, optional, tag = "1")]
+    pub receipt: ::core::option::Option<::quorumlite_system::proto::Receipt>,
+    #[prost(message, repeated, tag = "2")]
     pub statements: ::prost::alloc::vec::Vec<Statement>,
-    /// One for each statement of a speculatively executed transaction; otherwise empty. Needs its own
-    /// entry kind, because older versions would ignore the field.
-    #[prost(message, repeated, tag = "6")]
+    /// One for each statement of an optimistic transaction; otherwise empty.
+    #[prost(message, repeated, tag = "3")]
     pub steps: ::prost::alloc::vec::Vec<Step>,
-    /// Needs its own entry kind, like `steps`.
-    #[prost(message, optional, tag = "7")]
-    pub key: ::core::option::Option<Key>,
-    /// Present if the transaction holds the write lock. Needs its own entry kind.
-    #[prost(message, optional, tag = "8")]
-    pub locked: ::core::option::Option<Locked>,
-    /// From feature version 10.
-    #[prost(message, optional, tag = "17")]
-    pub outbox: ::core::option::Option<OutboxPosition>,
-    /// Set by the member that a device has dialled. From feature version 10, like tokens.
-    #[prost(message, optional, tag = "13")]
-    pub device: ::core::option::Option<Device>,
-    /// The write is rejected unless this holder has a lock of `quorumlite run`. From feature version 12.
-    #[prost(sfixed64, optional, tag = "14")]
-    pub fence: ::core::option::Option<i64>,
-}
-/// The holder of a device token; see `quorumlite_base::token::Device`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Device {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "3")]
-    pub key_hash: ::prost::alloc::vec::Vec<u8>,
-}
-/// What a command from the holder of the write lock has in addition.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Locked {
-    /// The data version on which the transaction ran, and that after its commit.
-    #[prost(fixed64, tag = "1")]
-    pub base: u64,
-    #[prost(fixed64, tag = "2")]
-    pub version: u64,
-    /// The number of chunks sent before this command.
-    #[prost(uint32, tag = "3")]
-    pub chunks: u32,
-    /// The budget steps that speculative execution used.
-    #[prost(uint64, tag = "4")]
-    pub used_steps: u64,
-    /// The next chunk: a `Command` with only statements and steps, LZ4-compressed with its size in
-    /// front. Empty in the commit.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub chunk: ::prost::bytes::Bytes,
-}
-/// Identifies a write of a durable outbox.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OutboxPosition {
-    /// The device that added the write, or 0 with the cluster's credentials.
-    #[prost(uint64, tag = "1")]
-    pub device: u64,
-    #[prost(fixed64, tag = "2")]
-    pub outbox: u64,
-    /// The epoch: its start in milliseconds since 1970, made to increase, and a random number.
-    #[prost(uint64, tag = "3")]
-    pub epoch_ms: u64,
-    #[prost(fixed64, tag = "4")]
-    pub epoch_nonce: u64,
-    #[prost(uint64, tag = "5")]
-    pub sequence: u64,
-    /// A sequence number of this epoch that must have an outcome first, or 0.
-    #[prost(uint64, tag = "6")]
-    pub previous: u64,
+    /// The statements come from the HTTP API.
+    #[prost(bool, tag = "4")]
+    pub is_http: bool,
 }
 /// An idempotency key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -157,72 +80,29 @@ pub struct Key {
     #[prost(bytes = "vec", tag = "2")]
     pub request: ::prost::alloc::vec::Vec<u8>,
 }
-/// A speculatively executed statement, and the results that its caller observed.
-#[derive(Clone, PartialEq, ::prost::Message)]
+/// A statement of an optimistic transaction, and the results that its caller observed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Step {
-    /// 0 runs the statement; 1 marks a savepoint, 2 returns to the last one, 3 releases it.
-    #[prost(uint32, tag = "1")]
-    pub act: u32,
     /// Microseconds since 1970.
-    #[prost(sint64, tag = "2")]
-    pub timestamp_us: i64,
-    #[prost(fixed64, tag = "3")]
-    pub seed: u64,
-    /// A 16-byte digest of the error; empty on success.
-    #[prost(bytes = "vec", tag = "4")]
-    pub error: ::prost::alloc::vec::Vec<u8>,
-    /// A 16-byte digest of the rows, if the caller read them.
-    #[prost(bytes = "vec", tag = "5")]
-    pub rows: ::prost::alloc::vec::Vec<u8>,
-    #[prost(uint64, optional, tag = "6")]
-    pub rows_affected: ::core::option::Option<u64>,
-    #[prost(sint64, optional, tag = "7")]
-    pub last_insert_rowid: ::core::option::Option<i64>,
-    /// The tables that it reads or writes.
-    #[prost(string, repeated, tag = "8")]
-    pub tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A read is skipped if the commit directly follows this log index.
-    #[prost(uint64, optional, tag = "9")]
-    pub holds_after: ::core::option::Option<u64>,
-    /// The user-defined functions that a write calls. Needs its own entry kind.
-    #[prost(string, repeated, tag = "10")]
-    pub functions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A 16-byte digest of each call, in ascending order.
-    #[prost(bytes = "vec", tag = "11")]
-    pub questions: ::prost::alloc::vec::Vec<u8>,
-    /// The result of each call.
-    #[prost(message, repeated, tag = "12")]
-    pub answers: ::prost::alloc::vec::Vec<Value>,
-    /// The packed values of further parameter sets. Only with `Command.locked`.
-    #[prost(bytes = "bytes", tag = "13")]
-    pub repeats: ::prost::bytes::Bytes,
-    /// Those of `functions` whose calls are numbered. From feature version 9.
-    #[prost(string, repeated, tag = "14")]
-    pub nondeterministic: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// The commands of one log entry.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommandBatch {
-    /// The leader's clock, microseconds since 1970.
     #[prost(sint64, tag = "1")]
     pub timestamp_us: i64,
-    #[prost(message, repeated, tag = "2")]
-    pub commands: ::prost::alloc::vec::Vec<Command>,
-    /// Every replica hashes its content as it is after this entry.
-    #[prost(bool, tag = "3")]
-    pub check_replicas: bool,
+    #[prost(fixed64, tag = "2")]
+    pub seed: u64,
+    /// A 16-byte digest of the error; empty on success.
+    #[prost(bytes = "vec", tag = "3")]
+    pub error: ::prost::alloc::vec::Vec<u8>,
+    /// A 16-byte digest of the rows, if the caller read them.
+    #[prost(bytes = "vec", tag = "4")]
+    pub rows: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, optional, tag = "5")]
+    pub rows_affected: ::core::option::Option<u64>,
+    #[prost(sint64, optional, tag = "6")]
+    pub last_insert_rowid: ::core::option::Option<i64>,
+    /// The tables that it reads or writes.
+    #[prost(string, repeated, tag = "7")]
+    pub tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Voids the commands of an earlier entry that no node has applied.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoidEntry {
-    /// The index to void; 0 only releases holds.
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-    /// The entry did not fit on the leader's disk. This has an effect from feature version 11.
-    #[prost(bool, tag = "2")]
-    pub lacked_space: bool,
-}
-/// The body of an entry that sets the time of commands back.
+/// The body of an entry that sets the log time back.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClockEntry {
     /// The leader's clock, microseconds since 1970.
@@ -235,17 +115,6 @@ pub struct FeatureVersionEntry {
     /// The feature version of the following entries.
     #[prost(uint32, tag = "1")]
     pub feature_version: u32,
-}
-/// The body of an entry that sets the active engine. It extends `FeatureVersionEntry`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EngineEntry {
-    #[prost(uint32, tag = "1")]
-    pub feature_version: u32,
-    #[prost(fixed64, tag = "2")]
-    pub id: u64,
-    /// A release that has this engine, for messages.
-    #[prost(string, tag = "3")]
-    pub release: ::prost::alloc::string::String,
 }
 /// Rows of a result, values in row order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -274,27 +143,39 @@ pub struct ExecuteResult {
     #[prost(uint64, tag = "5")]
     pub indirect_changes: u64,
 }
-/// Asks the leader to append consecutive changes of one database: all of them, or none.
+/// Asks the leader to append consecutive commits of one database: all of them, or none.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitRequest {
-    #[prost(message, repeated, tag = "1")]
+    #[prost(string, tag = "1")]
+    pub database: ::prost::alloc::string::String,
+    /// One without a `state` changes no page, and only names its base.
+    #[prost(message, repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<::quorumlite_pages::proto::Change>,
-    /// See `Command.fence`.
-    #[prost(sfixed64, optional, tag = "2")]
-    pub fence: ::core::option::Option<i64>,
-    /// See `ExecuteRequest.read_lease`.
+    /// See `system.Commits`. It is 0 for a chunk.
     #[prost(fixed64, tag = "3")]
+    pub id: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub conditions: ::prost::alloc::vec::Vec<::quorumlite_pages::proto::Condition>,
+    /// An encoded `system.Receipts`.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub receipts: ::prost::bytes::Bytes,
+    /// See `system.Receipt.fence`.
+    #[prost(sfixed64, optional, tag = "6")]
+    pub fence: ::core::option::Option<i64>,
+    /// See `CommandRequest.read_lease`.
+    #[prost(fixed64, tag = "7")]
     pub read_lease: u64,
-    #[prost(uint64, tag = "4")]
+    #[prost(uint64, tag = "8")]
     pub timeout_ms: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommitResponse {
-    /// The log index of the changes. After a conflict, an index at which the database had another version.
+    /// The log index of the commits. After a refusal, an index at which its cause was in the log.
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    #[prost(bool, tag = "2")]
-    pub is_conflict: bool,
+    /// No attempt that is not in the log by `index` will ever be.
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<::quorumlite_pages::proto::Failure>,
 }
 /// All leases that a node holds or waits for. The leader ends any others, and answers when one has
 /// another status than the node knows, or when it is time to renew them.
@@ -448,9 +329,6 @@ pub struct Entry {
     pub index: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub body: ::prost::bytes::Bytes,
-    /// The sender has applied this entry, and its commands were voided by a committed one after it.
-    #[prost(bool, tag = "4")]
-    pub voided: bool,
 }
 /// Raft's AppendEntries.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -590,9 +468,6 @@ pub struct PagesRequest {
     /// The image must include this log index.
     #[prost(uint64, tag = "3")]
     pub min_index: u64,
-    /// How long the donor may take to pin an image.
-    #[prost(uint64, tag = "4")]
-    pub wait_ms: u64,
 }
 /// The answer to `SnapshotBegin`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -647,34 +522,23 @@ pub struct SnapshotResponse {
     pub vote: ::core::option::Option<Vote>,
 }
 /// Requests the applied entries after the replica's position.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowRequest {
     /// The replica's last applied entry; absent if it has no usable database.
     #[prost(message, optional, tag = "1")]
     pub applied: ::core::option::Option<LogId>,
-    /// Its result digest there.
-    #[prost(fixed64, tag = "2")]
-    pub digest: u64,
     /// How long to wait for an entry or another leader. With 0, no entries are returned.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
     /// `FollowResponse.term` of the last answer.
     #[prost(uint64, tag = "4")]
     pub term: u64,
-    /// The replica's content hash from the last scrub, and the index of that scrub.
-    #[prost(string, tag = "5")]
-    pub hash: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "6")]
-    pub hash_index: u64,
 }
 /// The answer to `FollowRequest`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FollowResponse {
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
-    /// The result digests after the last of these entries, as far back as they are known.
-    #[prost(fixed64, repeated, tag = "2")]
-    pub digests: ::prost::alloc::vec::Vec<u64>,
     /// The replica must fetch pages instead.
     #[prost(bool, tag = "3")]
     pub needs_pages: bool,
@@ -717,73 +581,6 @@ pub struct FetchPagesRequest {
     #[prost(uint32, optional, tag = "3")]
     pub hashes_from: ::core::option::Option<u32>,
 }
-/// The body of an entry that executes a step of a load.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadEntry {
-    /// A random ID of the load.
-    #[prost(fixed64, tag = "1")]
-    pub load: u64,
-    /// The leader's clock, microseconds since 1970. Only a restore to a time looks at it.
-    #[prost(sint64, tag = "5")]
-    pub timestamp_us: i64,
-    /// What is done.
-    #[prost(oneof = "load_entry::Act", tags = "2, 3, 4, 6")]
-    pub act: ::core::option::Option<load_entry::Act>,
-}
-/// Nested message and enum types in `LoadEntry`.
-pub mod load_entry {
-    /// What is done.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Act {
-        #[prost(message, tag = "2")]
-        Keep(super::LoadChunk),
-        #[prost(message, tag = "3")]
-        Install(super::LoadEnd),
-        #[prost(message, tag = "4")]
-        Abandon(super::LoadAbandoned),
-        #[prost(message, tag = "6")]
-        Vacuum(super::LoadVacuum),
-    }
-}
-/// A chunk of the file.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadChunk {
-    /// Counts from 0. Chunk 0 aborts any other load.
-    #[prost(uint64, tag = "1")]
-    pub number: u64,
-    /// LZ4 block with its uncompressed size in front.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub bytes: ::prost::bytes::Bytes,
-    /// CRC32C of the uncompressed bytes.
-    #[prost(fixed32, tag = "3")]
-    pub crc: u32,
-}
-/// Replaces the database with the received chunks.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadEnd {
-    #[prost(uint64, tag = "1")]
-    pub chunks: u64,
-    /// The data version that the database must have, if the file was derived from it.
-    #[prost(uint64, optional, tag = "2")]
-    pub base: ::core::option::Option<u64>,
-    /// See `Command.fence`.
-    #[prost(sfixed64, optional, tag = "3")]
-    pub fence: ::core::option::Option<i64>,
-}
-/// Replaces the database with a compact copy of itself.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadVacuum {}
-/// Discards the received chunks.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadAbandoned {}
-/// Asks the leader to execute a step.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadRequest {
-    #[prost(message, optional, tag = "1")]
-    pub step: ::core::option::Option<LoadEntry>,
-    #[prost(uint64, tag = "2")]
-    pub timeout_ms: u64,
-}
 /// An RPC method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -800,12 +597,7 @@ pub enum Method {
     ReadIndex = 18,
     LogBarrier = 19,
     CancelQuery = 20,
-    /// Sent only by builds before feature version 6.
-    ReserveWrites = 21,
-    ExecuteGroup = 23,
-    RenewLease = 24,
-    ReleaseLease = 25,
-    AnnounceHolder = 26,
+    Command = 21,
     ReadLease = 27,
     Acknowledge = 28,
     CommitPages = 29,
@@ -815,16 +607,11 @@ pub enum Method {
     TransferLeadership = 34,
     Ping = 35,
     JoinVia = 36,
-    ReplicaHash = 37,
-    VoidCommand = 38,
     ResetClock = 39,
-    Hold = 40,
     ListMembers = 41,
     Promote = 42,
     Demote = 43,
     KeepVoters = 44,
-    Load = 45,
-    Digests = 46,
     RequestPages = 47,
     Follow = 48,
     PinImage = 49,
@@ -850,11 +637,7 @@ impl Method {
             Self::ReadIndex => "METHOD_READ_INDEX",
             Self::LogBarrier => "METHOD_LOG_BARRIER",
             Self::CancelQuery => "METHOD_CANCEL_QUERY",
-            Self::ReserveWrites => "METHOD_RESERVE_WRITES",
-            Self::ExecuteGroup => "METHOD_EXECUTE_GROUP",
-            Self::RenewLease => "METHOD_RENEW_LEASE",
-            Self::ReleaseLease => "METHOD_RELEASE_LEASE",
-            Self::AnnounceHolder => "METHOD_ANNOUNCE_HOLDER",
+            Self::Command => "METHOD_COMMAND",
             Self::ReadLease => "METHOD_READ_LEASE",
             Self::Acknowledge => "METHOD_ACKNOWLEDGE",
             Self::CommitPages => "METHOD_COMMIT_PAGES",
@@ -864,16 +647,11 @@ impl Method {
             Self::TransferLeadership => "METHOD_TRANSFER_LEADERSHIP",
             Self::Ping => "METHOD_PING",
             Self::JoinVia => "METHOD_JOIN_VIA",
-            Self::ReplicaHash => "METHOD_REPLICA_HASH",
-            Self::VoidCommand => "METHOD_VOID_COMMAND",
             Self::ResetClock => "METHOD_RESET_CLOCK",
-            Self::Hold => "METHOD_HOLD",
             Self::ListMembers => "METHOD_LIST_MEMBERS",
             Self::Promote => "METHOD_PROMOTE",
             Self::Demote => "METHOD_DEMOTE",
             Self::KeepVoters => "METHOD_KEEP_VOTERS",
-            Self::Load => "METHOD_LOAD",
-            Self::Digests => "METHOD_DIGESTS",
             Self::RequestPages => "METHOD_REQUEST_PAGES",
             Self::Follow => "METHOD_FOLLOW",
             Self::PinImage => "METHOD_PIN_IMAGE",
@@ -896,11 +674,7 @@ impl Method {
             "METHOD_READ_INDEX" => Some(Self::ReadIndex),
             "METHOD_LOG_BARRIER" => Some(Self::LogBarrier),
             "METHOD_CANCEL_QUERY" => Some(Self::CancelQuery),
-            "METHOD_RESERVE_WRITES" => Some(Self::ReserveWrites),
-            "METHOD_EXECUTE_GROUP" => Some(Self::ExecuteGroup),
-            "METHOD_RENEW_LEASE" => Some(Self::RenewLease),
-            "METHOD_RELEASE_LEASE" => Some(Self::ReleaseLease),
-            "METHOD_ANNOUNCE_HOLDER" => Some(Self::AnnounceHolder),
+            "METHOD_COMMAND" => Some(Self::Command),
             "METHOD_READ_LEASE" => Some(Self::ReadLease),
             "METHOD_ACKNOWLEDGE" => Some(Self::Acknowledge),
             "METHOD_COMMIT_PAGES" => Some(Self::CommitPages),
@@ -910,16 +684,11 @@ impl Method {
             "METHOD_TRANSFER_LEADERSHIP" => Some(Self::TransferLeadership),
             "METHOD_PING" => Some(Self::Ping),
             "METHOD_JOIN_VIA" => Some(Self::JoinVia),
-            "METHOD_REPLICA_HASH" => Some(Self::ReplicaHash),
-            "METHOD_VOID_COMMAND" => Some(Self::VoidCommand),
             "METHOD_RESET_CLOCK" => Some(Self::ResetClock),
-            "METHOD_HOLD" => Some(Self::Hold),
             "METHOD_LIST_MEMBERS" => Some(Self::ListMembers),
             "METHOD_PROMOTE" => Some(Self::Promote),
             "METHOD_DEMOTE" => Some(Self::Demote),
             "METHOD_KEEP_VOTERS" => Some(Self::KeepVoters),
-            "METHOD_LOAD" => Some(Self::Load),
-            "METHOD_DIGESTS" => Some(Self::Digests),
             "METHOD_REQUEST_PAGES" => Some(Self::RequestPages),
             "METHOD_FOLLOW" => Some(Self::Follow),
             "METHOD_PIN_IMAGE" => Some(Self::PinImage),
@@ -932,46 +701,46 @@ impl Method {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OutboxRecord {
     #[prost(message, optional, tag = "1")]
-    pub position: ::core::option::Option<OutboxPosition>,
+    pub position: ::core::option::Option<::quorumlite_system::proto::OutboxPosition>,
     #[prost(message, repeated, tag = "2")]
     pub statements: ::prost::alloc::vec::Vec<Statement>,
     /// Present if the write was rejected.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<::quorumlite_transport::WireError>,
+    #[prost(string, tag = "4")]
+    pub database: ::prost::alloc::string::String,
 }
-/// A write forwarded to the leader.
+/// Independent writes for the leader, to be applied in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub writes: ::prost::alloc::vec::Vec<Write>,
+    #[prost(string, tag = "2")]
+    pub database: ::prost::alloc::string::String,
+    /// The timeout of this attempt.
+    #[prost(uint64, tag = "3")]
+    pub timeout_ms: u64,
+    /// The time in which the statements must have run. Later attempts may wait for them.
+    #[prost(uint64, tag = "4")]
+    pub run_ms: u64,
+}
+/// A change of a lock, token or feed for the leader. The response is an `ExecuteResponse`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommandRequest {
+    /// The leader uses only its ID, fence and action.
     #[prost(message, optional, tag = "1")]
-    pub command: ::core::option::Option<Command>,
+    pub command: ::core::option::Option<::quorumlite_system::proto::Command>,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
     /// The ID of the sender's read lease, for which the leader need not wait; or 0.
-    #[prost(fixed64, tag = "4")]
+    #[prost(fixed64, tag = "3")]
     pub read_lease: u64,
 }
-/// Independent writes forwarded to the leader, to be applied in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GroupRequest {
-    #[prost(message, repeated, tag = "1")]
-    pub commands: ::prost::alloc::vec::Vec<Command>,
-    #[prost(uint64, tag = "2")]
-    pub timeout_ms: u64,
-    /// The lease on the write lock under which they are sent, if any.
-    #[prost(message, optional, tag = "3")]
-    pub lease: ::core::option::Option<Lease>,
-    /// As in `ExecuteRequest`.
-    #[prost(fixed64, tag = "4")]
-    pub read_lease: u64,
-}
-/// The results of those writes.
+/// The results of an `ExecuteRequest`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupResponse {
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<GroupResult>,
-    /// Only for writes under the write lock: the index to send in an `AcknowledgeRequest`, or 0.
-    #[prost(uint64, tag = "2")]
-    pub unacknowledged: u64,
 }
 /// The result or error of one write.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -980,49 +749,6 @@ pub struct GroupResult {
     pub done: ::core::option::Option<ExecuteResponse>,
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<::quorumlite_transport::WireError>,
-}
-/// A node's lease on the write lock.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Lease {
-    /// Chosen at random by the node.
-    #[prost(fixed64, tag = "1")]
-    pub id: u64,
-    #[prost(string, tag = "2")]
-    pub node_id: ::prost::alloc::string::String,
-    /// The `LeaseState.index` with which it was granted, or 0.
-    #[prost(uint64, tag = "3")]
-    pub index: u64,
-}
-/// Requests or renews a lease. The leader delays its answer while it has nothing new to report.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewRequest {
-    #[prost(message, optional, tag = "1")]
-    pub lease: ::core::option::Option<Lease>,
-    /// The last answer.
-    #[prost(message, optional, tag = "2")]
-    pub known: ::core::option::Option<LeaseState>,
-    /// How long the node's current transaction has held the lock.
-    #[prost(uint64, tag = "3")]
-    pub held_ms: u64,
-}
-/// The leader's view of a lease.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaseState {
-    /// A log index that covers all writes before the lease; 0 while it is not granted.
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-    /// Others are waiting.
-    #[prost(bool, tag = "2")]
-    pub recalled: bool,
-}
-/// The transaction that holds the write lock. A member answers this with its own `Lease`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LockHolder {
-    /// Empty if the lock is free.
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "2")]
-    pub held_ms: u64,
 }
 /// The results of a write, one per statement.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1040,12 +766,17 @@ pub struct QueryRequest {
     /// Names the read in a `CancelRequest`; 0 if none will come.
     #[prost(fixed64, tag = "3")]
     pub read: u64,
-    /// The log index that its session has seen; 0 from older versions.
+    /// The log index that its session has seen.
     #[prost(uint64, tag = "4")]
     pub after: u64,
-    /// The caller's limit on the size of the result. Older versions ignore it.
+    /// The caller's limit on the size of the result.
     #[prost(uint64, optional, tag = "5")]
     pub max_bytes: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub database: ::prost::alloc::string::String,
+    /// The statement comes from the HTTP API.
+    #[prost(bool, tag = "7")]
+    pub is_http: bool,
 }
 /// Cancels a forwarded read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1090,9 +821,8 @@ pub struct BarrierResponse {
 pub struct ReadIndexResponse {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// Older leaders omit it; `index` applies then.
-    #[prost(uint64, optional, tag = "2")]
-    pub acknowledged: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "2")]
+    pub acknowledged: u64,
 }
 /// A request from the holder of a read lease to the leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1128,7 +858,7 @@ pub struct ReadLeaseResponse {
 pub struct AcknowledgeRequest {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// As in `ExecuteRequest`.
+    /// As in `CommandRequest`.
     #[prost(fixed64, tag = "2")]
     pub read_lease: u64,
     #[prost(uint64, tag = "3")]
@@ -1198,36 +928,6 @@ pub struct KeepVotersRequest {
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
 }
-/// Voids the commands of an entry that no node could apply.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoidRequest {
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-    /// Proceed even if a member has applied the entry.
-    #[prost(bool, tag = "2")]
-    pub force: bool,
-    #[prost(uint64, tag = "3")]
-    pub timeout_ms: u64,
-}
-/// Do not commit this entry before the log says what was decided about it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HoldRequest {
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-    /// The term of the leader that asks.
-    #[prost(uint64, tag = "2")]
-    pub term: u64,
-    /// Its last entry.
-    #[prost(uint64, tag = "3")]
-    pub after: u64,
-}
-/// The answer to `HoldRequest`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HoldResponse {
-    /// False if the entry may be committed already.
-    #[prost(bool, tag = "1")]
-    pub held: bool,
-}
 /// The log index at which a membership request took effect.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberResponse {
@@ -1264,9 +964,6 @@ pub struct PingResponse {
     /// See `JoinRequest::instance`.
     #[prost(bytes = "vec", tag = "2")]
     pub instance: ::prost::alloc::vec::Vec<u8>,
-    /// The index before which the node has stopped applying; 0 if it has not.
-    #[prost(uint64, tag = "3")]
-    pub halted_index: u64,
     /// Its wall clock, microseconds since 1970; 0 if it does not say.
     #[prost(sint64, tag = "4")]
     pub clock_us: i64,
@@ -1291,15 +988,6 @@ pub struct PingResponse {
     /// Its replica is quarantined.
     #[prost(bool, tag = "11")]
     pub damaged: bool,
-    /// The result digest at `applied_index`; 0 if there is none.
-    #[prost(fixed64, tag = "12")]
-    pub digest: u64,
-    /// The ID of its build's engine: SQLite, time zones and Unicode data.
-    #[prost(fixed64, tag = "13")]
-    pub engine: u64,
-    /// The release that `engine` belongs to, for messages.
-    #[prost(string, tag = "20")]
-    pub engine_release: ::prost::alloc::string::String,
     /// About how many bytes one write may add there, counting free pages; absent if unknown.
     #[prost(uint64, optional, tag = "14")]
     pub writable_bytes: ::core::option::Option<u64>,
@@ -1365,48 +1053,6 @@ pub struct BackupReport {
     pub lag_us: u64,
     #[prost(string, optional, tag = "4")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// Requests the content hash at an applied index.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HashRequest {
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-}
-/// The hash; empty if it is not known (yet).
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HashResponse {
-    #[prost(string, tag = "1")]
-    pub hash: ::prost::alloc::string::String,
-    /// The node's engine was not the active one at that index.
-    #[prost(bool, tag = "2")]
-    pub foreign: bool,
-    /// The node is computing the hash.
-    #[prost(bool, tag = "3")]
-    pub running: bool,
-    /// The node may not have reached that index yet.
-    #[prost(bool, tag = "4")]
-    pub behind: bool,
-}
-/// Requests the result digests from a log index on.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DigestRequest {
-    #[prost(uint64, tag = "1")]
-    pub first: u64,
-    /// How long to wait until that entry is applied.
-    #[prost(uint64, tag = "2")]
-    pub wait_ms: u64,
-}
-/// The digests after consecutive entries. A quarantined node answers with an error.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DigestResponse {
-    /// Later than requested if the earlier digests are no longer known.
-    #[prost(uint64, tag = "1")]
-    pub first: u64,
-    #[prost(fixed64, repeated, tag = "2")]
-    pub digests: ::prost::alloc::vec::Vec<u64>,
-    /// The voided entries from `first` on, which the receiver may not know of yet.
-    #[prost(uint64, repeated, tag = "3")]
-    pub voided: ::prost::alloc::vec::Vec<u64>,
 }
 /// What the holder of a read lease asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

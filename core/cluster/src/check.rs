@@ -1,11 +1,13 @@
 //! [`check`]: offline verification of a data directory.
 
+use quorumlite_pages::Places;
+use quorumlite_pages::store::check_file;
 use std::path::Path;
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::Member;
 use quorumlite_log::Log;
-use quorumlite_sqlite::Applied;
+use quorumlite_system::{Applied, Catalog, check_database};
 
 use crate::consensus::integrity::repair::LogSummary;
 use crate::consensus::integrity::{history, repair, startup_check};
@@ -89,6 +91,7 @@ impl CheckReport {
 pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     let path = path.as_ref();
     let directory = DataDirectory::open_existing(path)?;
+    quorumlite_sqlite::initialize()?;
     let path = directory.path();
     let mut report = CheckReport::default();
     let identity = match directory.identity() {
@@ -98,11 +101,8 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
             None
         }
     };
-    let database = quorumlite_sqlite::check_database(path);
-    for problem in &database.problems {
-        report.error(problem);
-    }
-    let applied = database.applied.clone().unwrap_or_default();
+    let database = check_database(path).inspect_err(|problem| report.error(problem)).ok();
+    let applied = database.as_ref().map(|it| it.applied.clone()).unwrap_or_default();
     report.applied_index = applied.index();
     // An interrupted rejoin may have no log yet.
     let used = !path.join(REJOIN_MARKER).exists()
@@ -111,12 +111,12 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     match Log::open_read_only(&path.join("log"), directory_id) {
         Ok(_) if used && !Log::exists(&path.join("log"))? => report.error(&directory.lost_log()),
         Ok(log) => {
-            let applied = (database.problems.is_empty()).then_some(&applied);
-            let mut summary = repair::summarize(&log, applied);
-            if let Some(applied) = applied {
+            let mut summary = repair::summarize(&log, database.as_ref().map(|it| &it.applied));
+            if let Some(database) = &database {
                 let owners =
-                    startup_check::check_owners(directory_id, &log, database.owner, applied);
+                    startup_check::check_owners(directory_id, &log, database.owner, &applied);
                 summary.problems.extend(owners.err());
+                summary.problems.extend(check_files(path, &database.catalog, &summary));
             }
             // The log is read-only, so closing cannot fail.
             let _ = log.close();
@@ -127,12 +127,22 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     if let Err(e) = history::check_divergence_marker(path) {
         report.error(&e);
     }
-    if let Some(halted) = quorumlite_sqlite::halted_in(path, applied.index()) {
-        report.add(Severity::Note, "APPLY_HALTED", halted.error().message());
-    }
     add_identity(&mut report, &directory, identity, &applied);
     report.ok = report.findings.iter().all(|finding| finding.severity != Severity::Error);
     Ok(report)
+}
+
+/// The problems of the files in `catalog`. Each must have a state that it or the log knows.
+fn check_files(dir: &Path, catalog: &Catalog, log: &LogSummary) -> Vec<Error> {
+    let places = match Places::load(dir) {
+        Ok(places) => places,
+        Err(error) => return vec![error],
+    };
+    let kept = catalog.iter().filter(|(name, _)| !log.dropped.contains(name));
+    kept.filter_map(|(name, state)| {
+        check_file(&places, name, |sum| sum == state.checksum || log.checksums.contains(&sum)).err()
+    })
+    .collect()
 }
 
 fn add_log(report: &mut CheckReport, log: LogSummary) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::host;
-use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_transport::Security;
 pub use sharing::Ports;
@@ -84,12 +84,8 @@ pub struct Config {
     /// The ports of the previous owner, if this open is a takeover.
     #[doc(hidden)]
     pub takeover: Option<Ports>,
-    pub(crate) transaction_entries: Option<usize>,
-    pub(crate) runaway_after: Option<Duration>,
     #[doc(hidden)]
     pub pretended_feature_versions: Option<(u32, u32)>,
-    pub(crate) pretended_fingerprint: Option<String>,
-    pub(crate) pretended_engine: Option<u64>,
     pub(crate) pretended_clock_us: Option<i64>,
 }
 
@@ -202,9 +198,8 @@ impl Config {
         self
     }
 
-    /// How often this node, while it leads, starts a scrub: from one second to one day, which is the
-    /// default. Every replica then verifies its pages and compares its content with the others, in
-    /// the background. One that differs from the majority repairs itself.
+    /// How often this node scrubs its files: from one second to one day, which is the default. It then
+    /// verifies all pages in the background, and repairs damaged ones from another node.
     pub fn check_interval(mut self, interval: Duration) -> Self {
         self.check_interval = interval;
         self
@@ -364,9 +359,8 @@ impl Config {
         self
     }
 
-    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does. These settings
-    /// belong to the whole cluster, so opening needs a leader if they have to change. They survive
-    /// a load, and stay when the node is opened without this option.
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the statements of
+    /// this handle and of its HTTP server.
     pub fn rqlite_defaults(mut self, enabled: bool) -> Self {
         self.rqlite_defaults = enabled;
         self
@@ -386,9 +380,9 @@ impl Config {
         self
     }
 
-    /// An approximate limit in bytes for the database's used pages. Above it, writes that add data
-    /// fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By default
-    /// there is no limit.
+    /// The limit in bytes for the size of each database. Writes that would make one larger fail with
+    /// `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value applies. By
+    /// default there is no limit.
     pub fn max_database_bytes(mut self, bytes: u64) -> Self {
         self.max_database_bytes = Some(bytes);
         self
@@ -425,7 +419,7 @@ impl Config {
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         Config {
-            dir: if MemoryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
+            dir: if TemporaryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
             boot: None,
             import_file: None,
             inspected: None,
@@ -466,16 +460,12 @@ impl Config {
             client_only: false,
             through_socket: false,
             takeover: None,
-            transaction_entries: None,
-            runaway_after: None,
             pretended_feature_versions: None,
-            pretended_fingerprint: None,
-            pretended_engine: None,
             pretended_clock_us: None,
         }
     }
 
-    /// Moves the node to an in-memory directory. Its log is kept small, because it is never
+    /// Moves the node to a temporary folder. Its log is kept small, because it is never
     /// replayed.
     #[doc(hidden)]
     pub fn in_memory(mut self, dir: &Path) -> Self {

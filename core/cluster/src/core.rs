@@ -1,5 +1,10 @@
 //! [`ClusterCore`]: connects the components of a node, and orders their start and shutdown.
 
+use crate::maintenance::repair::Repair;
+use crate::routing::acknowledge::Acknowledger;
+use crate::writes::Writes;
+use quorumlite_sqlite::Pool;
+use quorumlite_vfs::Mount;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,31 +40,24 @@ use crate::http_options::HttpOptions;
 use crate::identity::load_identity;
 use crate::import_file::ImportFile;
 use crate::maintenance::backups::BackupService;
-use crate::maintenance::engine_switch::EngineSwitch;
-use crate::maintenance::load::Loader;
 use crate::maintenance::observer::Observer;
-use crate::maintenance::replica_check::ReplicaCheck;
 use crate::maintenance::status::Reporter;
-use crate::maintenance::void::ApplyRecovery;
 use crate::maintenance::webhooks::Webhooks;
 use crate::maintenance::{
-    backup_watch, backups, fenced_locks, observer, replica_check, shipper, slow_leader, status,
-    watchdog,
+    backup_watch, backups, fenced_locks, observer, shipper, slow_leader, status,
 };
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
-use crate::membership::{digests, feature_versions, removal, voter_manager};
+use crate::membership::{feature_versions, removal, voter_manager};
 use crate::outbox::Outbox;
 use crate::peers::Peers;
 use crate::proto::LeaderOptions;
 use crate::replica::Replica;
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
-use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
-use crate::routing::writes::Writes;
 
 /// Starts, owns and stops the components of one open data directory.
 ///
@@ -74,8 +72,6 @@ pub struct ClusterCore {
     pub databases: Arc<Databases>,
     pub membership: Arc<MembershipService>,
     pub upgrade: Arc<VersionUpgrade>,
-    pub loader: Arc<Loader>,
-    pub recovery: Arc<ApplyRecovery>,
     pub observer: Arc<Observer>,
     pub reporter: Arc<Reporter>,
     pub counters: Arc<Counters>,
@@ -88,7 +84,6 @@ pub struct ClusterCore {
     pub replica: Arc<Replica>,
     listen: Option<String>,
     http: HttpOptions,
-    rqlite_defaults: bool,
     is_takeover: bool,
     /// The backup from which the directory was restored when it was opened.
     pub restored: Option<Restored>,
@@ -121,6 +116,7 @@ impl ClusterCore {
         deadline: Instant,
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
+        quorumlite_sqlite::initialize()?;
         let (mut config, begun) = (config.clone(), env::now());
         config.inspected = ImportFile::inspect(config.import_file.clone(), &config.dir).await?;
         let config = &config;
@@ -167,7 +163,7 @@ impl ClusterCore {
         if let Some((store, _)) = &archive {
             begin_timeline(&directory, store).await?;
         }
-        let request_ids = RequestIds::new()?;
+        let (request_ids, pool) = (RequestIds::new()?, Pool::new(Mount::open(directory.path())?));
         let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let tls = Tls::from_config(&config.security()?)?;
         let local: Arc<dyn Local> = identity.clone();
@@ -185,9 +181,7 @@ impl ClusterCore {
         let options = Options {
             max_log_bytes: config.max_log_bytes,
             feature_versions: config.feature_versions(),
-            transaction_entries: config.transaction_entries,
             pretended_clock_us: config.pretended_clock_us,
-            pretended_engine: config.pretended_engine,
             is_dial_out: config.is_dial_out(),
         };
         let (rejoin, node_id) =
@@ -229,39 +223,45 @@ impl ClusterCore {
         // From here on only the identity holds the directory lock, so that shutdown releases it.
         drop(directory);
 
-        let replica = Replica::new(identity, client, consensus.clone(), server, address);
+        let replica = Replica::new(
+            identity,
+            client,
+            consensus.clone(),
+            server,
+            address,
+            config.max_database_bytes,
+        );
+        if config.takeover.is_none() {
+            // The last run may have had another history.
+            replica.session_index().store(0, Ordering::Release);
+        }
         let counters = Arc::<Counters>::default();
         let peers = Peers::new(&replica, http_url, LeaderOptions::of(config));
-        if !config.is_dial_out() {
-            digests::start(&peers);
-        }
         let router = Router::new(&replica, &peers);
-        let arbiter = LeaseArbiter::new(&replica, &peers);
         let read_lease = ReadLeaseKeeper::new(&replica);
-        let writes = Writes::new(&replica, &router, &arbiter, &read_lease, request_ids);
+        let reads = Reads::new(&replica, &router, &read_lease, pool);
+        let acknowledger =
+            Arc::new(Acknowledger { router: router.clone(), read_lease: read_lease.clone() });
+        let databases = Databases::new((&replica, &peers), &reads, &acknowledger, config);
+        let writes = Writes::new(&replica, &databases, &acknowledger, request_ids);
         let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
-        let reads = Reads::new(&replica, &router, &read_lease);
-        let databases = Databases::new((&replica, &peers), (&reads, &writes), config);
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
-        let loader = Loader::new(&replica, &peers, &router, &arbiter);
         let observer = Observer::new(&replica, &peers, events.clone(), counters.clone());
-        let recovery = ApplyRecovery::new(&replica, &peers, &router, &observer);
-        let check = ReplicaCheck::new(&replica, &observer);
+        let repair = Repair::new(&consensus, &observer);
         let backups = BackupService::new(&replica, &peers, events);
         let webhooks = Webhooks::new(&replica, &writes, &config.webhooks);
         let reporter = Reporter::new(
             &replica,
             &peers,
             &observer,
-            &check,
+            &repair,
             &backups,
-            &arbiter,
+            &writes,
             &webhooks,
             &databases,
             counters.clone(),
         );
-        let engine_switch = EngineSwitch::new(&peers, &arbiter, &check);
         let bootstrap = Arc::new(Bootstrap {
             consensus: consensus.clone(),
             peers: peers.clone(),
@@ -282,11 +282,10 @@ impl ClusterCore {
             writes: writes.clone(),
             reads: reads.clone(),
             read_lease: read_lease.clone(),
-            arbiter,
+            acknowledger,
             membership: membership.clone(),
             backups: backups.clone(),
-            loader: loader.clone(),
-            recovery: recovery.clone(),
+
             replica: replica.clone(),
         });
         dispatcher.connect(Arc::downgrade(&services));
@@ -300,8 +299,6 @@ impl ClusterCore {
             databases,
             membership,
             upgrade,
-            loader,
-            recovery,
             observer,
             reporter,
             counters,
@@ -312,7 +309,6 @@ impl ClusterCore {
             replica,
             listen: config.listen.clone(),
             http: config.http.clone(),
-            rqlite_defaults: config.rqlite_defaults,
             is_takeover: config.takeover.is_some(),
             restored,
             client_tasks: TaskTracker::new(),
@@ -325,15 +321,8 @@ impl ClusterCore {
             lifecycle: tokio::sync::Mutex::default(),
         });
 
-        // Start before catching up: a runaway command may be what blocks the replay.
-        tracing::info_span!("cluster", node = core.replica.node_id())
-            .in_scope(|| watchdog::start(&core.recovery, config.runaway_after));
         tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
-            crate::maintenance::space::start(
-                &core.recovery,
-                config.max_database_bytes,
-                core.stop_clients.clone(),
-            )
+            crate::maintenance::space::start(&core.observer, core.stop_clients.clone())
         });
         let (tasks, stop) = (&core.client_tasks, &core.stop_clients);
         let enter = async {
@@ -349,7 +338,7 @@ impl ClusterCore {
                 .await;
             }
             // Catching up may need pages from another member.
-            replica_check::start(&check, config.check_interval, tasks, stop);
+            repair.start(tasks, stop);
             source.start(tasks, stop);
             core.bootstrap.enter_cluster(&entering, deadline).await
         };
@@ -364,9 +353,6 @@ impl ClusterCore {
                 rejoin.finish(&core.consensus).await;
                 core.replica.identity.set_address(core.replica.address.clone());
                 core.upgrade.publish_feature_version();
-                if !config.is_dial_out() {
-                    engine_switch.start(&core.client_tasks, &core.stop_clients, deadline).await;
-                }
                 if config.announce {
                     core.announce().await;
                 }
@@ -476,6 +462,9 @@ impl ClusterCore {
         self.stop_servers.cancel();
         self.server_tasks.close();
         self.server_tasks.wait().await;
+        self.reads.forwarded_reads.close();
+        self.reads.pool.close();
+        self.writes.executor.stop().await;
         self.databases.stop().await;
         let _no_lease = self.read_lease.give_up().await;
         self.replica.read_lease().clear();
@@ -489,7 +478,7 @@ impl ClusterCore {
         self.backups.stop().await;
         tokio::join!(self.consensus.leadership.step_down(), self.client_tasks.wait());
         self.reporter.record_end().await;
-        self.reads.forwarded_reads.close();
+
         if let Some(server) = &self.replica.server {
             server.shutdown().await;
         }
@@ -507,8 +496,7 @@ impl ClusterCore {
         let same_node = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id());
         let same_options = config.listen == self.listen
             && (!config.is_dial_out() || self.replica.is_dial_out())
-            && (config.http.address.is_none() || config.http == self.http)
-            && (!config.rqlite_defaults || self.rqlite_defaults);
+            && (config.http.address.is_none() || config.http == self.http);
         // Options that worked while this process was a client must keep working.
         if same_node && (same_options || self.is_takeover || config.takeover.is_some()) {
             return Ok(());
@@ -516,8 +504,8 @@ impl ClusterCore {
         Err(Error::config(
             "CONFIG_IN_USE",
             format!(
-                "{} is already open in this process with a different node_id, listen, \
-                 rqlite_defaults or HTTP option; close it first, or open it with the same options",
+                "{} is already open in this process with a different node_id, listen or \
+                 HTTP option; close it first, or open it with the same options",
                 config.dir().display()
             ),
         ))

@@ -11,8 +11,8 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::host::fork::{CloseOnFork, OpenDirectory};
-use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_base::host::{ballast, disk, files, fork, private, system};
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
+use quorumlite_base::host::{ballast, disk, fork, private, system};
 use quorumlite_transport::ClusterId;
 pub use quorumlite_transport::hex;
 
@@ -29,7 +29,9 @@ pub(crate) const REJOIN_MARKER: &str = "quorumlite.rejoining";
 pub(crate) const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
 
 const IDENTITY_FILE: &str = "node";
-const FORMAT: &str = "quorumlite 1";
+const FORMAT: &str = "quorumlite 2";
+/// That of Quorumlite 0.2, and its database.
+const OLD_FORMAT: (&str, &str) = ("quorumlite 1\n", "state/quorumlite.replica");
 
 /// Whether `path` is the data directory of a node, open or not.
 pub fn is_data_directory(path: &Path) -> bool {
@@ -38,20 +40,15 @@ pub fn is_data_directory(path: &Path) -> bool {
 
 /// A locked data directory. Its path is resolved once, so later changes to the working directory or
 /// to symbolic links have no effect.
-pub enum DataDirectory {
-    Disk(Locked),
-    /// Private to one node, so it needs no lock.
-    Memory(Arc<MemoryFolder>),
-}
-
-/// A directory on a disk that this process owns.
-pub struct Locked {
+pub struct DataDirectory {
     folder: Folder,
     lock: CloseOnFork<File>,
     _open: OpenDirectory,
+    /// Keeps the folder of an in-memory node until its files are closed.
+    temporary: Option<Arc<TemporaryFolder>>,
 }
 
-impl Drop for Locked {
+impl Drop for DataDirectory {
     fn drop(&mut self) {
         // A child that was forked meanwhile holds a copy of the files: closing ours alone would
         // leave the directory locked until the child ends.
@@ -117,11 +114,27 @@ impl DataDirectory {
         Self::try_lock(path, false)?.ok_or_else(|| LockFile::of(path).in_use())
     }
 
+    /// Refuses a directory of Quorumlite 0.2. Call it before anything is written there.
+    ///
+    /// # Errors
+    /// `FORMAT_TOO_OLD`.
+    pub fn check_format(path: &Path) -> Result<()> {
+        let identity = fs::read_to_string(path.join(IDENTITY_FILE)).unwrap_or_default();
+        if !identity.starts_with(OLD_FORMAT.0) && !path.join(OLD_FORMAT.1).exists() {
+            return Ok(());
+        }
+        let message = format!(
+            "{} was written by Quorumlite 0.2, whose directories this version cannot open; nothing was \
+             changed. Write a plain backup with 0.2 (`quorumlite backup DIR FILE`), and load it into \
+             a new directory, or pass it as boot",
+            path.display()
+        );
+        Err(Error::config("FORMAT_TOO_OLD", message))
+    }
+
     /// Locks an existing directory, or returns `None` if it is locked already.
     pub fn try_lock(path: &Path, accepts_clients: bool) -> Result<Option<DataDirectory>> {
-        if let Some(folder) = MemoryFolder::containing(path) {
-            return Ok(Some(DataDirectory::Memory(folder)));
-        }
+        Self::check_format(path)?;
         let failed = |e| directory_error(path, e);
         let folder = Folder::open(path).map_err(failed)?;
         fork::check_may_own(folder.id())?;
@@ -136,37 +149,26 @@ impl DataDirectory {
         ballast::release_if_full(folder.path());
         LockFile::write(&mut lock, accepts_clients).map_err(failed)?;
         let open = OpenDirectory::new(folder.id());
-        Ok(Some(DataDirectory::Disk(Locked { folder, lock, _open: open })))
+        let temporary = TemporaryFolder::at(folder.path());
+        Ok(Some(DataDirectory { folder, lock, _open: open, temporary }))
     }
 
     /// The absolute path at the time of opening, without symbolic links.
     pub fn path(&self) -> &Path {
-        match self {
-            DataDirectory::Disk(locked) => locked.folder.path(),
-            DataDirectory::Memory(folder) => folder.path(),
-        }
+        self.folder.path()
     }
 
     /// Whether the directory is still at that path.
     pub fn is_in_place(&self) -> bool {
-        match self {
-            DataDirectory::Disk(locked) => locked.folder.check().is_ok(),
-            DataDirectory::Memory(_) => true,
-        }
+        self.folder.check().is_ok()
     }
 
     /// The node's identity, if the directory has one.
     pub(crate) fn identity(&self) -> Result<Option<StoredIdentity>> {
         let file = self.path().join(IDENTITY_FILE);
         let mut text = String::new();
-        let read = match self {
-            DataDirectory::Disk(Locked { folder, .. }) => {
-                folder.open_file(IDENTITY_FILE).and_then(|mut f| f.read_to_string(&mut text))
-            }
-            DataDirectory::Memory(_) => {
-                files::File::open(&file).and_then(|mut f| f.read_to_string(&mut text))
-            }
-        };
+        let read =
+            self.folder.open_file(IDENTITY_FILE).and_then(|mut f| f.read_to_string(&mut text));
         match read {
             Ok(_) => {}
             Err(e) if e.kind() == IoKind::NotFound => return Ok(None),
@@ -238,20 +240,15 @@ impl DataDirectory {
     /// Replaces the file `name` atomically.
     pub(crate) fn save_file(&self, name: &str, text: &str, durably: bool) -> Result<()> {
         let new = format!("{name}.new");
-        let write = || match self {
-            DataDirectory::Disk(Locked { folder, .. }) => {
-                let mut file = folder.create_file(&new)?;
-                file.write_all(text.as_bytes())?;
-                if !durably {
-                    return folder.rename(&new, name);
-                }
-                file.sync_all()?;
-                folder.rename(&new, name)?;
-                folder.sync()
+        let write = || {
+            let mut file = self.folder.create_file(&new)?;
+            file.write_all(text.as_bytes())?;
+            if !durably || self.temporary.is_some() {
+                return self.folder.rename(&new, name);
             }
-            DataDirectory::Memory(folder) => {
-                folder.create(&folder.path().join(name)).write_at(text.as_bytes(), 0)
-            }
+            file.sync_all()?;
+            self.folder.rename(&new, name)?;
+            self.folder.sync()
         };
         write().map_err(|e| directory_error(self.path(), e))
     }

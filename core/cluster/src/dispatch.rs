@@ -1,12 +1,13 @@
 //! [`Dispatcher`]: passes each RPC from another node to the component that handles it.
 
+use crate::routing::acknowledge::Acknowledger;
+use crate::writes::Writes;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::token::Device;
-use quorumlite_sqlite::Hold;
 use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compatible};
 
 use crate::consensus::{Consensus, codec};
@@ -14,8 +15,6 @@ use crate::databases::Databases;
 use crate::devices::DeviceAccess;
 use crate::dial_out::source::Source;
 use crate::maintenance::backups::BackupService;
-use crate::maintenance::load::Loader;
-use crate::maintenance::void::ApplyRecovery;
 use crate::membership::service::MembershipService;
 use crate::peers::Peers;
 use crate::proto;
@@ -24,10 +23,8 @@ use crate::replica::Replica;
 use crate::routing::deadline::{deadline, within};
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
-use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
-use crate::routing::writes::Writes;
 
 /// Hands requests to the node, once it has started.
 #[derive(Default)]
@@ -83,7 +80,6 @@ impl Handler for Dispatcher {
             && let Some(address) = &peer.address
         {
             services.replica.client.reset_backoff(address);
-            services.peers.note_engine(peer.build.engine);
             services.peers.note_connection(&peer.node_id);
         }
     }
@@ -92,7 +88,6 @@ impl Handler for Dispatcher {
         if let Some(services) = self.services.get().and_then(Weak::upgrade)
             && peer.lane != Lane::Replica
         {
-            services.arbiter.disconnected(&peer.node_id);
             if peer.lane == Lane::Control {
                 services.databases.lease_table.disconnected(&peer.node_id);
             }
@@ -103,7 +98,6 @@ impl Handler for Dispatcher {
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
         method == Method::Query as u32
-            || method == Method::RenewLease as u32
             || method == Method::RequestPages as u32
             || method == Method::Follow as u32
     }
@@ -129,7 +123,11 @@ async fn answer(
     match method {
         Method::Append => services.consensus.service.append(body).await,
         Method::Execute => Box::pin(services.writes.handle_execute(body)).await,
-        Method::ExecuteGroup => Box::pin(services.writes.handle_group(body)).await,
+        Method::Command => {
+            let request = codec::decode(body, "a command")?;
+            let results = Box::pin(services.databases.decider.handle_command(request)).await?;
+            Ok(codec::encode(&codec::results_to_proto(&results)))
+        }
         Method::CommitPages => {
             let request = codec::decode(body, "a commit")?;
             Ok(codec::encode(&Box::pin(services.databases.decider.handle(request)).await?))
@@ -182,7 +180,7 @@ async fn answer_replica(
             Ok(answer)
         }
         Method::ReadIndex => Box::pin(services.reads.relay_read_index(body)).await,
-        Method::Acknowledge => Box::pin(services.writes.relay_acknowledge(body)).await,
+        Method::Acknowledge => Box::pin(services.acknowledger.relay(body)).await,
         _ if !is_relayed(method) => Err(Error::new(
             ErrorKind::Forbidden,
             "FORBIDDEN_PROTOCOL",
@@ -197,10 +195,10 @@ async fn answer_replica(
 
 fn is_relayed(method: Method) -> bool {
     use Method::*;
-    matches!(method, Execute | ExecuteGroup | RenewLease | ReleaseLease | Load)
+    matches!(method, Execute | Command | CommitPages | LeaseDatabases)
         || matches!(method, Query | CancelQuery | LogBarrier | ListMembers)
         || matches!(method, Promote | Demote | RemoveMember | KeepVoters | TransferLeadership)
-        || matches!(method, ResetClock | VoidCommand | CommitPages | LeaseDatabases)
+        || matches!(method, ResetClock)
 }
 
 /// The components that answer requests from other nodes.
@@ -210,7 +208,7 @@ pub(crate) struct Services {
     pub writes: Arc<Writes>,
     pub reads: Arc<Reads>,
     pub read_lease: Arc<ReadLeaseKeeper>,
-    pub arbiter: Arc<LeaseArbiter>,
+    pub acknowledger: Arc<Acknowledger>,
     pub databases: Arc<Databases>,
     pub devices: Arc<DeviceAccess>,
     pub failover: Arc<Failover>,
@@ -218,8 +216,6 @@ pub(crate) struct Services {
     pub source: Arc<Source>,
     pub membership: Arc<MembershipService>,
     pub backups: Arc<BackupService>,
-    pub loader: Arc<Loader>,
-    pub recovery: Arc<ApplyRecovery>,
     pub replica: Arc<Replica>,
 }
 
@@ -234,7 +230,7 @@ impl Services {
             Method::Acknowledge => {
                 let request: proto::AcknowledgeRequest = codec::decode(body, "a write")?;
                 let deadline = deadline(request.timeout_ms);
-                let index = self.writes.handle_acknowledge(request, deadline).await?;
+                let index = self.acknowledger.handle(request, deadline).await?;
                 Ok(codec::encode(&proto::BarrierResponse { index }))
             }
             Method::LeaseDatabases => {
@@ -242,22 +238,9 @@ impl Services {
                 Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
             }
             Method::FetchDatabase => self.databases.serve_pages(body).await,
-            Method::RenewLease => {
-                Ok(codec::encode(&self.arbiter.renew(codec::decode(body, "a lease")?).await?))
-            }
-            // After a timeout, the sender continues optimistically.
-            Method::ReserveWrites => Err(Error::new(ErrorKind::Timeout, "TIMEOUT", "not reserved")),
-            Method::ReleaseLease => {
-                self.arbiter.release(codec::decode::<proto::Lease>(body, "a lease")?.id);
-                Ok(Bytes::new())
-            }
-            Method::AnnounceHolder => Ok(codec::encode(
-                &self.arbiter.queue.announced(codec::decode(body, "a lock holder")?),
-            )),
             Method::LogBarrier => {
                 let request: proto::BarrierRequest = codec::decode(body, "a read")?;
-                let index =
-                    within(request.timeout_ms, self.consensus.control.log_barrier()).await?;
+                let index = within(request.timeout_ms, self.consensus.log_barrier()).await?;
                 Ok(codec::encode(&proto::BarrierResponse { index }))
             }
             Method::Join => {
@@ -297,37 +280,11 @@ impl Services {
                 let transfer = self.membership.handle_transfer(&request.node_id);
                 member_response(within(request.timeout_ms, transfer).await?)
             }
-            Method::Digests => self.peers.handle_digests(body).await,
             Method::Ping => self.peers.handle_ping(body, self.backups.own_report()),
-            Method::ReplicaHash => {
-                let request: proto::HashRequest = codec::decode(body, "a hash request")?;
-                let hashes = self.consensus.apply.hashes();
-                Ok(codec::encode(&hashes.response(self.consensus.database(), request.index)))
-            }
             Method::RequestPages => self.consensus.donate_pages(body).await,
             Method::ResetClock => {
                 let request: proto::BarrierRequest = codec::decode(body, "a clock reset")?;
-                member_response(
-                    within(request.timeout_ms, self.consensus.control.reset_clock()).await?,
-                )
-            }
-            Method::VoidCommand => {
-                let request: proto::VoidRequest =
-                    codec::decode(body, "a request to void a command")?;
-                let change = self.recovery.handle_void(request.index, request.force);
-                member_response(within(request.timeout_ms, change).await?)
-            }
-            Method::Load => {
-                let request: proto::LoadRequest = codec::decode(body, "a step of a load")?;
-                let step = request.step.ok_or_else(|| codec::malformed("a step of a load"))?;
-                let step = codec::load_step_from_proto(step)?;
-                member_response(within(request.timeout_ms, self.loader.handle_load(&step)).await?)
-            }
-            Method::Hold => {
-                let asked: proto::HoldRequest = codec::decode(body, "a request to hold an entry")?;
-                let hold = Hold { index: asked.index, term: asked.term, after: asked.after };
-                let held = self.consensus.database().hold(hold);
-                Ok(codec::encode(&proto::HoldResponse { held }))
+                member_response(within(request.timeout_ms, self.consensus.reset_clock()).await?)
             }
             raft => self.consensus.service.handle(raft, body).await,
         }

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::{disk, files};
+use quorumlite_base::host::disk;
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
-use quorumlite_sqlite::{Database, FeatureVersions, engine, platform_fingerprint};
+use quorumlite_system::{Database, FeatureVersions};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traffic};
 
 use crate::config::Config;
@@ -32,8 +32,6 @@ pub struct Identity {
     /// `None` in a client, and after shutdown, when another process may own the directory.
     directory: RwLock<Option<Arc<DataDirectory>>>,
     feature_versions: FeatureVersions,
-    fingerprint: String,
-    engine: u64,
     /// The feature version of its cluster, once that has one.
     feature_version: RwLock<Arc<AtomicU32>>,
     /// This node's address, once it is a member.
@@ -56,15 +54,13 @@ impl Identity {
     pub fn new(
         stored: StoredIdentity,
         directory: Option<Arc<DataDirectory>>,
-        (feature_versions, pretended): (FeatureVersions, Option<String>),
+        feature_versions: FeatureVersions,
         instance: Vec<u8>,
     ) -> Self {
         Identity {
             stored: RwLock::new(stored),
             directory: RwLock::new(directory),
             feature_versions,
-            fingerprint: pretended.unwrap_or_else(|| platform_fingerprint().to_owned()),
-            engine: engine().id,
             feature_version: RwLock::default(),
             address: RwLock::new(None),
             peers_digest: RwLock::new(None),
@@ -282,8 +278,6 @@ impl Local for Identity {
             feature_version: self.feature_version(),
             oldest_feature_version: self.feature_versions.oldest,
             newest_feature_version: self.feature_versions.newest,
-            fingerprint: self.fingerprint.clone(),
-            engine: self.engine,
         }
     }
 
@@ -308,7 +302,7 @@ impl Local for Identity {
     }
 
     fn stored_authorities(&self) -> Option<String> {
-        String::from_utf8(files::read(&self.path().ok()?.join(AUTHORITIES)).ok()?).ok()
+        String::from_utf8(std::fs::read(self.path().ok()?.join(AUTHORITIES)).ok()?).ok()
     }
 
     fn store_authorities(&self, text: &str) {
@@ -359,7 +353,7 @@ pub(crate) fn load_identity(
     let has_log = Log::exists(&directory.path().join("log"))?;
     let is_rejoining = directory.path().join(REJOIN_MARKER).exists();
     let stored = match (directory.identity()?, &config.node_id) {
-        (None, _) if has_log || Database::exists(directory.path()) => {
+        (None, _) if has_log || Database::path_in(directory.path()).exists() => {
             return Err(directory.lost_identity());
         }
         (Some(stored), _) if stored.booting => {
@@ -407,9 +401,8 @@ pub(crate) fn load_identity(
             stored
         }
     };
-    let build = (config.feature_versions(), config.pretended_fingerprint.clone());
-    let mut identity = Identity::new(stored, Some(directory.clone()), build, instance);
-    identity.engine = config.pretended_engine.unwrap_or(identity.engine);
+    let mut identity =
+        Identity::new(stored, Some(directory.clone()), config.feature_versions(), instance);
     identity.token = config.parsed_token()?;
     // The cluster would reject the writes that its outbox accepts meanwhile.
     if config.is_dial_out()

@@ -2,19 +2,16 @@
 //! cluster lacks.
 //!
 //! The import stores the file's content hash in the database, so every replica has it. A file is
-//! accepted if it is empty or has that hash. Hashing reads every row, so each directory records the
+//! accepted if it is empty or has that hash. Hashing reads every page, so each directory records the
 //! size and time of the file that it last accepted.
 //!
 //! A node with any other file does not open, and the leader checks this before it adds a member.
 
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
+use crate::plain_file::{content_hash, file_stamp};
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::files;
-use quorumlite_sqlite::file_hash;
 
 /// The file with the content hash and the [`file_stamp`] that were last accepted.
 pub(crate) const ACCEPTED: &str = "quorumlite.imported";
@@ -47,12 +44,12 @@ impl ImportFile {
             if !exists || stamp.is_empty() {
                 return Ok(None);
             }
-            let record = files::read(&record).unwrap_or_default();
+            let record = std::fs::read(&record).unwrap_or_default();
             let record = String::from_utf8_lossy(&record);
             let (accepted, accepted_stamp) = record.split_once('\n').unwrap_or_default();
             let hash = match stamp == accepted_stamp {
                 true => Some(accepted.to_owned()),
-                false => file_hash(&path).map_err(|e| unreadable(e.message()).with_source(e))?,
+                false => content_hash(&path).map_err(|e| unreadable(e.message()).with_source(e))?,
             };
             Ok(hash.map(|hash| ImportFile { is_accepted: hash == accepted, path, hash, stamp }))
         };
@@ -75,20 +72,6 @@ impl ImportFile {
         );
         Err(Error::config("CONFIG_IMPORT", message))
     }
-}
-
-/// The sizes and modification times of an SQLite file and its WAL. It is empty if both are missing
-/// or empty, because merely opening a database can create them.
-pub fn file_stamp(file: &Path) -> String {
-    let stamp = |suffix| {
-        // SQLite puts the WAL beside the target of a symbolic link.
-        let mut name = fs::canonicalize(file).ok()?.into_os_string();
-        name.push(suffix);
-        let found = fs::metadata(name).ok().filter(|found| found.len() > 0)?;
-        let time = found.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        Some(format!("{} {}\n", found.len(), time.unwrap_or_default().as_nanos()))
-    };
-    ["", "-wal"].into_iter().filter_map(stamp).collect()
 }
 
 pub(crate) fn differs(file: impl std::fmt::Display) -> Error {

@@ -1,8 +1,9 @@
 //! Consensus, membership and request routing for one node.
 //!
 //! From the bottom up: `consensus` runs Raft; `replica` and `peers` hold the state of the local
-//! node and of the other members; `routing` takes reads and writes to the leader; `membership`,
-//! `maintenance` and `bootstrap` build on these; `dispatch` answers other nodes. [`ClusterCore`]
+//! node and of the other members; `routing` takes requests to the leader; `databases` replicates
+//! commits as pages; `writes` runs SQL on the leader; `membership`, `maintenance`
+//! and `bootstrap` build on these; `dispatch` answers other nodes. [`ClusterCore`]
 //! connects them.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
@@ -36,6 +37,7 @@ mod maintenance;
 mod membership;
 mod outbox;
 mod peers;
+mod plain_file;
 mod problem;
 pub mod proto;
 pub mod random;
@@ -46,19 +48,21 @@ mod routing;
 mod supervisors;
 mod uplink;
 pub mod webhook;
+mod writes;
 
 pub use bootstrap::boot::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
-pub use databases::Databases;
+pub use databases::{Databases, transaction_receipt};
 pub use devices::{Tokens, scoped_id};
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
-pub use import_file::file_stamp;
 pub use lock_file::LockFile;
+pub use plain_file::file_stamp;
 pub use registry::{Registry, Slot};
-pub use routing::{
-    Caller, ExternalId, GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, RequestId, RequestIds,
-    WaitLimits, WriteGuard, check_size, group_from_proto, group_to_proto, log_index,
-};
+pub use routing::{Caller, ExternalId, RequestId, RequestIds, log_index};
 pub use supervisors::Activity;
+pub use writes::{
+    MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, Write, Writes,
+    check_size, group_from_proto, group_to_proto,
+};
 
 pub use self::core::ClusterCore;

@@ -1,7 +1,7 @@
 //! [`Peers`]: the reachability, progress and clock offset of the other members.
 //!
 //! They are polled every five seconds and whenever a connection closes. The offsets keep a leader
-//! with a fast clock from moving command time into the future.
+//! with a fast clock from moving log time into the future.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use quorumlite_base::role::Role;
 use quorumlite_base::status::VERSION;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{CallError, Lane, Local};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 
 use crate::consensus::{Consensus, MemberEntry, codec};
 use crate::problem::{Problem, Vitals};
@@ -37,8 +37,6 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone)]
 pub(crate) struct PeerHealth {
     pub applied_index: u64,
-    /// The result digest at that index; 0 if there is none or the member is quarantined.
-    pub digest: u64,
     /// Includes connection setup, if that was needed.
     pub round_trip: Duration,
     /// How many bytes a write may add there, if known.
@@ -64,10 +62,6 @@ pub struct Peers {
     consensus: Arc<Consensus>,
     pub(crate) replica: Arc<Replica>,
     opened: Instant,
-    /// Notified when a member lacks the active engine.
-    pub(crate) mixed_engines: Notify,
-    /// Limits the requests for digests that wait for an entry.
-    pub(crate) digest_polls: Semaphore,
     /// By member ID. `None` for a member that did not respond.
     health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
     /// The last known URL of each member's HTTP server, including this node's.
@@ -95,8 +89,6 @@ impl Peers {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
             opened: env::now(),
-            mixed_engines: Notify::new(),
-            digest_polls: Semaphore::new(64),
             health: Mutex::default(),
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
             applied_at_poll: AtomicU64::new(0),
@@ -172,7 +164,6 @@ impl Peers {
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
-            digest: if pong.damaged { 0 } else { pong.digest },
             round_trip,
             writable_bytes: pong.writable_bytes,
             clock_offset_us,
@@ -211,7 +202,6 @@ impl Peers {
     pub(crate) fn is_impaired(&self) -> bool {
         let database = self.consensus.database();
         self.replica.stopped().is_some()
-            || database.halted().is_some()
             || database.health().get().is_full()
             || database.health().check_sound().is_err()
             || self.consensus.store().full_folder().is_some()
@@ -310,7 +300,6 @@ impl Peers {
         let pong: proto::PingResponse =
             codec::decode(answer.map_err(CallError::into_error)?, "a ping response")?;
         self.consensus.membership.record_contact(node_id);
-        self.note_engine(pong.engine);
         self.replica.record_membership(&pong);
         let damaged = pong.damaged.then_some("until its damaged replica is repaired");
         let slow = Vitals::from_ping(&pong).has_slow_disk().then_some("while its disk is slow");
@@ -340,11 +329,9 @@ impl Peers {
         }
         let (membership, listed) =
             self.consensus.membership.is_committed_member(&request.node_id, &request.directory);
-        let applied = self.consensus.database().applied();
-        let (applied_index, engine) = (applied.index(), self.consensus.database().engine());
+        let applied_index = self.consensus.database().applied_index();
         let instance = self.replica.identity.instance();
         let clock_us = self.consensus.clock().now_us();
-        let halted_index = self.consensus.database().blocked_index().unwrap_or(0);
         let mut pong = self.supervisors.add_to(self.own_vitals().to_ping());
         // Such a node may be unable to release its supervisor's lock, so the leader must.
         if self.consensus.disk_hangs() {
@@ -352,11 +339,8 @@ impl Peers {
         }
         Ok(codec::encode(&proto::PingResponse {
             applied_index,
-            digest: applied.digest,
-            engine: engine.id,
-            engine_release: engine.release,
             instance,
-            halted_index,
+
             clock_us,
             membership: membership.map(|(term, index)| proto::LogId { term, index }),
             listed,
@@ -365,8 +349,8 @@ impl Peers {
             version: VERSION.to_owned(),
             writable_bytes: self.consensus.database().measure_disk().writable(),
             impaired: self.is_impaired(),
-            space_warning: self.consensus.database().space_warning().unwrap_or_default(),
-            free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
+            space_warning: self.replica.space_warning().unwrap_or_default(),
+            free_bytes: self.consensus.database().usage().disk.map_or(0, |disk| disk.free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             options: self.options(self.replica.node_id()),
             backups,

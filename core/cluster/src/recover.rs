@@ -7,7 +7,7 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 
 use crate::archive::TimelineFile;
 use crate::consensus::MemberInfo;
@@ -35,11 +35,12 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let directory = DataDirectory::open_existing(path)?;
     let path = directory.path();
     let Some(identity) = directory.identity()? else { return Err(nothing_to_recover(path)) };
+    quorumlite_sqlite::initialize()?;
     let (database, writer) = Database::open(path)?;
-    let (applied, owner) = (writer.applied(), writer.owner());
+    let (applied, owner) = (writer.applied().clone(), writer.owner());
     drop(writer);
     // The database must be durable before the log is purged.
-    database.barrier()?;
+    database.flush()?;
     database.close();
     let options = LogOptions { owner: identity.directory_id, ..Default::default() };
     let log = Log::open(&path.join("log"), options)?;
@@ -83,7 +84,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     };
     directory.save_identity(&begun)?;
     repair::become_only_member(&log, &applied, me, info)?;
-    database.health().lift_unless_repairable();
+
     log.close().map_err(|e| log.error().unwrap_or_else(|| Error::closed().with_source(e)))?;
     history::remove_divergence_marker(path)?;
     directory.save_identity(&StoredIdentity { recovering: false, ..begun })?;

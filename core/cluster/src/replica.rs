@@ -1,5 +1,7 @@
 //! [`Replica`]: whether the local node can serve requests, and waiting until it can.
 
+use crate::consensus::codec;
+use quorumlite_base::changes::Commit;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -31,9 +33,8 @@ pub struct Replica {
     /// The committed index that was not yet applied when `open` returned, or 0. All reads except
     /// those at `none` wait for it.
     pub replay_target: AtomicU64,
-    /// The index that `session` reads wait for: the highest that any handle has written or read.
-    /// Handles share it because connections to one SQLite file see each other's commits.
-    pub session_index: Arc<AtomicU64>,
+    /// The leader refuses commits that make a database larger.
+    pub(crate) max_database_bytes: Option<u64>,
     /// A random number that almost always distinguishes this run of the node from earlier ones.
     /// Never 0, which marks the locks of other processes.
     pub incarnation: u16,
@@ -51,6 +52,7 @@ impl Replica {
         consensus: Arc<Consensus>,
         server: Option<Server>,
         address: Option<String>,
+        max_database_bytes: Option<u64>,
     ) -> Arc<Self> {
         Arc::new(Self {
             incarnation: (env::random::u32().unwrap_or(0) as u16).max(1),
@@ -61,7 +63,7 @@ impl Replica {
             address,
             runtime: env::Spawner::current(),
             replay_target: AtomicU64::new(0),
-            session_index: Arc::default(),
+            max_database_bytes,
             removal: Mutex::default(),
             closed: AtomicBool::new(false),
             identity,
@@ -72,6 +74,41 @@ impl Replica {
     #[inline]
     pub fn read_lease(&self) -> &ReadLease {
         &self.consensus.store().memory().read_lease
+    }
+
+    /// The index that `session` reads wait for: the highest that any handle has written or read, in any
+    /// process. Handles share it because connections to one SQLite file see each other's commits.
+    #[inline]
+    pub fn session_index(&self) -> &AtomicU64 {
+        &self.consensus.store().memory().session_index
+    }
+
+    /// The unacknowledged commits of the feed `name` after the position `after`: as many as fit into
+    /// `max_bytes` as they are stored, but at least one if there is any. Blocks.
+    ///
+    /// # Errors
+    /// `CONFIG_FEED_UNKNOWN`, `CONFIG_FEED_LOST`; `REPLICA_DAMAGED`; disk errors.
+    pub fn feed_records(&self, name: &str, after: u64, max_bytes: usize) -> Result<Vec<Commit>> {
+        let records = self.consensus.database().feed_records(name, after, max_bytes)?;
+        let decode = |(commit, record): (Commit, Vec<u8>)| {
+            let changes =
+                codec::present(quorumlite_changes::decode(&record), "the record of a feed")?;
+            Ok(Commit { changes, ..commit })
+        };
+        records.into_iter().map(decode).collect()
+    }
+
+    /// What to tell the operator if the disk or `max_database_bytes` is nearly used up. Does no I/O.
+    pub(crate) fn space_warning(&self) -> Option<String> {
+        self.consensus.database().space_warning().or_else(|| {
+            let (max, catalog) = (self.max_database_bytes?, self.consensus.store().catalog());
+            let (name, _) =
+                catalog.iter().find(|(_, state)| state.shape().bytes() > max / 10 * 9)?;
+            Some(format!(
+                "the database {name:?} is close to max_database_bytes: delete data and run \
+                 VACUUM, or raise the limit"
+            ))
+        })
     }
 
     /// Marks the node as closed. Returns false if it was closed already.
@@ -213,67 +250,40 @@ impl Replica {
         }
     }
 
-    /// Like [`Replica::wait_applied`], during startup. Also succeeds on a halted node, which can
-    /// still serve reads, and on a quarantined one.
+    /// Like [`Replica::wait_applied`], during startup. A node that has paused for disk space or for a
+    /// repair opens too, and its reads wait.
     pub(crate) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
-        let mut health = self.consensus.database().health().watch();
-        tokio::select! {
-            biased;
-            result = self.wait_replayed(index, deadline) => return result,
-            () = async { _ = health.wait_for(|now| now.full_at.is_some()).await } => {}
-        }
-        // The node opens on a full disk, but reads must not miss what a power cut has undone.
-        let undone = index.min(self.consensus.database().watchdog().assumed_applied());
-        self.replay_target.store(undone, Ordering::Release);
-        self.session_index.fetch_max(undone, Ordering::AcqRel);
-        Ok(())
-    }
-
-    async fn wait_replayed(&self, index: u64, deadline: Instant) -> Result<()> {
-        if *self.consensus.apply.applied().borrow() < index
-            && let Err(e) = self.check_halted_before(index + 1)
-        {
-            tracing::error!(error = %e, "opened without applying a command");
+        let mut condition = self.consensus.database().health().watch();
+        let reached = tokio::select! {
+        biased;
+        reached = self.reach_index(index, deadline) => reached,
+        true = async { condition.wait_for(|now| now.is_paused()).await.is_ok() } => {
+            self.delay_reads_until(index);
             return Ok(());
         }
-        let before = self.consensus.database().applied_index();
-        let mut condition = self.consensus.database().health().watch();
-        let quarantined = async { condition.wait_for(|c| c.damage.is_some()).await.is_ok() };
-        let reached = tokio::select! {
-            biased;
-            reached = self.reach_index(index, deadline) => reached,
-            true = quarantined => {
-                self.delay_reads_until(index);
-                return Ok(());
-            }
         };
         match reached {
-            Err(e) if e.kind() == ErrorKind::Timeout => self.open_while_replaying(before, index, e),
+            Err(e) if e.kind() == ErrorKind::Timeout => self.open_while_replaying(index, e),
             result => result,
         }
     }
 
-    /// Lets the node open although one transaction used up the whole deadline, so that nothing was
-    /// applied after `before`. Failing would rerun the transaction at every start, and only open
-    /// nodes can void a runaway command. Reads wait until `index` is applied.
+    /// Lets the node open although its replay has used up the deadline. Reads wait until `index` is applied.
     ///
     /// # Errors
-    /// `error`, if no such transaction is running.
-    pub(crate) fn open_while_replaying(&self, before: u64, index: u64, error: Error) -> Result<()> {
-        let database = self.consensus.database();
-        let is_busy = database.applied_index() == before && self.consensus.apply.is_applying();
-        // A foreign replica may need members that have not restarted yet.
-        if !is_busy && !database.awaits_digest() {
+    /// `error`, if nothing is being applied.
+    pub(crate) fn open_while_replaying(&self, index: u64, error: Error) -> Result<()> {
+        if !self.consensus.apply.is_applying() {
             return Err(error);
         }
-        tracing::error!(after = before, "opened while a long transaction is being applied");
+        tracing::warn!(index, "opened while the log is still being applied");
         self.delay_reads_until(index);
         Ok(())
     }
 
     fn delay_reads_until(&self, index: u64) {
         self.replay_target.store(index, Ordering::Release);
-        self.session_index.fetch_max(index, Ordering::AcqRel);
+        self.session_index().fetch_max(index, Ordering::AcqRel);
     }
 
     /// Whether this node is still replaying the entries that it had when it opened.
@@ -281,13 +291,12 @@ impl Replica {
         self.consensus.database().applied_index() < self.replay_target.load(Ordering::Acquire)
     }
 
-    /// Waits until this node's database has applied `index`.
+    /// Waits until this node's files and its system database have the log up to `index`.
     pub async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<()> {
-        if *self.consensus.apply.applied().borrow() < index {
-            self.check_halted_before(index.saturating_add(1))?;
-            if let Some(e) = self.removed() {
-                return Err(e);
-            }
+        if *self.consensus.apply.applied().borrow() < index
+            && let Some(e) = self.removed()
+        {
+            return Err(e);
         }
         self.reach_index(index, deadline).await
     }
@@ -308,13 +317,6 @@ impl Replica {
                 Err(e) if e.kind() == ErrorKind::Timeout && is_applying() => {}
                 result => return result,
             }
-        }
-    }
-
-    pub(crate) fn check_halted_before(&self, index: u64) -> Result<()> {
-        match self.consensus.database().halted() {
-            Some(halted) if halted.index < index => Err(halted.error()),
-            _ => Ok(()),
         }
     }
 

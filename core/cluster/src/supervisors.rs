@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::Fence;
+use quorumlite_system::Fence;
 
 use crate::proto;
 

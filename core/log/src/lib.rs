@@ -25,7 +25,7 @@
 
 mod cache;
 mod format;
-mod in_memory;
+
 mod index;
 mod preallocation;
 mod read_only;
@@ -49,7 +49,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cache::Cache;
-use in_memory::InMemory;
+
 use quorumlite_base::env;
 use quorumlite_base::env::threads;
 use quorumlite_base::error::{Error, ErrorKind};
@@ -142,9 +142,6 @@ impl Log {
     /// `CORRUPTION_LOG` if a record that had been synced is damaged or missing; `LOG_VERSION` if a
     /// newer version wrote it; `STORAGE_FAILED` if the disk fails.
     pub fn open(dir: &Path, options: LogOptions) -> quorumlite_base::error::Result<Log> {
-        if let Some(storage) = InMemory::at(dir) {
-            return Log::open_on(Arc::new(storage), options);
-        }
         let storage = Directory::open(dir).map_err(|error| storage_failed(dir, &error))?;
         Log::open_on(Arc::new(storage), options)
     }

@@ -1,6 +1,7 @@
 //! The storage interface. All of the log's I/O goes through it, so tests can inject lost writes,
 //! torn writes and errors.
 
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -62,18 +63,23 @@ pub(super) trait SegmentFile: Send + Sync {
 /// A real directory.
 pub(super) struct Directory {
     folder: Folder,
+    /// Nothing in it is synced.
+    is_temporary: bool,
 }
 
 impl Directory {
     /// Opens the directory `path`, creating it if needed.
     pub(super) fn open(path: &Path) -> io::Result<Directory> {
+        let is_temporary = TemporaryFolder::contains(path);
         if !path.is_dir() {
             private::create_dir_all(path)?;
-            if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+            if let Some(parent) =
+                path.parent().filter(|it| !it.as_os_str().is_empty() && !is_temporary)
+            {
                 Folder::open(parent)?.sync()?;
             }
         }
-        Ok(Directory { folder: Folder::open(path)? })
+        Ok(Directory { folder: Folder::open(path)?, is_temporary })
     }
 }
 
@@ -86,6 +92,10 @@ impl Storage for Directory {
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn SegmentFile>> {
         let file = self.folder.create_file(name)?;
+        if self.is_temporary {
+            file.set_len(len)?;
+            return Ok(Arc::new(DiskFile::new(file, false)?));
+        }
         // Write real zeros: with holes or unwritten extents, each later sync would wait for a file
         // system metadata update.
         let zeros = vec![0; len.min(ZEROS) as usize];
@@ -97,11 +107,11 @@ impl Storage for Directory {
             filling.yield_cpu();
         }
         PacedWriteBack::begin().send_range(&file, len)?;
-        Ok(Arc::new(DiskFile::new(file)?))
+        Ok(Arc::new(DiskFile::new(file, true)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>> {
-        Ok(Arc::new(DiskFile::new(self.folder.open_file(name)?)?))
+        Ok(Arc::new(DiskFile::new(self.folder.open_file(name)?, !self.is_temporary)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -113,7 +123,11 @@ impl Storage for Directory {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if InjectedBug::SkipDirectorySync.is_active() { Ok(()) } else { self.folder.sync() }
+        if self.is_temporary || InjectedBug::SkipDirectorySync.is_active() {
+            Ok(())
+        } else {
+            self.folder.sync()
+        }
     }
 
     fn check(&self, name: &str, file: &dyn SegmentFile) -> io::Result<()> {
@@ -129,11 +143,12 @@ impl Storage for Directory {
 struct DiskFile {
     file: CloseOnFork<File>,
     id: FileId,
+    syncs: bool,
 }
 
 impl DiskFile {
-    fn new(file: CloseOnFork<File>) -> io::Result<DiskFile> {
-        Ok(DiskFile { id: FileId::of(&file)?, file })
+    fn new(file: CloseOnFork<File>, syncs: bool) -> io::Result<DiskFile> {
+        Ok(DiskFile { id: FileId::of(&file)?, file, syncs })
     }
 
     fn check(&self) -> io::Result<()> {
@@ -161,7 +176,7 @@ impl SegmentFile for DiskFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let synced = self.file.sync_data();
+        let synced = if self.syncs { self.file.sync_data() } else { Ok(()) };
         // It may have been closed in the meantime.
         self.check()?;
         synced

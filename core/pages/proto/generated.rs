@@ -106,17 +106,17 @@ pub struct BackupPart {
     pub changes: ::prost::alloc::vec::Vec<Change>,
 }
 /// Each request but `unlock` gets one `Reply`, before the next is read.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Request {
     /// The longest wait for other nodes, in milliseconds.
     #[prost(uint64, tag = "1")]
     pub timeout_ms: u64,
-    #[prost(oneof = "request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub call: ::core::option::Option<request::Call>,
 }
 /// Nested message and enum types in `Request`.
 pub mod request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Call {
         /// Chooses the database, makes its file readable, and releases the write lock.
         #[prost(message, tag = "2")]
@@ -142,6 +142,15 @@ pub mod request {
         Close(super::Empty),
         #[prost(message, tag = "10")]
         Supervise(super::Supervise),
+        /// Fails unless the condition holds now. The leader checks it again at the commit.
+        #[prost(message, tag = "11")]
+        Check(super::Condition),
+        /// Asks whether another writer, on any node, waits for the write lock that this connection holds.
+        #[prost(message, tag = "12")]
+        IsLockWanted(super::Empty),
+        /// Waits until the files have the log up to this index.
+        #[prost(uint64, tag = "13")]
+        Reach(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -166,13 +175,32 @@ pub struct Lock {
     #[prost(uint64, tag = "2")]
     pub wait_us: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Commit {
+    /// It has no `state` if the commit changes no page.
     #[prost(message, optional, tag = "1")]
     pub change: ::core::option::Option<Change>,
     /// The next holder of the write lock must wait for the outcome.
     #[prost(bool, tag = "2")]
     pub keeps_lock: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub conditions: ::prost::alloc::vec::Vec<Condition>,
+    /// What the log must remember about the requests that the commit answers. It is opaque here.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub receipts: ::prost::bytes::Bytes,
+}
+/// What must hold for a commit to take effect.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Condition {
+    /// The name of a lock that must still have `token`, or of a feed whose consumer must.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// A fencing token.
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+    /// For a feed: the commit acknowledges this position, which nobody must have done before.
+    #[prost(uint64, optional, tag = "3")]
+    pub position: ::core::option::Option<u64>,
 }
 /// Looks for new, replaced and deleted files, and says whether the application runs here from now
 /// until the connection ends.
@@ -196,6 +224,11 @@ pub struct Reply {
     /// It is missing if the lock is busy.
     #[prost(message, optional, tag = "3")]
     pub grant: ::core::option::Option<Grant>,
+    /// The log index of a commit.
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+    #[prost(bool, tag = "5")]
+    pub is_lock_wanted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Failure {
@@ -207,6 +240,13 @@ pub struct Failure {
     pub message: ::prost::alloc::string::String,
     #[prost(bool, tag = "4")]
     pub may_be_applied: bool,
+    #[prost(bool, tag = "5")]
+    pub is_retryable: bool,
+    /// The log index from which the cause is visible.
+    #[prost(uint64, optional, tag = "6")]
+    pub index: ::core::option::Option<u64>,
+    #[prost(sint32, optional, tag = "7")]
+    pub sqlite_code: ::core::option::Option<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {

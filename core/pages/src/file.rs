@@ -3,6 +3,7 @@
 //! The locks belong to the open file, not to the process as POSIX locks do. They therefore also hold
 //! between threads, and against another copy of SQLite in this process.
 
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -98,6 +99,9 @@ impl File {
     }
 
     pub(crate) fn sync(&self) -> Result<()> {
+        if TemporaryFolder::contains(&self.path) {
+            return Ok(());
+        }
         self.inner.sync_data().map_err(at(&self.path))
     }
 

@@ -1,5 +1,6 @@
 //! The four files of a database: [`Paths`] names them, and [`Files`] has them open.
 
+use quorumlite_base::host::files::sync_foreign_dir;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -33,7 +34,7 @@ impl Paths {
     pub(crate) fn sync_folders(&self) -> Result<()> {
         let mut folders = vec![self.database.parent(), self.checksums.parent()];
         folders.dedup();
-        let sync = |folder: &Path| system::sync_foreign_dir(folder).map_err(at(folder));
+        let sync = |folder: &Path| sync_foreign_dir(folder).map_err(at(folder));
         folders.into_iter().flatten().try_for_each(sync)
     }
 }

@@ -60,7 +60,7 @@ pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use files::Paths;
 pub use page::{EmptyDatabase, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal};
-pub use places::{FOLDER, Places, resolve};
+pub use places::{FOLDER, MAIN, Places, check_name, resolve};
 pub use reader::Reader;
 pub use shared_memory::{Shared, SharedMemory};
 pub use wal_index::empty_index_header;

@@ -3,6 +3,9 @@
 //! A database's **name** is its path relative to the **root**: the first place if that is a folder,
 //! and otherwise the folder that contains it. Machines can therefore keep the root anywhere. A name
 //! that belongs to no place is never used as a path: that database is kept in the data directory.
+//!
+//! The database [`MAIN`] is the first place if that is a single file, and otherwise `main.db` in the
+//! data directory.
 
 use std::fs;
 use std::io::{self, Write};
@@ -11,7 +14,7 @@ use std::path::{Component, Path, PathBuf};
 use glob::{MatchOptions, Pattern};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::memory_folder::MemoryFolder;
+
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::{absolute, system};
 use sha2::{Digest, Sha256};
@@ -19,7 +22,13 @@ use sha2::{Digest, Sha256};
 use crate::file::at;
 use crate::files::{Paths, with_suffix};
 
-/// Has the root, relative to the data directory, and then one pattern on each line.
+/// The name of the node's own database.
+pub const MAIN: &str = "main";
+/// The name of a file that is called like [`MAIN`] in the root, but is another database.
+const NOT_MAIN: &str = "./main";
+const MAIN_FILE: &str = "main.db";
+/// Has the root, relative to the data directory; the file of [`MAIN`] in the root, or an empty line; and
+/// then one pattern on each line.
 const FILE: &str = "quorumlite.places";
 /// The folder of the data directory with the checksums, and the databases that have no place.
 pub const FOLDER: &str = "databases";
@@ -40,6 +49,8 @@ const MATCHING: MatchOptions = MatchOptions {
 pub struct Places {
     dir: PathBuf,
     root: PathBuf,
+    /// The file of [`MAIN`] in the root, if it has a place.
+    main: Option<String>,
     /// Relative to the root, sorted.
     patterns: Vec<Pattern>,
 }
@@ -74,7 +85,8 @@ impl Places {
                     Some(folder) => (folder.to_owned(), with_suffix(&fixed, RESERVED_SUFFIX)),
                     None => (fixed.clone(), fixed.join(RESERVED_SUFFIX)),
                 };
-                Places { dir: resolve(&dir), root, patterns: Vec::new() }
+                let main = relative(&root, &fixed).filter(|file| !file.is_empty());
+                Places { dir: resolve(&dir), root, main, patterns: Vec::new() }
             });
             let fixed = relative(root, &fixed);
             let fixed =
@@ -94,26 +106,26 @@ impl Places {
     /// `Config` (`CONFIG_DATABASES`) if the file is damaged; disk errors.
     pub fn load(dir: &Path) -> Result<Places> {
         let path = dir.join(FILE);
-        let text = match MemoryFolder::is_memory_path(dir) {
-            true => String::new(),
-            false => match fs::read_to_string(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-                read => read.map_err(at(&path))?,
-            },
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            read => read.map_err(at(&path))?,
         };
         let mut lines = text.lines();
         let root = lines.next().map_or_else(|| dir.to_owned(), |root| resolve(&dir.join(root)));
+        let main = lines.next().filter(|file| !file.is_empty()).map(str::to_owned);
         let patterns = lines.map(Pattern::new).collect::<Result<_, _>>().map_err(|error| {
             let message = format!("{} is damaged ({error}): delete it", path.display());
             Error::config("CONFIG_DATABASES", message)
         })?;
-        Ok(Places { dir: dir.to_owned(), root, patterns })
+        Ok(Places { dir: dir.to_owned(), root, main, patterns })
     }
 
     /// Stores the places in the data directory, which must exist. They apply from the node's next start.
     pub fn save(&self) -> Result<()> {
         let root = relative(&self.dir, &self.root).unwrap_or(self.root.display().to_string());
-        let lines = [root.as_str()].into_iter().chain(self.patterns.iter().map(Pattern::as_str));
+        let lines = [&root, self.main.as_deref().unwrap_or_default()]
+            .into_iter()
+            .chain(self.patterns.iter().map(Pattern::as_str));
         let text: String = lines.flat_map(|line| [line, "\n"]).collect();
         let (path, new) = (self.dir.join(FILE), with_suffix(&self.dir.join(FILE), ".new"));
         let saved = private::create_file(&new, Existing::Truncate)
@@ -133,36 +145,56 @@ impl Places {
         self.patterns.is_empty()
     }
 
-    pub(crate) fn is_in_memory(&self) -> bool {
-        MemoryFolder::is_memory_path(&self.dir)
-    }
-
     /// Whether this has the root and every place of `other`.
     pub fn includes(&self, other: &Places) -> bool {
-        self.root == other.root && other.patterns.iter().all(|it| self.patterns.contains(it))
+        (&self.root, &self.main) == (&other.root, &other.main)
+            && other.patterns.iter().all(|it| self.patterns.contains(it))
     }
 
-    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place.
+    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place or
+    /// is [`MAIN`].
     pub fn name_of(&self, path: &Path) -> Option<String> {
-        relative(&self.root, path).filter(|name| self.has_place(name))
+        let name = match relative(&self.root, path) {
+            _ if self.main.is_none() && path == self.dir.join(MAIN_FILE) => {
+                return Some(MAIN.to_owned());
+            }
+            file @ Some(_) if file == self.main => MAIN.to_owned(),
+            Some(file) if file == MAIN => NOT_MAIN.to_owned(),
+            file => file?,
+        };
+        self.has_place(&name).then_some(name)
     }
 
     /// Whether the database `name` belongs to a place.
     pub fn has_place(&self, name: &str) -> bool {
+        self.file_of(name).is_some()
+    }
+
+    /// The path of the database `name` relative to the root, if it belongs to a place.
+    fn file_of<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        let file = match name {
+            MAIN => return self.main.as_deref(),
+            NOT_MAIN => MAIN,
+            name => name,
+        };
         // A wildcard must not stand for `..`.
         let matches = |pattern: &Pattern| {
-            parents(pattern.as_str()) == parents(name) && pattern.matches_with(name, MATCHING)
+            parents(pattern.as_str()) == parents(file) && pattern.matches_with(file, MATCHING)
         };
-        is_valid_name(name) && self.patterns.iter().any(matches)
+        let is_main = self.main.as_deref() == Some(file);
+        (!is_main && is_valid_name(name) && self.patterns.iter().any(matches)).then_some(file)
     }
 
     /// The files of the database `name`.
     pub fn paths(&self, name: &str) -> Paths {
-        let database = match self.has_place(name) {
-            true => self.join(name),
-            false => self.private_path(name, "db"),
-        };
+        let database =
+            self.file_of(name).map_or_else(|| self.unplaced_path(name), |file| self.join(file));
         Paths { database, checksums: self.private_path(name, "checksums") }
+    }
+
+    /// The file of the database `name` while it has no place.
+    pub(crate) fn unplaced_path(&self, name: &str) -> PathBuf {
+        if name == MAIN { self.dir.join(MAIN_FILE) } else { self.private_path(name, "db") }
     }
 
     /// A file for the database `name` in the data directory.
@@ -186,7 +218,8 @@ impl Places {
     /// Identifies the innermost folder of a place that contains the database `name`, and the device of
     /// the nearest folder above the database. Both change if its volume is unmounted.
     pub(crate) fn volume_of(&self, name: &str) -> Option<(FileId, u64)> {
-        let (path, folders) = (self.join(name), self.folders().map(|(folder, _)| folder));
+        let (path, folders) =
+            (self.join(self.file_of(name)?), self.folders().map(|(folder, _)| folder));
         let place =
             FileId::of_target(&folders.filter(|folder| path.starts_with(folder)).max()?).ok()?;
         let nearest = path.ancestors().skip(1).find_map(|folder| FileId::of_target(folder).ok())?;
@@ -218,6 +251,19 @@ impl Places {
     }
 }
 
+/// # Errors
+/// `Config` (`CONFIG_DATABASES`) unless a database can be called `name`.
+pub fn check_name(name: &str) -> Result<()> {
+    is_valid_name(name).then_some(()).ok_or_else(|| {
+        let name: String = name.chars().take(100).collect();
+        let message = format!(
+            "{name:?} is not the name of a database: use {MAIN:?}, or a path relative to the \
+         first --database"
+        );
+        Error::config("CONFIG_DATABASES", message)
+    })
+}
+
 /// Whether `name` is a normalized relative path, and not that of one of SQLite's or our own files.
 pub(crate) fn is_valid_name(name: &str) -> bool {
     let is_ordinary = |part: &str| {
@@ -226,9 +272,10 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
             && !part.trim_end_matches("-wal").ends_with(RESERVED_SUFFIX)
             && !part.contains(if cfg!(windows) { &['\0', ':'][..] } else { &['\0'] })
     };
-    name.len() <= MAX_NAME_BYTES
-        && name.split('/').skip(parents(name)).all(is_ordinary)
-        && !["-wal", "-shm", "-journal"].iter().any(|suffix| name.ends_with(suffix))
+    name == NOT_MAIN
+        || name.len() <= MAX_NAME_BYTES
+            && name.split('/').skip(parents(name)).all(is_ordinary)
+            && !["-wal", "-shm", "-journal"].iter().any(|suffix| name.ends_with(suffix))
 }
 
 /// How many times `name` begins with `../`.

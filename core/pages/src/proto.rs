@@ -88,6 +88,9 @@ impl From<Error> for Failure {
             code: error.code().to_owned(),
             message: error.message().to_owned(),
             may_be_applied: error.effect() == Effect::Unknown,
+            is_retryable: error.retryable(),
+            index: error.index(),
+            sqlite_code: error.sqlite_code(),
         }
     }
 }
@@ -96,7 +99,10 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Error {
         let kind = ErrorKind::from_name(&failure.kind).unwrap_or(ErrorKind::Unavailable);
         let effect = if failure.may_be_applied { Effect::Unknown } else { Effect::None };
-        Error::new(kind, failure.code, failure.message).with_effect(effect)
+        let error = Error::new(kind, failure.code, failure.message).with_effect(effect);
+        let error = error.with_retryable(failure.is_retryable);
+        let error = failure.sqlite_code.into_iter().fold(error, Error::with_sqlite_code);
+        failure.index.into_iter().fold(error, Error::with_index)
     }
 }
 

@@ -23,30 +23,21 @@ pub struct Shared {
     pub read_lease: ReadLease,
     owner: AtomicU64,
     applied: AtomicU64,
+    /// The highest log index that a handle of the node has written or read, in any process.
+    pub session_index: AtomicU64,
+    /// No file has shown a commit beyond this log index.
+    pub visible_index: AtomicU64,
     epoch: AtomicU64,
     /// The number of each early lock that is neither confirmed nor revoked, in the slot that it names.
     early_locks: [AtomicU64; EARLY_LOCKS],
 }
 
-/// A [`Shared`] in a file of the data directory, or on the heap if no other process needs it.
-pub struct SharedMemory(Storage);
-
-enum Storage {
-    Mapped(MmapRaw),
-    Private(Box<Shared>),
-}
+/// A [`Shared`] in a file of the data directory.
+pub struct SharedMemory(MmapRaw);
 
 impl SharedMemory {
-    /// Memory for this process alone.
-    pub fn private() -> SharedMemory {
-        let zero = || AtomicU64::new(0);
-        let early_locks = std::array::from_fn(|_| zero());
-        let (read_lease, owner, applied, epoch) = (ReadLease::default(), zero(), zero(), zero());
-        let shared = Shared { read_lease, owner, applied, epoch, early_locks };
-        SharedMemory(Storage::Private(shared.into()))
-    }
-
     /// Takes over the memory of the data directory `dir`, and ends all that the last owner allowed.
+    /// The session index stays, for the handles that outlive that owner.
     pub fn create(dir: &Path) -> Result<SharedMemory> {
         let path = dir.join(FILE);
         private::create_file(&path, Existing::Keep).map_err(at(&path))?;
@@ -54,10 +45,11 @@ impl SharedMemory {
         // A write through the mapping could not report a full disk.
         let length = file.len()?;
         file.write(length, &vec![0; size_of::<Shared>().saturating_sub(length as usize)])?;
-        let memory = SharedMemory(Storage::Mapped(file.map(size_of::<Shared>())?));
+        let memory = SharedMemory(file.map(size_of::<Shared>())?);
         let owner = env::random::u64().map_err(std::io::Error::other).map_err(at(&path))?;
         memory.read_lease.reset();
         memory.applied.store(0, SeqCst);
+        memory.visible_index.store(0, SeqCst);
         memory.early_locks.iter().for_each(|slot| slot.store(0, SeqCst));
         memory.epoch.store(owner, SeqCst);
         memory.owner.store(owner, SeqCst);
@@ -71,7 +63,7 @@ impl SharedMemory {
     pub fn open(dir: &Path) -> Result<SharedMemory> {
         let file = File::open_existing(&dir.join(FILE), true)?;
         match file.len()? >= size_of::<Shared>() as u64 {
-            true => Ok(SharedMemory(Storage::Mapped(file.map(size_of::<Shared>())?))),
+            true => Ok(SharedMemory(file.map(size_of::<Shared>())?)),
             false => Err(Error::NotOpen),
         }
     }
@@ -81,12 +73,9 @@ impl Deref for SharedMemory {
     type Target = Shared;
 
     fn deref(&self) -> &Shared {
-        match &self.0 {
-            // SAFETY: the mapping is aligned, large enough and lives as long as `self`. `Shared`
-            // consists of atomic integers, so any content is valid and others may change it.
-            Storage::Mapped(map) => unsafe { &*map.as_ptr().cast() },
-            Storage::Private(shared) => shared,
-        }
+        // SAFETY: the mapping is aligned, large enough and lives as long as `self`. `Shared`
+        // consists of atomic integers, so any content is valid and others may change it.
+        unsafe { &*self.0.as_ptr().cast() }
     }
 }
 

@@ -9,8 +9,8 @@ use std::fs;
 
 use prost_build::{Config, Module};
 
-const FOLDERS: [&str; 4] =
-    ["core/transport/proto", "core/cluster/proto", "core/proto", "core/pages/proto"];
+const FOLDERS: [&str; 5] =
+    ["core/transport/proto", "core/cluster/proto", "core/proto", "core/pages/proto", "core/system/proto"];
 /// Large fields, decoded as slices of the receive buffer instead of copies.
 const ZERO_COPY: [&str; 11] = [
     "Change.delta",
@@ -18,9 +18,9 @@ const ZERO_COPY: [&str; 11] = [
     "Frame.body",
     "Entry.body",
     "ArchivedEntry.payload",
-    "LoadChunk.bytes",
-    "Locked.chunk",
-    "Step.repeats",
+    "Commit.receipts",
+    "Commits.receipts",
+    "CommitRequest.receipts",
     "SnapshotChunk.data",
     "SnapshotPages.hashes",
     "SnapshotPagesResponse.pages",
@@ -39,6 +39,9 @@ fn generate(folder: &str) -> Result<String, Box<dyn Error>> {
     }
     if folder != FOLDERS[3] {
         config.extern_path(".quorumlite.pages", "::quorumlite_pages::proto");
+    }
+    if folder != FOLDERS[4] {
+        config.extern_path(".quorumlite.system", "::quorumlite_system::proto");
     }
     if folder == FOLDERS[2] {
         config.extern_path(".quorumlite.cluster", "::quorumlite_cluster::proto");

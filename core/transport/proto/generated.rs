@@ -17,40 +17,31 @@ pub struct Hello {
     /// 1 control, 2 data, 3 bulk, 4 dial-out replica.
     #[prost(uint32, tag = "6")]
     pub lane: u32,
-    /// The feature version of the cluster, or the build's oldest if there is none yet. Older
-    /// releases require it to equal theirs, or omit it. See `Build`.
-    #[prost(uint32, tag = "7")]
-    pub announced_version: u32,
-    #[prost(string, tag = "8")]
-    pub fingerprint: ::prost::alloc::string::String,
-    /// The node ID that the dialler expects. Empty for any node, and from older versions.
+    /// The node ID that the dialler expects. Empty for any node.
     #[prost(string, tag = "9")]
     pub expects: ::prost::alloc::string::String,
-    /// The sender's advertised address. Empty from non-members and older versions.
+    /// The sender's advertised address. Empty from non-members.
     #[prost(string, tag = "10")]
     pub address: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "11")]
     pub feature_versions: ::core::option::Option<FeatureVersions>,
-    /// See `Local::instance`. Empty from older versions.
+    /// See `Local::instance`.
     #[prost(bytes = "vec", tag = "12")]
     pub instance: ::prost::alloc::vec::Vec<u8>,
     /// From a device, which has no certificate.
     #[prost(message, optional, tag = "17")]
     pub credential: ::core::option::Option<Credential>,
 }
-/// The feature versions that a build supports. Older releases support only the announced one.
+/// See `Build`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeatureVersions {
     #[prost(uint32, tag = "1")]
     pub oldest: u32,
     #[prost(uint32, tag = "2")]
     pub newest: u32,
-    /// The cluster has no feature version yet.
-    #[prost(bool, tag = "3")]
-    pub undecided: bool,
-    /// The ID of the build's engine. See `Build`.
-    #[prost(fixed64, tag = "4")]
-    pub engine: u64,
+    /// That of the cluster, or 0 if it has none yet.
+    #[prost(uint32, tag = "5")]
+    pub current: u32,
 }
 /// The first message of the accepting side. With a refusal it is also the last.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -67,10 +58,6 @@ pub struct HelloReply {
     pub node_id: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
     pub refusal: ::core::option::Option<WireError>,
-    #[prost(uint32, tag = "7")]
-    pub announced_version: u32,
-    #[prost(string, tag = "8")]
-    pub fingerprint: ::prost::alloc::string::String,
     /// As in `Hello`.
     #[prost(string, tag = "9")]
     pub address: ::prost::alloc::string::String,

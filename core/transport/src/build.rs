@@ -1,4 +1,4 @@
-//! [`Build`]: the properties of a binary that affect command results, and the compatibility check.
+//! [`Build`]: the feature versions that a binary supports, and the compatibility check.
 
 use std::fmt;
 
@@ -6,10 +6,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 
 use crate::{Lane, Local, Peer};
 
-/// From this feature version on, members check their results, so their engines may differ.
-const MIXED_ENGINES_FEATURE_VERSION: u32 = 8;
-
-/// The properties of a node's binary that affect the result of a command.
+/// What a node's binary can replicate.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Build {
     /// The cluster's current feature version as known to this node, or 0 if there is none yet.
@@ -18,24 +15,9 @@ pub struct Build {
     pub oldest_feature_version: u32,
     /// The newest feature version that the build supports.
     pub newest_feature_version: u32,
-    /// Covers our functions and limits, and the platform.
-    pub fingerprint: String,
-    /// Covers SQLite's version and options, time zones and Unicode data.
-    pub engine: u64,
 }
 
 impl Build {
-    /// For versions that report a single feature version.
-    pub(super) fn of_one_feature_version(feature_version: u32, fingerprint: String) -> Build {
-        Build {
-            feature_version,
-            oldest_feature_version: feature_version,
-            newest_feature_version: feature_version,
-            fingerprint,
-            engine: 0,
-        }
-    }
-
     /// Whether this previously accepted build is compatible with a node that is now at `feature_version`.
     pub(super) fn supports(&self, feature_version: u32) -> bool {
         // Feature versions only rise: either node may not have applied the latest raise yet.
@@ -48,21 +30,14 @@ impl Build {
 
 impl fmt::Display for Build {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Build {
-            oldest_feature_version: oldest,
-            newest_feature_version: newest,
-            fingerprint,
-            ..
-        } = self;
-        match fingerprint.as_str() {
-            "" => f.write_str("an older version that does not report its build"),
-            _ if oldest == newest => write!(f, "feature version {newest}, build {fingerprint}"),
-            _ => write!(f, "feature versions {oldest} to {newest}, build {fingerprint}"),
+        match (self.oldest_feature_version, self.newest_feature_version) {
+            (oldest, newest) if oldest == newest => write!(f, "feature version {newest}"),
+            (oldest, newest) => write!(f, "feature versions {oldest} to {newest}"),
         }
     }
 }
 
-/// The check that both sides make: builds that may compute different rows must not replicate.
+/// The check that both sides make: both builds must support the feature version of the cluster.
 pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     let ours = local.build();
     let (me, node) = (local.node_id(), &peer.node_id);
@@ -71,9 +46,8 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
         ErrorKind::Forbidden,
         "FORBIDDEN_VERSION",
         format!(
-            "nodes {me:?} ({ours}) and {node:?} ({}) could compute different rows from the same \
-             statement and do not replicate to each other: {advice}. Reads at \"none\" and \
-             \"session\" still work",
+            "nodes {me:?} ({ours}) and {node:?} ({}) do not replicate to each other: {advice}. Reads \
+             at \"none\" and \"session\" still work",
             peer.build
         ),
     );
@@ -111,18 +85,7 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
             ));
         }
     }
-    if a.1.engine != b.1.engine && feature_version < MIXED_ENGINES_FEATURE_VERSION {
-        return Some(format!(
-            "run releases with the same SQLite and time zone data on both, until the cluster has \
-             formed and reached feature version {MIXED_ENGINES_FEATURE_VERSION}"
-        ));
-    }
-    (a.1.fingerprint != b.1.fingerprint).then(|| {
-        "install the same version of quorumlite, for the same kind of platform, on both; compile a Rust \
-         program with CFLAGS=-ffp-contract=off, enable the cargo feature `feeds` on both or neither (all \
-         prebuilt packages have it), and open the node before any other use of SQLite"
-            .to_owned()
-    })
+    None
 }
 
 #[cfg(test)]
@@ -134,13 +97,7 @@ mod tests {
         oldest_feature_version: u32,
         newest_feature_version: u32,
     ) -> Build {
-        Build {
-            feature_version,
-            oldest_feature_version,
-            newest_feature_version,
-            fingerprint: "same".into(),
-            engine: 0,
-        }
+        Build { feature_version, oldest_feature_version, newest_feature_version }
     }
 
     #[test]
@@ -157,14 +114,7 @@ mod tests {
             // B is joining.
             (build(6, 5, 6), build(0, 6, 7), None),
             (build(5, 5, 6), build(0, 6, 7), Some("upgrade \"a\", first")),
-            (build(7, 5, 8), Build { engine: 1, ..build(7, 5, 8) }, Some("run releases")),
-            (build(8, 5, 8), Build { engine: 1, ..build(0, 5, 8) }, None),
             (build(4, 4, 4), Build::default(), Some("upgrade \"b\"")),
-            (
-                build(4, 4, 4),
-                Build::of_one_feature_version(4, "other".into()),
-                Some("install the same"),
-            ),
         ] {
             let ab = advice(("a", &a), ("b", &b));
             match expected {

@@ -95,9 +95,9 @@ pub(super) async fn dial(
             cluster_id: local.cluster_id().map(Vec::from).unwrap_or_default(),
             node_id: local.node_id(),
             lane: lane_number(lane),
-            announced_version: announced_version(&build),
+
             feature_versions: Some(feature_versions(&build)),
-            fingerprint: build.fingerprint,
+
             expects: expect.unwrap_or_default().to_owned(),
             address: local.address().unwrap_or_default(),
             instance: local.instance(),
@@ -130,7 +130,7 @@ pub(super) async fn dial(
         cluster_id: cluster_id(&reply.cluster_id, address)?,
         version,
         lane,
-        build: build_from_wire(reply.announced_version, reply.feature_versions, reply.fingerprint),
+        build: build_from_wire(reply.feature_versions),
         address: member_address(reply.address),
         peers_digest: (!reply.peers_digest.is_empty()).then_some(reply.peers_digest),
         instance: reply.instance,
@@ -304,7 +304,7 @@ fn check(
         cluster_id: cluster_id(&hello.cluster_id, address)?,
         version,
         lane,
-        build: build_from_wire(hello.announced_version, hello.feature_versions, hello.fingerprint),
+        build: build_from_wire(hello.feature_versions),
         address: member_address(hello.address).filter(|_| lane != Lane::Replica),
         peers_digest: None,
         instance: hello.instance,
@@ -323,37 +323,17 @@ fn check(
     Ok(peer)
 }
 
-fn announced_version(build: &Build) -> u32 {
-    if build.feature_version == 0 { build.oldest_feature_version } else { build.feature_version }
+fn feature_versions(build: &Build) -> FeatureVersions {
+    let (oldest, newest) = (build.oldest_feature_version, build.newest_feature_version);
+    FeatureVersions { oldest, newest, current: build.feature_version }
 }
 
-fn feature_versions(build: &Build) -> FeatureVersions {
-    let Build {
-        feature_version,
+fn build_from_wire(versions: Option<FeatureVersions>) -> Build {
+    let FeatureVersions { oldest, newest, current } = versions.unwrap_or_default();
+    Build {
+        feature_version: current,
         oldest_feature_version: oldest,
         newest_feature_version: newest,
-        ..
-    } = *build;
-    FeatureVersions { oldest, newest, undecided: feature_version == 0, engine: build.engine }
-}
-
-fn build_from_wire(
-    feature_version: u32,
-    feature_versions: Option<FeatureVersions>,
-    fingerprint: String,
-) -> Build {
-    match feature_versions {
-        None => Build::of_one_feature_version(feature_version, fingerprint),
-        Some(FeatureVersions { oldest, newest, undecided, engine }) => {
-            let feature_version = if undecided { 0 } else { feature_version };
-            Build {
-                feature_version,
-                oldest_feature_version: oldest,
-                newest_feature_version: newest,
-                fingerprint,
-                engine,
-            }
-        }
     }
 }
 
@@ -369,9 +349,8 @@ fn lane_number(lane: Lane) -> u32 {
 fn reply(local: &dyn Local) -> HelloReply {
     let build = local.build();
     HelloReply {
-        announced_version: announced_version(&build),
         feature_versions: Some(feature_versions(&build)),
-        fingerprint: build.fingerprint,
+
         magic: MAGIC,
         version: VERSION,
         min_version: MIN_VERSION,

@@ -11,9 +11,9 @@ use prost::Message;
 use quorumlite_base::error::{Effect, Error, ErrorKind};
 
 /// The newest protocol version that this build speaks.
-pub(super) const VERSION: u32 = 1;
-/// The oldest protocol version that this build speaks.
-pub(super) const MIN_VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 2;
+/// The oldest protocol version that this build speaks. Quorumlite 0.2 spoke version 1.
+pub(super) const MIN_VERSION: u32 = 2;
 /// "QLTP": the first field of each hello, so that another protocol is recognised as such.
 pub(super) const MAGIC: u32 = 0x514C_5450;
 /// The longest accepted hello, in bytes.

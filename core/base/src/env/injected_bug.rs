@@ -60,8 +60,6 @@ bugs! {
     IgnoreReadLeases,
     /// The same, only for the repeated result of a request ID or a key.
     RepeatIgnoresReadLeases,
-    /// The same, only for commits under the write lock.
-    CommitIgnoresReadLeases,
     /// A node reports that a key has committed as soon as it has applied that itself.
     AcknowledgeKeyLocally,
     /// The leader grants a read lease without confirming its leadership.
@@ -94,38 +92,16 @@ bugs! {
     KeepHalfBatch,
     /// A transaction's speculative results are not validated.
     SkipDigest,
-    /// Long reads of a transaction are left out of its commit, though their tables were written.
-    SkipReadSetCheck,
-    /// A lock holder's transaction commits although its predecessor failed or another write came between.
-    IgnoreBaseVersion,
     /// A lock holder that wrote nothing commits without waiting for its predecessors.
     AcknowledgeDirtyRead,
-    /// A transaction takes the write lock without checking its earlier reads.
-    SkipUpgradeCheck,
-    /// The leader admits single writes while the write lock is leased.
-    WriteThroughLock,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
-    /// A node keeps the write lock while it waits for a snapshot.
-    CatchUpWithLock,
-    /// A slow node that has returned the write lock asks for it again at once.
-    RetryLockAtOnce,
     /// A leader whose disk hangs keeps leading.
     SlowLeaderKeepsLeading,
     /// A suspended client keeps the write lock until its idle timeout.
     SuspendedClientKeepsLock,
-    /// Apply omits the first chunk of a large transaction.
-    SkipFirstChunk,
     /// A feed omits some commits.
     LoseChange,
-    /// A feed records some commits twice.
-    RepeatChange,
-    /// A feed keeps changes that were rolled back.
-    KeepRolledBackChange,
-    /// Each node applies with its own clock.
-    OwnClock,
-    /// Each node applies with its own random numbers.
-    OwnRandomness,
     /// The log is purged without making the database durable.
     PurgeWithoutBarrier,
     /// The log is never purged.
@@ -134,8 +110,6 @@ bugs! {
     LeakEntries,
     /// A snapshot is received into the live file.
     TransferIntoLiveFile,
-    /// Raft stops if the database is too busy for a snapshot.
-    BusyKillsStateMachine,
     /// Every initial peer bootstraps a cluster.
     DoubleBootstrap,
     /// The first peer bootstraps before it has reached all others.
@@ -162,10 +136,6 @@ bugs! {
     ForgetTransactionReads,
     /// The metrics omit synchronous reads that were refused.
     UncountedRefusal,
-    /// A full disk becomes the command's result on that node.
-    FullDiskIsResult,
-    /// A leader with a full disk voids an entry without asking the members.
-    VoidWithoutHold,
     /// A node stays paused after space is freed.
     NeverResume,
     /// Page checksums are not verified.
@@ -180,6 +150,18 @@ bugs! {
     ForgetOutboxSequence,
     /// The leader appends pages without checking the version on which they were computed.
     SkipBaseCheck,
+    /// The leader appends a commit without checking its request IDs, keys and tokens.
+    SkipReceiptCheck,
+    /// The leader appends a commit without checking its lock guards.
+    SkipGuardCheck,
+    /// The leader appends a commit without checking its acknowledgements.
+    SkipAcknowledgementCheck,
+    /// The leader checks a commit while a change of a lock, token or feed is in flight.
+    IgnoreGates,
+    /// A write is answered before the commit of its batch.
+    AnswerBeforeCommit,
+    /// A write that is stuck beyond its deadline keeps the write lock.
+    KeepStuckWrite,
     /// A failed commit's version ID is used again.
     ReuseVersion,
     /// Recovery publishes a file whose checksum it has not matched with the log.

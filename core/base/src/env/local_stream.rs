@@ -43,6 +43,11 @@ impl Stream {
         self.0.peer_cred().is_ok_and(|peer| peer.uid() != geteuid().as_raw())
     }
 
+    /// The ID of the peer's process, if the system tells it.
+    pub fn peer_process(&self) -> Option<u32> {
+        self.0.peer_cred().ok()?.pid()?.try_into().ok()
+    }
+
     /// Waits until an operation of this kind may succeed.
     pub async fn ready(&self, interest: Interest) -> io::Result<()> {
         self.0.ready(interest).await.map(drop)

@@ -24,7 +24,7 @@ pub fn create(dir: &Path, bytes: u64) -> io::Result<()> {
 
 /// Deletes the ballast. Returns false if there was none.
 pub fn release(dir: &Path) -> bool {
-    files::remove_file(&dir.join(FILE)).is_ok()
+    files::remove_file(dir.join(FILE).as_path()).is_ok()
 }
 
 /// Deletes the ballast if opening the node might otherwise fail.

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use crate::error::{Error, ErrorKind};
-use crate::host::memory_folder::MemoryFolder;
 
 /// Replaces every measurement in a simulation.
 pub(crate) static SIMULATED: OnceLock<fn() -> (u64, u64)> = OnceLock::new();
@@ -21,9 +20,6 @@ pub struct Space {
 impl Space {
     /// Measures the file system of `path`, without opening it. `None` if it reports no size.
     pub fn at(path: &Path) -> Option<Space> {
-        if MemoryFolder::is_memory_path(path) {
-            return None;
-        }
         Space::measure(|| fs4::statvfs(path).map(|it| (it.available_space(), it.total_space())))
     }
 
@@ -129,6 +125,11 @@ pub fn require_free_bytes(file: &std::fs::File, missing: u64, left: u64) -> Resu
         }
         _ => Ok(()),
     }
+}
+
+/// Fails unless the disk of `file` has room for `bytes` more, and for the node's own work besides.
+pub fn check_free_space(file: &std::fs::File, bytes: u64) -> Result<(), IoError> {
+    require_free_bytes(file, bytes, 64 << 20)
 }
 
 /// Whether an error number is EMFILE or ENFILE (on Windows ERROR_TOO_MANY_OPEN_FILES).

@@ -16,14 +16,13 @@ pub mod folder;
 pub mod fork;
 #[cfg_attr(windows, path = "windows/locale.rs")]
 pub mod locale;
-pub mod memory_file;
-pub mod memory_folder;
 #[cfg(unix)]
 pub(crate) mod owner;
 pub mod per_process;
 pub mod private;
 #[cfg_attr(windows, path = "windows/system.rs")]
 pub mod system;
+pub mod temporary_folder;
 #[cfg(windows)]
 #[path = "windows/user.rs"]
 pub mod user;
@@ -33,4 +32,11 @@ pub mod write_back;
 pub fn absolute(path: std::path::PathBuf) -> std::path::PathBuf {
     // An empty path is rejected later, when it is used.
     std::path::absolute(&path).unwrap_or(path)
+}
+
+/// Whether the process is stopped by a signal. Only Linux tells.
+pub fn is_process_stopped(process: u32) -> bool {
+    let stat = std::fs::read(format!("/proc/{process}/stat")).unwrap_or_default();
+    // The state follows the name, which is in parentheses and may have any bytes.
+    stat.rsplit(|byte| *byte == b')').next().is_some_and(|rest| rest.starts_with(b" T"))
 }

@@ -6,7 +6,6 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::files::File;
 use crate::clock;
 
 /// Bytes per flush.
@@ -31,12 +30,12 @@ impl WriteBack {
     ///
     /// # Errors
     /// An I/O error, which a later sync would not report again.
-    pub fn wrote(&mut self, file: &File, bytes: usize, is_shared: bool) -> io::Result<()> {
+    pub fn wrote(&mut self, file: &std::fs::File, bytes: usize, is_shared: bool) -> io::Result<()> {
         self.written += bytes as u64;
         let chunk = if is_shared { SMALL_CHUNK } else { CHUNK };
-        let Some(file) = file.on_disk().filter(|_| self.written - self.sent >= chunk) else {
+        if self.written - self.sent < chunk {
             return Ok(());
-        };
+        }
         let from = std::mem::replace(&mut self.sent, self.written);
         send(file, from, self.written - from, is_shared)
     }

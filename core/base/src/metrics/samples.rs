@@ -79,7 +79,6 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     let differ = flag(status.options_warning.is_some());
     add("quorumlite_options_differ", "1 if the voters have different options.", differ);
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
-    add("quorumlite_diverged", "1 if replicas have diverged.", flag(status.divergence.is_some()));
     add("quorumlite_damaged", "1 if this replica is quarantined.", flag(status.damage.is_some()));
     add("quorumlite_repairs_total", "Repairs of this replica.", Value::Counter(totals.repairs));
     add(
@@ -113,13 +112,6 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         "quorumlite_waiting_entries",
         "Committed log entries waiting to be applied.",
         gauge(status.waiting_entries),
-    );
-    add("quorumlite_running_reads", "Running reads and streams.", gauge(status.running_reads));
-    add("quorumlite_waiting_reads", "Queued reads and streams.", gauge(status.waiting_reads));
-    add(
-        "quorumlite_write_lock_waiters",
-        "Writers queued on this node for the write lock.",
-        gauge(status.write_lock_waiters),
     );
 
     let calls = totals.counters;
@@ -195,15 +187,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         "How long the disk took to make the log durable.",
         Value::Histogram(totals.log_syncs.clone()),
     );
-    all.push(Sample {
-        name: "quorumlite_write_lock_held_seconds",
-        help: "How long a transaction on the node `holder` has held the write lock; 0 if it is free.",
-        labels: vec![
-            ("node", status.node_id.clone()),
-            ("holder", status.write_lock_holder.clone().unwrap_or_default()),
-        ],
-        value: Value::Gauge(status.write_lock_held_us.unwrap_or(0) as f64 / 1e6),
-    });
+
     peers(status, &mut all);
     feeds(status, &mut all);
     all.push(Sample {
@@ -214,7 +198,6 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
             ("version", status.version.to_owned()),
             ("sqlite_version", status.sqlite_version.to_owned()),
             ("feature_version", status.feature_version.to_string()),
-            ("fingerprint", status.fingerprint.clone()),
         ],
         value: Value::Gauge(1.0),
     });

@@ -10,8 +10,8 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, threads};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::{self, File};
-use quorumlite_sqlite::DEEP_STACK;
+use quorumlite_base::host::files;
+use std::fs::File;
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::{Catalog, Goal, Object, StoredBackup};
@@ -72,7 +72,7 @@ impl Source {
         let mut head = Vec::new();
         let read = File::open(path).and_then(|file| {
             (&file).take(MAX_HEADER).read_to_end(&mut head)?;
-            file.len()
+            Ok(file.metadata()?.len())
         });
         let bytes = read.map_err(|e| not_restored(format_args!("{url} cannot be read: {e}")))?;
         if !head.starts_with(MAGIC) {
@@ -118,7 +118,7 @@ impl Restore {
     }
 }
 
-/// Creates a durable replica database in `dir`, which must have none. The database is closed on
+/// Creates durable databases in `dir`, which must have none. They are closed on
 /// return, also after an error. The marker begins the restored cluster's timeline.
 ///
 /// # Errors
@@ -198,10 +198,9 @@ async fn download(
     let (done, outcome) = oneshot::channel();
     let replay = Replay { parts, secret: archive.secret.clone(), goal, cancel: cancel.clone() };
     let dir = dir.to_owned();
-    // Use the apply thread's stack size: a command's result must not depend on its thread.
+
     let work = move || drop(done.send(replay.run(&plan, &dir)));
-    let thread = threads::spawn_with_stack("quorumlite-restore", DEEP_STACK, work)
-        .map_err(threads::spawn_error)?;
+    let thread = threads::spawn("quorumlite-restore", work).map_err(threads::spawn_error)?;
     let fetched = cancel.unless(async move {
         let begin = |key: String| async move {
             let mut download = archive.store.read(&key, true);

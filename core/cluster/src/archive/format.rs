@@ -1,7 +1,7 @@
 //! The format of an object.
 //!
 //! ```text
-//! header   "QLBACKUP", version (1), encrypted (1), salt (32), check of the key (8), the build's fingerprint (16),
+//! header   "QLBACKUP", version (1), encrypted (1), salt (32), check of the key (8), unused (16),
 //!          length of the name (1), the name
 //! frames   flags (1), length of the body (4, little-endian), body, tag (16)
 //! ```
@@ -13,7 +13,6 @@
 
 use hkdf::Hkdf;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::fingerprint;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{Context, Digest, SHA256, digest};
 use sha2::Sha256;
@@ -22,7 +21,8 @@ use super::name::Name;
 use crate::random::random_id;
 
 pub(super) const MAGIC: &[u8; 8] = b"QLBACKUP";
-const VERSION: u8 = 1;
+/// Version 1 has the same header, so its objects are listed, and refused when they are read.
+const VERSION: u8 = 2;
 /// The header's size without the name, and its maximum size with it.
 const FIXED: usize = 67;
 pub(super) const MAX_HEADER: u64 = FIXED as u64 + 255;
@@ -43,7 +43,7 @@ impl Header<'_> {
     pub(super) fn parse<'a>(bytes: &'a [u8], key: &str) -> Result<Header<'a>> {
         let whole = bytes.get(FIXED - 1).and_then(|name| bytes.get(..FIXED + usize::from(*name)));
         match whole.filter(|header| header.starts_with(MAGIC)) {
-            Some(header) if header[8] == VERSION => Ok(Header(header)),
+            Some(header) if header[8] <= VERSION => Ok(Header(header)),
             Some(_) => Err(Error::config(
                 "FORMAT_TOO_NEW",
                 format!("{key} was written by a newer version of quorumlite: upgrade this one"),
@@ -57,14 +57,17 @@ impl Header<'_> {
         Name::parse(std::str::from_utf8(&self.0[FIXED..]).ok()?)
     }
 
-    /// Whether the writer had this build's fingerprint, so that its log replays identically.
-    pub(super) fn is_of_this_build(&self) -> bool {
-        self.0[50..66] == *fingerprint().as_bytes()
-    }
-
     /// # Errors
-    /// `CONFIG_BACKUP_KEY` if it was not written with `secret`.
+    /// `CONFIG_BACKUP_KEY` if it was not written with `secret`; `FORMAT_TOO_OLD`.
     pub(super) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
+        if self.0[8] < VERSION {
+            let message = format!(
+                "{key} was written by Quorumlite 0.2, whose archives this version cannot read. Restore it \
+                 with 0.2, write a plain backup there (`quorumlite backup`), and load that file or \
+                 pass it as boot"
+            );
+            return Err(Error::config("FORMAT_TOO_OLD", message));
+        }
         let derived = secret.map(|secret| derive(secret, &self.0[10..42])).transpose()?;
         let reason = match (derived, self.0[9] != 0) {
             (None, false) => return Ok(Frames::new(self.0, None)),
@@ -136,7 +139,7 @@ impl Encoder {
             &[VERSION, cipher.is_some().into()],
             &salt,
             &check.unwrap_or_default(),
-            fingerprint().as_bytes(),
+            &[0; 16],
             // A name has at most 200 bytes.
             &[name.len() as u8],
             name.as_bytes(),

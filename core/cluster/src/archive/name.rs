@@ -19,7 +19,7 @@ pub(super) const LATEST: &str = "latest.qlb";
 /// A position in a history.
 ///
 /// Index and term do not identify the history: a copied or rolled-back directory reuses them for
-/// different writes. But each write has a timestamp and a random seed, so two histories that share
+/// different writes. But each write has a timestamp and a random ID, so two histories that share
 /// a write also share all earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Point {
@@ -39,7 +39,7 @@ impl Point {
             let time = entry.time();
             let mut hash = Sha256::new();
             let mark = if time.is_some() { 0 } else { before.mark };
-            for word in [mark, entry.term, entry.index, entry.voided.into()] {
+            for word in [mark, entry.term, entry.index] {
                 hash.update(word.to_le_bytes());
             }
             hash.update(&entry.payload);

@@ -7,7 +7,6 @@ use std::path::Path;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files;
 
 use super::marker::{Marker, Reason, related_id};
 use super::name::microseconds;
@@ -29,7 +28,7 @@ impl TimelineFile {
     /// Reads the file in `dir`. A file from another cluster counts as missing. Blocks.
     pub(crate) fn load(dir: &Path, cluster: String) -> Result<TimelineFile> {
         let path = dir.join(Self::NAME);
-        let bytes = match files::read(&path) {
+        let bytes = match std::fs::read(&path) {
             Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|e| backup_failed("read", &path, e))?,
         };

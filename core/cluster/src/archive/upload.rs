@@ -11,11 +11,11 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::File;
 use quorumlite_base::sync::Mutex;
+use std::fs::File;
 
 use super::catalog::{Catalog, Object};
-use super::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER, damaged};
+use super::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER};
 use super::io::{PART, run_blocking};
 use super::marker::{Marker, are_related};
 use super::name::{LATEST, Name, is_cluster};
@@ -104,24 +104,18 @@ impl Archive {
         self.store.read(key, false).next(MAX_HEADER as usize).await
     }
 
-    /// Whether `object` has this node's key and build fingerprint, so that new segments can follow
-    /// it.
+    /// Whether `object` has this node's key and format, so that new segments can follow it.
     pub(crate) async fn is_compatible(&self, object: &Object) -> Result<bool> {
         let head = self.head(&object.key).await?;
-        Ok(Header::parse(&head, &object.key).is_ok_and(|header| {
-            header.is_of_this_build() && header.frames(self.secret.as_deref(), &object.key).is_ok()
-        }))
+        Ok(Header::parse(&head, &object.key)
+            .is_ok_and(|header| header.frames(self.secret.as_deref(), &object.key).is_ok()))
     }
 
     /// Reads the objects of `chain` whose size is unknown or has changed.
     ///
     /// # Errors
-    /// `CORRUPTION_BACKUP` if one is damaged or an entry fails `agrees`; store errors.
-    pub(crate) async fn verify(
-        &self,
-        chain: Vec<&Object>,
-        agrees: &(dyn Fn(&ArchivedEntry) -> bool + Sync),
-    ) -> Result<()> {
+    /// `CORRUPTION_BACKUP` if one is damaged ; store errors.
+    pub(crate) async fn verify(&self, chain: Vec<&Object>) -> Result<()> {
         let first = chain.first().map_or(0, |base| base.name.to.index);
         let made = chain.first().and_then(|base| base.name.made());
         self.sizes.lock().retain(|name, _| (name.to.index, name.made()) >= (first, made));
@@ -129,37 +123,24 @@ impl Archive {
             if self.sizes.lock().get(name) == Some(bytes) {
                 continue;
             }
-            if !self.read_back(name, key).await?.iter().all(agrees) {
-                return Err(damaged(key, "its results differ from this replica's"));
-            }
+            self.read_back(name, key).await?;
             self.sizes.lock().insert(name.clone(), *bytes);
         }
         Ok(())
     }
 
-    /// Checks every frame of an object. Returns its entries if it is a segment.
-    async fn read_back(&self, name: &Name, key: &str) -> Result<Vec<ArchivedEntry>> {
+    /// Checks every frame of an object.
+    async fn read_back(&self, name: &Name, key: &str) -> Result<()> {
         let mut download = self.store.read(key, false);
         let mut part = download.next(PART).await?;
         let mut decoder =
             Decoder::new(&Header::parse(&part, key)?, name, key, self.secret.as_deref())?;
-        let (mut plain, is_segment) = (Vec::<u8>::new(), name.start().is_some());
         while !part.is_empty() {
-            let decoded = run_blocking(move || {
-                decoder.take(&part, |bytes| {
-                    if is_segment {
-                        plain.extend_from_slice(bytes);
-                    }
-                    Ok(())
-                })?;
-                Ok((decoder, plain))
-            });
-            (decoder, plain) = decoded.await?;
+            decoder =
+                run_blocking(move || decoder.take(&part, |_| Ok(())).map(|()| decoder)).await?;
             part = download.next(PART).await?;
         }
-        decoder.finish()?;
-        let segment = Segment::decode(Bytes::from(plain));
-        Ok(segment.map_err(|_| damaged(key, "its entries cannot be decoded"))?.entries)
+        decoder.finish()
     }
 
     pub(crate) async fn write_marker(&self, marker: &Marker) -> Result<()> {
@@ -277,7 +258,7 @@ impl PartReader {
     fn open(path: &Path, encoder: Encoder) -> Result<PartReader> {
         let failed = |e| backup_failed("read", path, e);
         let file = File::open(path).map_err(failed)?;
-        let left = file.len().map_err(failed)? as usize;
+        let left = file.metadata().map_err(failed)?.len() as usize;
         Ok(PartReader { file, left, part: PART.max(left / MAX_PARTS), encoder })
     }
 

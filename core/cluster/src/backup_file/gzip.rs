@@ -10,8 +10,7 @@ use flate2::write::GzEncoder;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::File;
-use quorumlite_base::host::memory_folder::MemoryFolder;
+use std::fs::File;
 
 use super::target::ThrottledFile;
 
@@ -33,7 +32,7 @@ pub fn compress_file(
     let unreadable = |e| backup_failed("read", from, e);
     let failed = |e| backup_failed("write", to, e);
     let plain = File::open(from).map_err(unreadable)?;
-    let total = plain.len().map_err(unreadable)?;
+    let total = plain.metadata().map_err(unreadable)?.len();
     let file = BufWriter::with_capacity(CHUNK, ThrottledFile::create(to)?);
     // Fast compression leaves CPU time for the node's writes.
     let mut gzip = GzEncoder::new(file, Compression::fast());
@@ -76,15 +75,8 @@ pub fn with_file_name(error: Error, file: &Path, name: &str) -> Error {
 
 /// Returns `None` if the file is not gzip or is unreadable. SQLite reports the latter.
 fn open_gzip(path: &Path) -> Option<impl Read + use<>> {
-    if !MemoryFolder::is_memory_path(path) {
-        // Closing a file of a node's database would drop SQLite's locks on it.
-        let real = std::fs::canonicalize(path).ok().filter(|real| real.is_file())?;
-        if real.file_stem().is_some_and(|stem| stem == "quorumlite")
-            && real.extension().is_some_and(|e| e.as_encoded_bytes().starts_with(b"replica"))
-        {
-            return None;
-        }
-    }
+    // Opening a pipe would block.
+    path.is_file().then_some(())?;
     let (mut file, mut head) = (File::open(path).ok()?, [0; MAGIC.len()]);
     file.read_exact(&mut head).ok()?;
     (head == MAGIC).then(|| MultiGzDecoder::new(MAGIC.chain(file)))

@@ -9,12 +9,12 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::disk::check_free_space;
 #[cfg(unix)]
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork::CloseOnFork;
 use quorumlite_base::host::write_back::WriteBack;
 use quorumlite_base::host::{files, private, system};
-use quorumlite_sqlite::check_free_space;
 
 use crate::is_data_directory;
 
@@ -125,13 +125,13 @@ impl Target {
 }
 
 /// A file that refuses to fill the disk, and writes back in small increments.
-pub struct ThrottledFile(files::File, WriteBack);
+pub struct ThrottledFile(File, WriteBack);
 
 impl ThrottledFile {
     /// # Errors
     /// `BACKUP_FAILED`.
     pub fn create(file: &Path) -> Result<ThrottledFile> {
-        let file = files::File::create(file).map_err(|e| backup_failed("create", file, e))?;
+        let file = files::create(file).map_err(|e| backup_failed("create", file, e))?;
         Ok(ThrottledFile(file, WriteBack::default()))
     }
 }

@@ -3,6 +3,7 @@
 //! The result is a single-member cluster with a purged log, so joining nodes receive a snapshot. A
 //! flag in the identity file keeps an incomplete directory from opening.
 
+use crate::plain_file;
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
@@ -11,7 +12,7 @@ use quorumlite_base::host::files;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 use quorumlite_transport::ClusterId;
 
 use crate::backup_file::gzip::with_decompressed;
@@ -29,13 +30,13 @@ pub(super) const FOLDER: &str = "quorumlite.boot";
 /// Initializes an empty `directory` from the `boot` file, if one is configured. Blocks.
 ///
 /// # Errors
-/// Those of [`Database::adopt`], which leave the directory empty; disk errors.
+/// Those of [`plain_file::adopt`], which leave the directory empty; disk errors.
 pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     let path = directory.path();
     // A killed process may have left this folder.
     let made = path.join(FOLDER);
     let will_initialize = config.boot.is_some() || config.has_initial_data();
-    if !will_initialize && files::exists(&made) && directory.identity()?.is_none() {
+    if !will_initialize && made.exists() && directory.identity()?.is_none() {
         let message = format!(
             "initializing {} was interrupted: open it with boot, restore or import_file again, or remove it",
             path.display()
@@ -62,15 +63,14 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
 /// As [`boot`], and `CONFIG_IMPORT` if the file changes meanwhile.
 pub(crate) fn import(directory: &DataDirectory, config: &Config, file: &ImportFile) -> Result<()> {
     // Startup reports this, and the data must not be mistaken for stray files.
-    let lost_identity =
-        directory.identity()?.is_none() && files::exists(&directory.path().join("state"));
+    let lost_identity = directory.identity()?.is_none() && directory.path().join("state").exists();
     if lost_identity || !config.join.is_empty() || config.role == Role::Learner {
         return Ok(());
     }
     let Some(stored) = vacant(directory)? else { return Ok(()) };
     let made = directory.path().join(FOLDER);
     files::create_dir_all(&made).map_err(|e| directory_error(&made, e))?;
-    let adopted = Database::adopt(&made, &file.path, Some(&file.hash));
+    let adopted = plain_file::adopt(&made, &file.path, Some(&file.hash));
     if let Err(e) = adopted.and_then(|()| file.check_unchanged()) {
         return remove(&made).and(Err(e));
     }
@@ -82,7 +82,7 @@ pub(crate) fn import(directory: &DataDirectory, config: &Config, file: &ImportFi
 /// Creates a database in `folder` from an SQLite file, which may be gzip. Blocks.
 pub(super) fn adopt(folder: &Path, file: &Path) -> Result<()> {
     files::create_dir_all(folder).map_err(|e| directory_error(folder, e))?;
-    with_decompressed(file, folder, &Cancel::new(), |file| Database::adopt(folder, file, None))
+    with_decompressed(file, folder, &Cancel::new(), |file| plain_file::adopt(folder, file, None))
 }
 
 /// The stored identity, or `None` if the directory already has a database.
@@ -95,7 +95,7 @@ pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>
     // These folders may be the application's, and would be deleted. Or they belong to a node that
     // never joined, which would start an empty cluster.
     if let Some(other) =
-        [&state, &log].into_iter().find(|folder| !stored.booting && files::exists(folder))
+        [&state, &log].into_iter().find(|folder| !stored.booting && folder.exists())
     {
         let message = format!(
             "{} already exists: boot and restore need an empty directory, so move its contents away",
@@ -136,18 +136,16 @@ pub(super) fn begin(
     files::rename(&from, &state).map_err(|e| directory_error(&from, e))?;
     let (from, databases) =
         (made.join(quorumlite_pages::FOLDER), path.join(quorumlite_pages::FOLDER));
-    if files::exists(&from) {
+    if from.exists() {
         remove(&databases)?;
         files::rename(&from, &databases).map_err(|e| directory_error(&from, e))?;
     }
     remove(&made)?;
 
     let (database, mut writer) = Database::open(path)?;
-    writer.set_owner(directory_id)?;
-    writer.clear_locks_and_tokens()?;
-    let applied = writer.applied();
-    drop(writer);
-    database.barrier()?;
+    writer.set_owner(directory_id);
+    writer.clear_locks_and_tokens();
+    let applied = database.flush()?;
     database.close();
     let options = LogOptions { owner: Some(directory_id), ..Default::default() };
     let log = Log::open(&log, options)?;
@@ -169,7 +167,7 @@ pub(super) fn remove(path: &Path) -> Result<()> {
 /// Fails unless the cluster, which this node has entered, imported the content of `file`.
 pub(crate) fn accept_import(file: &ImportFile, replica: &Replica) -> Result<()> {
     if !file.is_accepted
-        && replica.consensus.database().imported_hash()?.as_ref() != Some(&file.hash)
+        && replica.consensus.database().imported_hash().as_ref() != Some(&file.hash)
     {
         return Err(differs(file.path.display()));
     }
@@ -185,6 +183,7 @@ pub(crate) fn accept_import(file: &ImportFile, replica: &Replica) -> Result<()> 
 /// # Errors
 /// `CONFIG_IMPORT`, `CONFIG_IMPORT_DIFFERS`.
 pub async fn check_import_file(config: &Config) -> Result<()> {
+    quorumlite_sqlite::initialize()?;
     match ImportFile::inspect(config.import_file.clone(), &config.dir).await? {
         Some(file) if !file.is_accepted => Err(differs(file.path.display())),
         _ => Ok(()),

@@ -24,11 +24,10 @@ pub async fn check_same_cluster(config: &Config, cluster_id: &str) -> Result<()>
     if config.parsed_token()?.is_some() {
         return Ok(());
     }
-    // Under the node's own name, disconnecting would end its write lease.
+    // Under the node's own name, disconnecting would end its leases of write locks.
     let node_id = random_node_id()?;
     let stored = StoredIdentity { node_id, cluster_id: unhex(cluster_id), ..Default::default() };
-    let build = (config.feature_versions(), config.pretended_fingerprint.clone());
-    let identity = Arc::new(Identity::new(stored, None, build, Vec::new()));
+    let identity = Arc::new(Identity::new(stored, None, config.feature_versions(), Vec::new()));
     let client = Client::new(Tls::from_config(&config.security()?)?, identity);
     let mut hellos = Vec::new();
     for address in config.join.iter().chain(&config.peers).filter(|a| !is_service(a)) {

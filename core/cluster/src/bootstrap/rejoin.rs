@@ -15,7 +15,7 @@ use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::role::Role;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 use quorumlite_transport::{Client, Lane, Local, machines, resolve_service};
 
 use crate::config::Config;
@@ -29,7 +29,7 @@ use crate::random::random_id;
 const MEMBERS_FILE: &str = "quorumlite.members";
 /// Holds [`PARTS`] until the node has joined.
 const DAMAGED_DIR: &str = "damaged";
-const PARTS: [&str; 4] = ["state", "log", "applying", "incoming"];
+const PARTS: [&str; 3] = ["state", "log", "incoming"];
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -195,7 +195,6 @@ impl Rejoin {
                 self.move_files().map_err(|e| directory_error(&self.dir, e))?;
                 self.identity.replace_directory_id(marker.new_id)
             }
-            None if self.addresses.is_empty() => Database::accept_external_checkpoint(&self.dir),
             _ => Ok(()),
         }
     }
@@ -206,7 +205,7 @@ impl Rejoin {
         files::sync_dir(&self.dir)?;
         for part in PARTS.into_iter().filter(|part| self.dir.join(part).exists()) {
             remove(&damaged.join(part))?;
-            files::rename(&self.dir.join(part), &damaged.join(part))?;
+            files::rename(self.dir.join(part), damaged.join(part))?;
         }
         files::create_dir_all(&incoming)?;
         // Without this link, all pages are transferred.

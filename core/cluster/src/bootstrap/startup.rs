@@ -161,7 +161,7 @@ impl Bootstrap {
         self.consensus.leadership.elect().await?;
         self.wait_ready(deadline).await?;
         if self.consensus.membership.members().len() == 1 {
-            self.consensus.database().lease_ages().restore(self.consensus.clock().now_us());
+            self.consensus.database().leases().restore(self.consensus.clock().now_us());
         }
         // The deadline may have passed during the grace period.
         let deadline = deadline.max(env::now() + GRACE);
@@ -273,13 +273,12 @@ impl Bootstrap {
         }
     }
 
-    /// Waits until this node leads and has applied everything that its log held, unless one transaction takes
+    /// Waits until this node leads and has applied everything that its log held, unless that takes
     /// longer than `deadline`.
     async fn wait_ready(&self, deadline: Instant) -> Result<()> {
-        let before = self.consensus.database().applied_index();
         let mut ready = self.lead_and_catch_up(deadline).await;
         // A single node elects itself in milliseconds, so the process was suspended or starved. The
-        // second attempt is for a long transaction that has ended just as the first timed out.
+        // second attempt is for a long replay that has ended just as the first timed out.
         for _ in 0..2 {
             if let Err(e) = &ready
                 && e.retryable()
@@ -295,7 +294,7 @@ impl Bootstrap {
             Err(e)
                 if e.retryable() && self.consensus.database().applied().has_feature_version() =>
             {
-                self.replica.open_while_replaying(before, self.consensus.last_log_index(), e)
+                self.replica.open_while_replaying(self.consensus.last_log_index(), e)
             }
             result => result,
         }
@@ -308,7 +307,7 @@ impl Bootstrap {
         // A new database gets the newest feature version before any write or join.
         match env::timeout_at(deadline, self.upgrade.raise_feature_version()).await {
             Ok(raised) => raised?,
-            // A long transaction delays the upgrade; the background task completes it.
+            // A long replay delays the upgrade; the background task completes it.
             Err(_) if self.consensus.database().applied().has_feature_version() => {}
             Err(_) => return Err(no_feature_version_yet()),
         }

@@ -1,7 +1,7 @@
 //! How a [`Config`] applies when several processes share a node, and when one takes it over.
 
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
 
 use super::Config;
 
@@ -18,7 +18,7 @@ impl Config {
     pub fn accepts_clients(&self) -> bool {
         let is_mobile = cfg!(any(target_os = "android", target_os = "ios"));
         let in_memory =
-            MemoryFolder::is_named(&self.dir) || MemoryFolder::is_memory_path(&self.dir);
+            TemporaryFolder::is_named(&self.dir) || TemporaryFolder::contains(&self.dir);
         self.socket && !is_mobile && !in_memory
     }
 

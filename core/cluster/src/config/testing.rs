@@ -1,9 +1,8 @@
 //! Hidden options of [`Config`] that only tests set.
 
 use std::ops::RangeInclusive;
-use std::time::Duration;
 
-use quorumlite_sqlite::FeatureVersions;
+use quorumlite_system::FeatureVersions;
 
 use super::Config;
 
@@ -12,20 +11,6 @@ impl Config {
     #[doc(hidden)]
     pub fn through_socket(mut self, through_socket: bool) -> Self {
         self.through_socket = through_socket;
-        self
-    }
-
-    /// For tests: the maximum number of log entries applied in one transaction.
-    #[doc(hidden)]
-    pub fn transaction_entries(mut self, entries: usize) -> Self {
-        self.transaction_entries = Some(entries.max(1));
-        self
-    }
-
-    /// For tests: the processor time after which this node, as leader, voids a command.
-    #[doc(hidden)]
-    pub fn runaway_after(mut self, time: Duration) -> Self {
-        self.runaway_after = Some(time);
         self
     }
 
@@ -41,21 +26,6 @@ impl Config {
             .pretended_feature_versions
             .map(|(oldest, newest)| FeatureVersions { oldest, newest });
         pretended.unwrap_or_default()
-    }
-
-    /// The fingerprint that this node claims: for tests of builds that differ.
-    #[doc(hidden)]
-    pub fn pretended_fingerprint(mut self, fingerprint: impl Into<String>) -> Self {
-        self.pretended_fingerprint = Some(fingerprint.into());
-        self
-    }
-
-    /// For tests: an engine ID from 1 to 255. Commands that mention `engine_dependent` see a time
-    /// that is so many years ahead.
-    #[doc(hidden)]
-    pub fn pretended_engine(mut self, id: u64) -> Self {
-        self.pretended_engine = Some(id);
-        self
     }
 
     /// How far this node's clock is ahead of the system's, in microseconds: for tests.

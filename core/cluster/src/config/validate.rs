@@ -2,7 +2,7 @@
 
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_transport::local_network::is_local_network;
@@ -152,7 +152,7 @@ impl Config {
     /// Checks the options that connect the node to a cluster.
     fn validate_network(&self, security: Security) -> Result<()> {
         let has_others = self.listen.is_some() || !self.join.is_empty() || !self.peers.is_empty();
-        if has_others && MemoryFolder::is_named(&self.dir) {
+        if has_others && TemporaryFolder::is_named(&self.dir) {
             return Err(Error::config(
                 "CONFIG_MEMORY",
                 "an in-memory node must be standalone, because cluster members need durable \
@@ -317,7 +317,6 @@ impl Config {
             ("max_database_bytes", digest(&self.max_database_bytes)),
             ("max_log_bytes", digest(&self.max_log_bytes)),
             ("check_interval", digest(&self.check_interval)),
-            ("rqlite_defaults", digest(&self.rqlite_defaults)),
             ("credentials", digest(&webhooks.credentials)),
             ("webhook_ca", digest(&webhooks.ca)),
             ("webhook_cert", digest(&webhooks.cert)),

@@ -1,5 +1,5 @@
-//! [`Clock`]: the source of command timestamps. It need not be monotonic, because the apply thread
-//! never lets command time go backwards.
+//! [`Clock`]: the source of log timestamps. It need not be monotonic, because the apply thread
+//! never lets log time go backwards.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

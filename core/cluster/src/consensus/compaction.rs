@@ -1,4 +1,4 @@
-//! [`Compaction`]: the background task that checkpoints SQLite and purges the log. It also tracks
+//! [`Compaction`]: the background task that flushes the system database and purges the log. It also tracks
 //! member addresses and stops Raft after a storage failure.
 //!
 //! The log is purged by size, because entry sizes vary too much for openraft's count-based
@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use std::time::Instant;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use quorumlite_base::env;
@@ -17,19 +18,22 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
 use quorumlite_pages::store::Store;
-use quorumlite_sqlite::{CHECKPOINT_INTERVAL, CheckpointPolicy, Database};
+use quorumlite_system::Database;
 use quorumlite_transport::Client;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use super::catch_up::CatchUp;
 use super::failure::Failure;
 use super::leadership::step_down;
 use super::network::addresses::Addresses;
 use super::snapshot::retention::LogRetention;
 use super::storage::state_machine::Raft;
 
+/// How often the size of a growing log is checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// A restart replays about this much of the log, and a flush costs a few syncs.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// How often an idle node checks that its files still exist.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -75,21 +79,10 @@ pub(super) struct CompactionTask {
 }
 
 impl Compaction {
-    pub(super) fn start(task: CompactionTask, queued_index: watch::Receiver<u64>) -> Compaction {
+    pub(super) fn start(task: CompactionTask) -> Compaction {
         let (stop, stopped) = watch::channel(false);
         let keep_from = Arc::new(AtomicU64::new(u64::MAX));
-        let (raft, log, database) = (task.raft.clone(), task.log.clone(), task.database.clone());
-        let catch_up = CatchUp { raft, log, database, queued_index }.run();
-        let compaction = task.run(stopped, keep_from.clone());
-        let both = async move {
-            let mut compaction = std::pin::pin!(compaction);
-            tokio::select! {
-                biased;
-                () = &mut compaction => {}
-                () = catch_up => compaction.await,
-            }
-        };
-        let running = env::spawn(both.in_current_span());
+        let running = env::spawn(task.run(stopped, keep_from.clone()).in_current_span());
         Compaction { stop, task: Mutex::new(Some(running)), keep_from }
     }
 
@@ -109,11 +102,10 @@ impl CompactionTask {
     async fn run(mut self, mut stop: watch::Receiver<bool>, keep_from: Arc<AtomicU64>) {
         // Not all metrics: those change several times with every write.
         let mut metrics = self.raft.server_metrics();
-        let mut checkpoints = CheckpointPolicy::default();
-        let mut next_check = env::now();
+        let (mut next_check, mut next_flush) = (env::now(), None);
         let configured = self.max_log_bytes;
         let (mut idle, mut purges) = (false, Purges::default());
-        // A dial-out replica stops after the second idle check, which ends purges and secure deletes.
+        // A dial-out replica stops after the second idle check, which ends a purge.
         let mut is_settled = false;
         loop {
             let is_parked = idle && self.client.is_suspended();
@@ -135,7 +127,7 @@ impl CompactionTask {
                 // after.
                 _ = self.applied.changed(), if idle => {
                     idle = false;
-                    next_check = next_check.min(env::now() + CHECKPOINT_INTERVAL);
+                    next_check = next_check.min(env::now() + CHECK_INTERVAL);
                 }
                 () = self.client.resumed(), if is_parked => {}
                 () = env::sleep_until(next_check), if !(is_parked || idle && is_settled) => {
@@ -147,18 +139,29 @@ impl CompactionTask {
                         return wait_for(stop).await;
                     }
                     self.applied.mark_unchanged();
-                    let due = checkpoints.checkpoint(&self.database).await;
+                    self.flush_if_due(&mut next_flush).await;
                     // On a nearly full disk, even a retained log stays within the limit.
                     let is_low = self.database.usage().is_low();
                     self.max_log_bytes = if is_low { configured / 8 } else { configured };
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
                     is_settled = self.is_dial_out && idle;
-                    idle = checkpoints.is_idle;
-                    let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { due };
+                    idle = next_flush.is_none();
+                    let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { CHECK_INTERVAL };
                     next_check = env::now() + due;
                 }
             }
         }
+    }
+
+    /// `due` is `None` while there is nothing to flush.
+    async fn flush_if_due(&self, due: &mut Option<Instant>) {
+        if due.take_if(|due| *due <= env::now()).is_some() {
+            let database = self.database.clone();
+            // A lasting fault stops the node.
+            _ = env::blocking::run(move || database.flush()).await;
+        }
+        let is_flushed = self.database.durable().index() == self.database.applied_index();
+        *due = (!is_flushed).then(|| due.unwrap_or(env::now() + FLUSH_INTERVAL));
     }
 
     /// A node that has failed must neither vote nor acknowledge anything any more.
@@ -201,9 +204,6 @@ impl CompactionTask {
             upto = upto.min(image.index());
         }
         upto = self.retention.limit(upto);
-        if let Some(halted) = self.database.halted() {
-            upto = upto.min(halted.index - 1);
-        }
         if self.store.synced_index() < upto && !InjectedBug::PurgeUnsyncedPages.is_active() {
             let store = self.store.clone();
             upto = upto.min(env::blocking::run(move || store.sync()).await.unwrap_or(0));

@@ -15,7 +15,7 @@ use openraft::metrics::RaftServerMetrics;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind};
 use quorumlite_log::Log;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 use tokio::sync::watch;
 
 use super::types::{Metrics, TypeConfig};

@@ -7,10 +7,10 @@
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::FIRST_FEATURE_VERSION;
+use quorumlite_system::FIRST_FEATURE_VERSION;
 
-use super::propose::space::check_append;
 use super::snapshot::io::blocking;
+use super::space::check_append;
 use super::types::{self, Entry, LeaderId, NodeId, Vote};
 use super::{Consensus, codec};
 use crate::proto::{self, FollowRequest, FollowResponse};
@@ -41,17 +41,12 @@ impl Consensus {
             None if theirs.term <= mine.term => return Ok(true),
             _ => return Err(other_history(theirs.index)),
         }
-        let scrub = self.apply.hashes.response(database, request.hash_index);
-        let are_hashed = !scrub.foreign && !scrub.hash.is_empty() && !request.hash.is_empty();
-        let differs = (are_hashed && scrub.hash != request.hash)
-            || database.digest_at(theirs.index).is_some_and(|digest| digest != request.digest);
         let is_unsupported = oldest > FIRST_FEATURE_VERSION
             && theirs.index < mine.index.min(database.last_of_earlier_feature_versions());
         // An estimate, because the exact size takes a scan under the log's lock.
         let kept = mine.index.saturating_sub(self.log.state().purged.map_or(0, |at| at.index));
         let backlog = self.log.size_bytes() / kept.max(1) * (mine.index - theirs.index);
-        Ok(differs
-            || is_unsupported
+        Ok(is_unsupported
             || (backlog > SMALL_BACKLOG && backlog > database.file_bytes() + self.store().bytes()))
     }
 
@@ -63,14 +58,10 @@ impl Consensus {
         // Pages replace a part of the log that is damaged or has just been purged.
         let entries = read.unwrap_or_default();
         response.needs_pages = entries.is_empty();
-        let (known_from, mut digests) = self.database.digests_from(first, entries.len());
-        digests.truncate(entries.len().saturating_sub((known_from - first) as usize));
-        response.digests = digests;
         response.entries.extend(entries.into_iter().map(|entry| proto::Entry {
             term: entry.term,
             index: entry.index,
             body: entry.payload,
-            voided: entry.voided,
         }));
     }
 }
@@ -91,37 +82,24 @@ impl Consensus {
         Ok(Vote { leader_id: LeaderId { term, voted_for: NodeId::from("") }, committed: true })
     }
 
-    /// Describes the applied state. After a crash the log may be longer, but its entries are
-    /// requested again, because their digests and void decisions are not stored.
+    /// Describes the applied state. After a crash the log may be longer, and its entries are requested again.
     pub(crate) fn follow_request(&self) -> FollowRequest {
-        let (applied, hash_index) = (self.database.applied(), *self.apply.hashes.latest().borrow());
-        let position = applied.position.filter(|_| !self.is_stuck());
-        FollowRequest {
-            applied: position.map(|at| proto::LogId { term: at.term, index: at.index }),
-            digest: applied.digest,
-            hash: self.apply.hashes.get(hash_index).unwrap_or_default(),
-            hash_index,
-            ..Default::default()
-        }
-    }
-
-    fn is_stuck(&self) -> bool {
-        let condition = self.database.health().get();
-        condition.damage.is_some() || condition.skips_backlog || self.database.halted().is_some()
+        let is_sound = self.database.health().check_sound().is_ok();
+        let position = self.database.applied().position.filter(|_| is_sound);
+        let applied = position.map(|at| proto::LogId { term: at.term, index: at.index });
+        FollowRequest { applied, ..Default::default() }
     }
 
     /// Returns when only pages can make this replica apply entries again.
     pub(crate) async fn stuck(&self) {
-        let mut condition = self.database.health().watch();
-        while !self.is_stuck() && condition.changed().await.is_ok() {}
+        _ = self.database.health().watch().wait_for(|now| now.damage.is_some()).await;
     }
 
-    /// Stores and applies the entries after `prev`. Returns false if pages are needed instead: an
-    /// entry has other results with this node's engine, or no digest by which to check them.
+    /// Stores and applies the entries after `prev`. Returns false if pages are needed instead.
     pub(crate) async fn apply_followed(
         &self,
         prev: proto::LogId,
-        FollowResponse { entries: sent, digests, .. }: FollowResponse,
+        sent: Vec<proto::Entry>,
     ) -> Result<bool> {
         check_append(&self.database, sent.iter().map(|entry| entry.body.len()).sum()).await?;
         let (mut last, mut entries) = (prev, Vec::new());
@@ -140,11 +118,6 @@ impl Consensus {
         if entries.is_empty() {
             return Ok(true);
         }
-        self.database.hint_voided(sent.iter().filter(|e| e.voided).map(|e| e.index));
-        self.database.reference().send_modify(|reference| {
-            reference.supplied = (0..=last.index).rev().zip(digests.into_iter().rev()).collect();
-            reference.wanted = 0;
-        });
         let append = AppendEntriesRequest {
             vote: self.anonymous_vote(last.term).await?,
             prev_log_id: Some(codec::log_id_from_proto(&prev)),
@@ -155,13 +128,8 @@ impl Consensus {
         if stored.is_err() {
             return Ok(false);
         }
-        let (mut applied, mut reference) =
-            (self.apply.applied(), self.database.reference().subscribe());
-        Ok(tokio::select! {
-            biased;
-            _ = applied.wait_for(|index| *index >= last.index) => true,
-            _ = reference.wait_for(|now| (1..=last.index).contains(&now.wanted)) => false,
-        })
+        _ = self.apply.applied().wait_for(|index| *index >= last.index).await;
+        Ok(true)
     }
 }
 

@@ -10,7 +10,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::testing::fuzz;
 use quorumlite_base::testing::fuzz::Random;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{Database, Entry, EntryKind, Position};
+use quorumlite_system::{Database, Entry, EntryKind, Position};
 
 use super::codec;
 use super::codec::{Proposed, ProposedBatch};

@@ -16,7 +16,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::{Database, Health};
+use quorumlite_system::{Database, Health};
 use quorumlite_transport::{Client, Lane};
 use tokio::sync::watch;
 

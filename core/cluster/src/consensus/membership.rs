@@ -15,7 +15,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
-use quorumlite_sqlite::{Database, Engine, MAINTENANCE_FEATURE_VERSION};
+use quorumlite_system::Database;
 
 use super::codec;
 use super::handle::RaftHandle;
@@ -322,13 +322,6 @@ impl RaftMembership {
         self.database.feature_version().load(Ordering::Acquire)
     }
 
-    /// Makes `engine` the active one, and returns the log index once that is applied. Leader only.
-    pub(crate) async fn activate_engine(&self, engine: Engine) -> Result<u64> {
-        let entry = codec::engine_to_entry(self.feature_version(), engine);
-        let response = self.raft.client_write(entry).await.map_err(|e| self.raft.write_error(e))?;
-        Ok(response.log_id.index)
-    }
-
     /// Raises the feature version to one that all members of `seen` support. Leader only. Returns
     /// the log index, or `None` if the membership or term has changed.
     ///
@@ -344,14 +337,7 @@ impl RaftMembership {
         }
         let (raft, leader) =
             (self.raft.clone(), crate::consensus::types::log_id(seen.term(), 0).leader_id);
-        // Below this version all members have the same engine, which becomes the active one.
-        let entry = if (seen.feature_version + 1..=feature_version)
-            .contains(&MAINTENANCE_FEATURE_VERSION)
-        {
-            codec::engine_to_entry(feature_version, self.database.engine())
-        } else {
-            codec::feature_version_to_entry(feature_version)
-        };
+        let entry = codec::feature_version_to_entry(feature_version);
         let raised = env::spawn(async move {
             let _one = one;
             let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();

@@ -1,9 +1,9 @@
-//! Raft: the only folder that names openraft. The proposer puts many commands into one log entry,
-//! the state machine hands committed entries to SQLite, the read barrier makes reads linearizable.
+//! Raft: the only folder that names openraft. The leader appends what it has decided, the apply thread
+//! hands committed entries to the files, and the read barrier makes reads linearizable.
 
-mod append_pages;
+mod append;
 mod apply;
-mod catch_up;
+
 mod clock;
 pub mod codec;
 mod compaction;
@@ -18,7 +18,6 @@ mod leadership;
 mod member;
 mod membership;
 mod network;
-mod propose;
 mod pulled_snapshot;
 mod raft;
 mod read;
@@ -26,19 +25,18 @@ mod read_leases;
 mod requested_snapshot;
 mod runtime;
 mod snapshot;
+mod space;
 mod start;
 mod status;
 mod storage;
 mod timing;
 pub mod types;
 
-pub use codec::Proposed;
 pub use failure::stopped_maybe_applied;
 pub(crate) use follow::other_history;
 pub use member::{DirectoryId, MemberEntry, MemberInfo};
 pub use membership::{CurrentMembership, MemberChange};
 pub use network::addresses::Addresses;
-pub use propose::proposer::{Admission, MAX_BYTES, MAX_COMMANDS};
 pub(crate) use pulled_snapshot::{IMAGE_RENEWAL, read_pages};
 pub use raft::Consensus;
 pub(crate) use raft::Options;
@@ -47,6 +45,5 @@ pub use read::index::{FollowerAck, ReadIndexes};
 pub(crate) use read_leases::Commit;
 pub(crate) use snapshot::databases::{Source, fetch_database, with_callback};
 pub(crate) use snapshot::io::{blocking, not_ready};
-pub use storage::state_machine::TRANSACTION_ENTRIES;
 pub(crate) use timing::{HEARTBEAT, READ_LEASE_TIME, READ_LEASE_WAIT};
 pub use timing::{LEADER_TIMEOUT, transfer_time};

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
-use quorumlite_sqlite::Image;
+use quorumlite_system::Image;
 
 use super::follow::other_history;
 use super::snapshot::databases::Source;
@@ -51,9 +51,8 @@ pub(crate) async fn read_pages(image: Image, request: FetchPagesRequest) -> Resu
 }
 
 impl Consensus {
-    /// Takes an image for replicas. Unlike one for a member, it never ends a protected read.
+    /// Takes an image for replicas.
     pub(crate) async fn take_image(&self) -> Result<(Image, proto::SnapshotBegin)> {
-        self.apply.queue.applied().await?;
         let database = self.database.clone();
         let image = blocking(move || database.image()).await?;
         let description = describe(&image)?;
@@ -136,15 +135,12 @@ impl Consensus {
         incoming.fetch_databases(self.store(), &received.snapshot, &[member]).await?;
         let committed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
         let committed = committed.map_err(|e| self.raft.stopped(&e))?;
-        // This releases a writer that waits for a digest. The installation clears it.
-        self.database.health().update(|condition| condition.skips_backlog = true);
         if committed.is_none_or(|committed| committed.index < index) {
             let installed = self.raft.install_full_snapshot(received.vote, received.snapshot).await;
             installed.map_err(|e| self.raft.stopped(&e))?;
         } else {
             // Raft ignores an image that has no new entries.
             observe(|| Observed::Installing { index });
-            self.apply.hashes.clear();
             self.apply.install(received.snapshot.snapshot.into_file(incoming.dir()).await?).await?;
         }
         incoming.remove_seed();

@@ -1,5 +1,6 @@
 //! [`Consensus`]: the start and shutdown of a Raft node.
 
+use super::space::SpaceCheck;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use quorumlite_base::host::disk::Space;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_pages::store::Store;
-use quorumlite_sqlite::{Database, FeatureVersions};
+use quorumlite_system::{Database, FeatureVersions};
 use quorumlite_transport::Client;
 use tracing::Instrument;
 
-use super::apply::handle::{ApplyHandle, watch_apply_progress};
+use super::apply::handle::ApplyHandle;
 use super::apply::pages::PageApplier;
 use super::clock::Clock;
 use super::compaction::{Compaction, CompactionTask};
@@ -33,8 +34,6 @@ use super::membership::RaftMembership;
 use super::network::addresses::Addresses;
 use super::network::client::Network;
 use super::network::service::RaftService;
-use super::propose::control::ControlEntries;
-use super::propose::proposer::Proposer;
 use super::read::freshness::Freshness;
 use super::read::index::ReadIndex;
 use super::read_leases::ReadLeases;
@@ -44,8 +43,8 @@ use super::snapshot::receive::SnapshotReceiver;
 use super::start::{start_failed, start_raft};
 use super::storage::export::LogExport;
 use super::storage::log_store::LogStore;
-use super::storage::shutdown::{ShutdownTimer, release};
-use super::storage::state_machine::{ApplyThread, StateMachine, TRANSACTION_ENTRIES};
+use super::storage::shutdown::release;
+use super::storage::state_machine::{ApplyThread, StateMachine};
 use super::timing::READ_LEASE_WAIT;
 use super::types::NodeId;
 use super::{heartbeats, leadership, membership};
@@ -55,9 +54,7 @@ use super::{heartbeats, leadership, membership};
 pub(crate) struct Options {
     pub max_log_bytes: u64,
     pub feature_versions: FeatureVersions,
-    pub transaction_entries: Option<usize>,
     pub pretended_clock_us: Option<i64>,
-    pub pretended_engine: Option<u64>,
     pub is_dial_out: bool,
 }
 
@@ -69,8 +66,7 @@ pub struct Consensus {
     pub(super) clock: Clock,
     pub leadership: Leadership,
     pub membership: RaftMembership,
-    pub proposer: Proposer,
-    pub(crate) control: ControlEntries,
+    pub(crate) space: SpaceCheck,
     pub reads: ReadIndex,
     pub(crate) read_leases: Arc<ReadLeases>,
     pub apply: ApplyHandle,
@@ -120,35 +116,12 @@ impl Consensus {
         })
         .await
         .map_err(|e| Error::closed().with_source(e))??;
-        database.require_digests(options.pretended_engine);
-        let incoming = SnapshotReceiver::new(dir.join("incoming"), database.clone())?;
-        let (machine, apply_thread) =
-            tracing::info_span!("sqlite", node = node_id).in_scope(|| {
-                StateMachine::start(
-                    database.clone(),
-                    writer,
-                    &log,
-                    incoming.dir().to_owned(),
-                    options.transaction_entries.unwrap_or(TRANSACTION_ENTRIES),
-                )
-            })?;
-        let machine = machine.with_events(events.clone());
+        let incoming = SnapshotReceiver::new(dir.join("incoming"))?;
+        let (machine, apply_thread) = tracing::info_span!("apply", node = node_id)
+            .in_scope(|| StateMachine::start(dir, database.clone(), writer, &log))?;
         let failure = Failure::new(machine.failure(), log.clone(), database.clone());
-        let apply = ApplyHandle {
-            applied: machine.applied(),
-            queued_index: machine.queued_index(),
-            hashes: machine.hashes(),
-            queue: machine.queue(),
-            database: database.clone(),
-            failure: failure.clone(),
-        };
-        let batch_cache = machine.batch_cache();
+        let apply = machine.handle();
         let (retention, pages) = (machine.retention(), machine.pages.clone());
-        env::spawn(watch_apply_progress(
-            database.monitor(),
-            machine.queued_index(),
-            machine.applied(),
-        ));
 
         let node_id = NodeId::from(node_id);
         let freshness = Arc::<Freshness>::default();
@@ -190,12 +163,6 @@ impl Consensus {
         }
         log.wait_for_space(true);
         let clock = Clock::ahead_by(options.pretended_clock_us);
-        let seed = env::random::u64().map_err(|e| start_failed(&e))?;
-        let proposer = span.in_scope(|| {
-            let (clock, database) = (clock.clone(), database.clone());
-            let (raft, log, failure) = (raft.clone(), log.clone(), failure.clone());
-            Proposer::start(&tasks, raft, log, seed, clock, database, batch_cache, failure)
-        });
         let task = CompactionTask {
             raft: raft.clone(),
             client: client.clone(),
@@ -209,7 +176,7 @@ impl Consensus {
             is_dial_out: options.is_dial_out,
             max_log_bytes,
         };
-        let compaction = span.in_scope(|| Compaction::start(task, apply.queued_index()));
+        let compaction = span.in_scope(|| Compaction::start(task));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
@@ -254,13 +221,6 @@ impl Consensus {
                 read_leases: read_leases.clone(),
                 change_lock,
             },
-            control: ControlEntries {
-                raft: raft.clone(),
-                log: log.clone(),
-                database: database.clone(),
-                clock: clock.clone(),
-                read_leases: read_leases.clone(),
-            },
             reads: ReadIndex {
                 raft: raft.clone(),
                 log: log.clone(),
@@ -277,7 +237,7 @@ impl Consensus {
             log,
             database,
             clock,
-            proposer,
+            space: SpaceCheck::default(),
             read_leases,
             apply,
             pages,
@@ -314,12 +274,12 @@ impl Consensus {
         self.raft.node_id.as_str()
     }
 
-    /// The database of this node.
+    /// The system database.
     pub fn database(&self) -> &Database {
         &self.database
     }
 
-    /// The databases that are replicated as pages.
+    /// The application's databases.
     pub fn store(&self) -> &Arc<Store> {
         &self.pages.store
     }
@@ -372,10 +332,8 @@ impl Consensus {
 
     /// Stops Raft, lets what is committed be applied, and releases all files.
     pub async fn shutdown(&self) {
-        self.database.stop_digests();
-        self.database.watchdog().close();
+        self.apply.close();
         self.log.wait_for_space(false);
-        let _timer = ShutdownTimer::begin(self.database.clone());
         self.compaction.stop().await;
         self.raft.failure.close();
         if let Err(e) = self.raft.shutdown().await {

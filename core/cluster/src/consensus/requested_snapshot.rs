@@ -11,7 +11,6 @@ use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_transport::{CallError, Lane};
 
-use super::apply::queue::ApplyQueue;
 use super::snapshot::data::{Snapshot, SnapshotData};
 use super::snapshot::io::not_ready;
 use super::snapshot::live_database::LiveDatabase;
@@ -25,13 +24,13 @@ use crate::random::random_u64;
 const LOG_STALL: Duration = Duration::from_secs(2);
 
 impl Consensus {
-    /// Replaces the database with that of `donor`, which has applied `donor_index` and may take
-    /// `wait` to pin an image. Gives up if `abandoned` completes before the installation.
+    /// Replaces the database with that of `donor`, which has applied `donor_index`.
+    /// Gives up if `abandoned` completes before the installation.
     pub(crate) async fn take_pages(
         &self,
         donor: &MemberEntry,
         donor_index: u64,
-        wait: Duration,
+
         abandoned: impl Future<Output = Error>,
     ) -> Result<()> {
         let request = PagesRequest {
@@ -39,7 +38,6 @@ impl Consensus {
             transfer: random_u64()?,
             // The next entry may be the one that this replica cannot apply.
             min_index: donor_index.min(self.database.applied_index() + 1),
-            wait_ms: wait.as_millis() as u64,
         };
         let incoming = &self.service.incoming;
         let fetch = async {
@@ -67,7 +65,6 @@ impl Consensus {
             return Err(not_ready("the source member's history differs from this node's log"));
         }
         observe(|| Observed::Installing { index: last.index });
-        self.apply.hashes.clear();
         self.apply.install(snapshot.into_file(incoming.dir()).await?).await?;
         incoming.remove_seed();
         self.transfers().install(&self.raft.node_id);
@@ -91,9 +88,8 @@ impl Consensus {
         let member = self.membership.others().find(|m| m.node_id == request.node_id);
         let member =
             member.ok_or_else(|| not_ready("the source member does not know this node"))?;
-        let queue = ApplyQueue(self.apply.queue.0.clone());
         // The receiver has its own log, so this node retains none for it.
-        let mut live = LiveDatabase::new(self.database.clone(), queue, LogRetention::default(), 0);
+        let mut live = LiveDatabase::new(self.database.clone(), LogRetention::default(), 0);
         live.request = Some(request);
         let meta = codec::snapshot_meta(&self.database.applied())?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Live(live) };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorumlite_base::role::Role;
-use quorumlite_sqlite::CommandResult;
+use quorumlite_system::CommandResult;
 
 use super::member::{MemberEntry, MemberInfo};
 
@@ -46,8 +46,8 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The body of a normal log entry: an encoded [`crate::proto::CommandBatch`]. It is encoded once by
-/// the proposer and travels as bytes to the log, to the peers and to the state machine.
+/// The body of a log entry that is opaque to Raft. The leader encodes it once, and it travels as bytes
+/// to the log, to the peers and to the state machine.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EntryData(pub Bytes);
 
@@ -63,8 +63,8 @@ impl fmt::Display for EntryData {
     }
 }
 
-/// The results of one log entry, one per command; empty for blank and membership entries.
-pub type EntryResults = Vec<CommandResult>;
+/// The result of a log entry, if it is a command.
+pub type EntryResults = Option<CommandResult>;
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:

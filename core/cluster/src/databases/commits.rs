@@ -3,14 +3,20 @@
 //! One group is on its way at a time, and the commits that arrive meanwhile form the next. If a group
 //! fails, so do all later commits, because they have built on it.
 
+use super::decider::conflict;
+use crate::random::random_u64;
+use crate::routing::leader::is_transient;
+use bytes::Bytes;
+use quorumlite_pages::proto::{Commit, Condition};
+use quorumlite_system::proto::{Receipt, Receipts};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_base::host::disk::Space;
 use quorumlite_pages::proto::{CHUNK_BYTES, Change};
-use quorumlite_sqlite::{Fence, no_space};
+use quorumlite_system::{Fence, no_space};
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::Databases;
@@ -30,25 +36,36 @@ struct Group {
     name: String,
     changes: Vec<Change>,
     fence: Option<Fence>,
+    conditions: Vec<Condition>,
+    receipts: Bytes,
     deadline: Instant,
     outcomes: Vec<Outcome>,
 }
 
 impl Databases {
-    /// Queues a change of the holder of `ticket`, who may then release the lock.
+    /// Queues a commit of the holder of `ticket`, who may then release the lock.
     ///
     /// # Errors
     /// `COMMIT_CONFLICT` if the change does not continue the pending commits; `SQLITE_FULL`.
     pub(super) fn submit(
         self: &Arc<Self>,
         ticket: &Ticket,
-        change: Change,
-        (fence, keeps_lock, timeout): (Option<Fence>, bool, Duration),
+        commit: Commit,
+        fence: Option<Fence>,
+        timeout: Duration,
     ) -> Result<Outcome> {
         self.replica.check_not_claimed()?;
+        let Commit { change, keeps_lock, conditions, receipts } = commit;
+        let change = codec::present(change, "a commit")?;
         self.check_space(&change)?;
-        let keeps_lock =
-            keeps_lock || change.is_chunk || change.chunks > 0 || change.changes_header();
+        let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
+        let is_conditional =
+            !conditions.is_empty() || decoded.receipts.iter().any(Receipt::has_conditions);
+        let keeps_lock = keeps_lock
+            || is_conditional
+            || change.is_chunk
+            || change.chunks > 0
+            || change.state.is_some() && change.changes_header();
         let timeout =
             timeout + if change.is_chunk { Duration::ZERO } else { CHUNK_TIME * change.chunks };
         self.locks.change(&ticket.name, |lock| {
@@ -63,6 +80,9 @@ impl Databases {
             lock.pending.push_back(Pending {
                 change,
                 fence,
+                conditions,
+                receipts,
+                is_conditional,
                 keeps_lock,
                 timeout,
                 outcome: outcome.clone(),
@@ -93,36 +113,60 @@ impl Databases {
         let Some(first) = lock.pending.front().filter(|_| lock.in_flight == 0) else { return };
         let (fence, deadline, mut bytes) =
             (first.fence, env::now() + first.timeout, first.change.delta.len());
+        let conditions = first.conditions.clone();
         let joins = |next: &&Pending| {
             bytes += next.change.delta.len();
             next.fence == fence
                 && bytes <= CHUNK_BYTES
                 && !next.change.is_chunk
                 && next.change.chunks == 0
-                && next.change.result().exists()
+                && !next.is_conditional
+                && next.change.state.is_none_or(|state| state.exists())
         };
         lock.in_flight = 1 + lock.pending.iter().skip(1).take_while(joins).count();
         let members = lock.pending.iter().take(lock.in_flight);
+        let receipts = match lock.in_flight {
+            1 => first.receipts.clone(),
+            _ => members.clone().flat_map(|it| &it.receipts).copied().collect(),
+        };
         let (changes, outcomes) = members.map(|it| (it.change.clone(), it.outcome.clone())).unzip();
-        let (this, group) =
-            (self.clone(), Group { name: name.to_owned(), changes, fence, deadline, outcomes });
+        let (this, group) = (
+            self.clone(),
+            Group {
+                name: name.to_owned(),
+                changes,
+                fence,
+                conditions,
+                receipts,
+                deadline,
+                outcomes,
+            },
+        );
         self.replica.runtime.spawn(async move {
             let outcome = this.commit(&group).await;
-            if let Err(error) = &outcome {
+            // A refused condition is the caller's business.
+            let fault = outcome
+                .clone()
+                .err()
+                .filter(|error| error.index().is_none() || group.fence.is_some());
+            if let Some(error) = &fault {
                 tracing::warn!(database = group.name, %error, "a commit has failed");
             }
-            *this.commit_error.lock() = outcome.clone().err().map(|e| e.context(&group.name));
+            *this.commit_error.lock() = fault.map(|error| error.context(&group.name));
             group.outcomes.iter().for_each(|it| _ = it.send_replace(Some(outcome.clone())));
         });
     }
 
-    /// Returns when the group is acknowledged. The next one leaves as soon as it is applied here.
-    async fn commit(self: &Arc<Self>, group: &Group) -> Result<()> {
-        let (version, is_chunk) =
-            group.changes.last().map_or((0, false), |it| (it.result().version, it.is_chunk));
-        let mut watch = self.replica.consensus.pages.watch(version);
+    /// Returns the log index once the group is acknowledged. The next one leaves as soon as it is applied here.
+    async fn commit(self: &Arc<Self>, group: &Group) -> Result<u64> {
+        let is_chunk = group.changes.iter().any(|change| change.is_chunk);
+        let version = group.changes.iter().rev().find_map(|change| Some(change.state?.version));
+        let id = version.map_or_else(random_u64, Ok).map(|id| id.max(1));
+        let id = id.inspect_err(|error| self.settle(&group.name, 0, Some(error)))?;
+        let mut watch = self.replica.consensus.pages.watch(id);
         let mut is_unknown = false;
-        let mut request = Box::pin(self.ask_leader(group, &mut is_unknown));
+        let mut request =
+            Box::pin(self.ask_leader(group, if is_chunk { 0 } else { id }, &mut is_unknown));
         let (mut has_skipped, mut applied) = (false, None);
         let response = loop {
             tokio::select! {
@@ -136,12 +180,12 @@ impl Databases {
         };
         drop(request);
         let index = response.as_ref().map_or(0, |response| response.index);
-        let is_accepted = response.as_ref().is_ok_and(|response| !response.is_conflict);
+        let is_accepted = response.as_ref().is_ok_and(|response| response.refusal.is_none());
         if is_accepted {
             self.replica.read_lease().require(index);
         }
         if applied.is_none() {
-            // After a conflict, this shows whether an earlier attempt has committed.
+            // After a refusal, this shows whether an earlier attempt has committed.
             let waits = is_accepted || is_unknown;
             let has_caught_up =
                 !waits || self.replica.wait_applied(index, group.deadline).await.is_ok();
@@ -153,12 +197,20 @@ impl Databases {
                 // A chunk has no effect of its own.
                 Err(error) if is_chunk => Some(error.clone().with_effect(Effect::None)),
                 Err(error) => Some(error.clone()),
-                Ok(_)
+                Ok(response)
                     if !is_unknown
                         || is_chunk
                         || has_caught_up && seen == Err(TryRecvError::Empty) =>
                 {
-                    Some(conflict())
+                    // The reason may be the request ID of another commit in the group.
+                    let is_own = group.outcomes.len() == 1 || group.receipts.is_empty();
+                    Some(
+                        response
+                            .refusal
+                            .clone()
+                            .filter(|_| is_own)
+                            .map_or_else(conflict, Error::from),
+                    )
                 }
                 Ok(_) => {
                     Some(maybe_applied("this node has not seen whether the commit is in the log"))
@@ -168,24 +220,46 @@ impl Databases {
             failure.map_or(Ok(()), Err)?;
         }
         match applied.filter(|_| !is_accepted) {
-            Some(index) => self.writes.acknowledge(index, group.deadline).await,
-            None => Ok(()),
+            Some(index) => {
+                self.acknowledger.acknowledge(index, group.deadline).await.map(|()| index)
+            }
+            None => Ok(index),
         }
     }
 
-    async fn ask_leader(&self, group: &Group, is_unknown: &mut bool) -> Result<CommitResponse> {
+    async fn ask_leader(
+        &self,
+        group: &Group,
+        id: u64,
+        is_unknown: &mut bool,
+    ) -> Result<CommitResponse> {
         let request = || CommitRequest {
+            database: group.name.clone(),
             changes: group.changes.clone(),
+            id,
+            conditions: group.conditions.clone(),
+            receipts: group.receipts.clone(),
             fence: group.fence,
-            read_lease: self.writes.read_lease.id(),
+            read_lease: self.acknowledger.read_lease.id(),
             timeout_ms: remaining_ms(group.deadline),
         };
+        // The leader itself need not encode the pages, unless it is replaced meanwhile.
+        let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
+        if self.replica.consensus.leadership.is_leader() {
+            let decided = self.decider.handle(request());
+            match router.unless_replaced(me, Method::CommitPages, group.deadline, decided).await {
+                Some(Ok(Err(error))) if error.effect() == Effect::None && is_transient(&error) => {}
+                Some(Ok(Err(error))) if error.effect() == Effect::None => return Err(error),
+                Some(Ok(Ok(response))) => return Ok(response),
+                _ => *is_unknown = true,
+            }
+        }
         let (remote, local) =
             (Request::new(Method::CommitPages, codec::encode(&request())), || {
                 self.decider.handle(request())
             });
         let decode = |body| codec::decode(body, "the outcome of a commit");
-        self.writes.router.track_attempts(is_unknown, group.deadline, remote, local, decode).await
+        router.track_attempts(is_unknown, group.deadline, remote, local, decode).await
     }
 
     /// Removes the group in flight, after which the lock's next holder must see the log up to `index`.
@@ -207,15 +281,9 @@ impl Databases {
     }
 }
 
-/// Waits for the result of a commit.
-pub(super) async fn result_of(outcome: &Outcome) -> Result<()> {
+/// Waits for the log index of a commit.
+pub(super) async fn result_of(outcome: &Outcome) -> Result<u64> {
     let mut results = outcome.subscribe();
     let result = results.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
     result.unwrap_or_else(|| Err(Error::closed().with_effect(Effect::Unknown)))
-}
-
-pub(super) fn conflict() -> Error {
-    let message = "the transaction was not committed, because it has lost the write lock or a commit \
-                   before it has failed: run it again";
-    Error::new(ErrorKind::Conflict, "COMMIT_CONFLICT", message)
 }

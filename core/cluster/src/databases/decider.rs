@@ -1,143 +1,267 @@
-//! [`Decider`]: the leader's checks before it appends pages, which every replica must then apply.
+//! [`Decider`]: the leader's checks before it appends commits, which every replica must then apply.
 //!
-//! It decides against the applied state, which equals the end of the log for all that matters here:
-//! the leader has applied an entry of its own term, each database has one entry in flight at a time,
-//! and none is in flight while the holder of a fence changes.
+//! It decides against the applied state, which equals the end of the log for all that matters here: the
+//! leader has applied an entry of its own term, it appends only in that term, and the [`Gates`] keep
+//! other entries about the same subjects from being in flight.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_pages::proto::{Change, State};
-use quorumlite_sqlite::{PAGES_FEATURE_VERSION, fence, no_space};
-use tokio::sync::OwnedMutexGuard;
+use quorumlite_changes::TableMap;
+use quorumlite_pages::proto::{Change, Condition, State};
+use quorumlite_system::leases::FENCED_LOCKS;
+use quorumlite_system::proto::{Commits, Receipt, Receipts};
+use quorumlite_system::{Lookup, Lookups, feeds, no_space};
 
-use crate::consensus::{codec, not_ready};
+use super::gates::{Entered, Gates, Subject, Subjects};
+use crate::consensus::{Commit, blocking, codec, not_ready};
 use crate::proto::{CommitRequest, CommitResponse};
 use crate::replica::Replica;
 use crate::routing::deadline::within;
-use crate::routing::writes::Writes;
+use crate::routing::leader::replaced;
 
 /// A commit is refused if its last chunk is older. The replicas keep chunks for twice as long.
-const UPLOAD_TIME: Duration = Duration::from_secs(60);
+pub(super) const UPLOAD_TIME: Duration = Duration::from_secs(60);
 
 pub(crate) struct Decider {
-    replica: Arc<Replica>,
-    writes: Arc<Writes>,
-    max_database_bytes: Option<u64>,
-    /// By database. Each is locked from a decision until its entry is applied or lost.
-    turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) gates: Gates,
+    /// For each database with feeds, a version and its map.
+    pub(super) maps: Mutex<BTreeMap<String, (u64, TableMap)>>,
+}
+
+/// Work that continues on the runtime if its caller gives up.
+struct Detached<'a, T: 'static>(Option<Boxed<'static, T>>, &'a env::Spawner);
+
+impl<T> Drop for Detached<'_, T> {
+    fn drop(&mut self) {
+        if let Some(work) = self.0.take().filter(|_| !std::thread::panicking()) {
+            self.1.spawn(async move { _ = work.await });
+        }
+    }
 }
 
 impl Decider {
-    pub(super) fn new(
-        replica: &Arc<Replica>,
-        writes: &Arc<Writes>,
-        max_database_bytes: Option<u64>,
-    ) -> Arc<Self> {
-        let (replica, writes) = (replica.clone(), writes.clone());
-        Arc::new(Decider { replica, writes, max_database_bytes, turns: Mutex::default() })
+    pub(super) fn new(replica: &Arc<Replica>) -> Arc<Self> {
+        let (gates, maps) = Default::default();
+        Arc::new(Decider { replica: replica.clone(), gates, maps })
     }
 
-    /// Appends the changes unless the database has another version, and waits until they may be
-    /// acknowledged.
+    /// Appends the commits or refuses them, and waits until that may be acknowledged.
     ///
     /// # Errors
-    /// `NOT_LEADER`, `INSTANCE_REPLACED`, `SQLITE_FULL`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
-    pub(crate) async fn handle(&self, request: CommitRequest) -> Result<CommitResponse> {
-        within(request.timeout_ms, self.decide(request)).await
+    /// `NOT_LEADER`, `SQLITE_FULL`, `BUSY_KEYS`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
+    pub(crate) async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
+        let (consensus, read_lease) = (&self.replica.consensus, request.read_lease);
+        within(request.timeout_ms, async {
+            consensus.leadership.check_leader()?;
+            let turn =
+                self.gates.enter([(Subject::Database(request.database.clone()), true)]).await;
+            let (term, is_chunk) = (self.current_term().await?, request.id == 0);
+            match self.detach(self.clone().decide(request, term, turn)).await? {
+                Ok(commit) => {
+                    if !is_chunk && !InjectedBug::IgnoreReadLeases.is_active() {
+                        consensus.read_leases.wait(commit, read_lease).await;
+                    }
+                    Ok(CommitResponse { index: commit.index, refusal: None })
+                }
+                Err(refusal) => {
+                    let index = self.confirm(term).await?;
+                    // A conflict has no cause that the caller could read.
+                    let is_complete =
+                        refusal.code() == "COMMIT_CONFLICT" || refusal.index().is_some();
+                    let refusal = if is_complete { refusal } else { refusal.with_index(index) };
+                    Ok(CommitResponse { index, refusal: Some(refusal.into()) })
+                }
+            }
+        })
+        .await
     }
 
-    async fn decide(&self, request: CommitRequest) -> Result<CommitResponse> {
-        let CommitRequest { changes, fence, read_lease, .. } = request;
-        let (consensus, store) = (&self.replica.consensus, self.replica.consensus.store());
-        let first = changes.first().ok_or_else(|| codec::malformed("a commit"))?;
-        consensus.leadership.check_leader()?;
-        let turn = self.turn(&first.database).await;
-        let fences = match fence {
-            Some(_) => Some(self.writes.fenced_locks.clone().read_owned().await),
-            None => None,
-        };
-        let term = self.current_term().await?;
-
-        let (base, index) = (store.state(&first.database), store.applied());
-        let chunks = store.chunks(&first.database, first.result().version, UPLOAD_TIME);
-        if first.is_chunk && first.chunks + 1 == chunks {
-            return Ok(CommitResponse { index, is_conflict: false });
-        }
-        let is_unchecked = InjectedBug::SkipBaseCheck.is_active();
-        if !is_unchecked && first.base_version != base.version || first.chunks != chunks {
-            return Ok(CommitResponse { index, is_conflict: true });
-        }
-        let result = is_unchecked.then_some(base).or_else(|| follow(base, &changes));
-        let result = result.ok_or_else(|| codec::malformed("a commit"))?;
-        if fence.is_some_and(|fence| !consensus.database().lease_ages().is_fence(fence)) {
-            return Err(fence::instance_replaced());
-        }
-        let growth = result.shape().bytes().saturating_sub(base.shape().bytes());
-        if growth > 0 && self.max_database_bytes.is_some_and(|max| result.shape().bytes() > max) {
-            return Err(no_space(
-                "the database would exceed max_database_bytes. Delete data, or raise the limit",
-            ));
-        }
-
-        // The turn must outlast a caller that gives up.
-        let bytes = changes.iter().map(|change| change.delta.len() as u64).sum::<u64>();
-        let (leader, is_chunk) = (consensus.clone(), first.is_chunk);
-        let appended = self.replica.runtime.spawn(async move {
-            let _held = (turn, fences);
-            leader.append_changes(term, changes, (bytes.max(growth), growth > 0)).await
-        });
-        let commit = appended.await.map_err(|_| Error::closed().with_effect(Effect::Unknown))??;
-        if !is_chunk && !InjectedBug::IgnoreReadLeases.is_active() {
-            consensus.read_leases.wait(commit, read_lease).await;
-        }
-        Ok(CommitResponse { index: commit.index, is_conflict: false })
-    }
-
-    async fn turn(&self, database: &str) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.turns.lock();
-            turns.get(database).and_then(Weak::upgrade).unwrap_or_else(|| {
-                turns.retain(|_, turn| turn.strong_count() > 0);
-                let turn = Arc::default();
-                turns.insert(database.to_owned(), Arc::downgrade(&turn));
-                turn
-            })
-        };
-        turn.lock_owned().await
+    /// Runs `work`, whose gates must outlast a caller that gives up.
+    pub(super) async fn detach<T: 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let mut detached = Detached(None, &self.replica.runtime);
+        let result = detached.0.insert(boxed(work)).await;
+        detached.0 = None;
+        result
     }
 
     /// Waits until this leader has applied all entries of earlier terms, and returns its own.
-    async fn current_term(&self) -> Result<u64> {
+    pub(crate) async fn current_term(&self) -> Result<u64> {
         let (consensus, database) = (&self.replica.consensus, self.replica.consensus.database());
         self.replica.check_running()?;
-        self.replica.check_halted_before(u64::MAX)?;
         if database.health().get().is_paused() {
             return Err(not_ready("the leader is not applying the log at the moment"));
         }
         let term = consensus.leadership.leading_term()?;
-        let is_current = |_: &u64| database.applied_term() >= Some(term);
-        consensus.apply.applied().wait_for(is_current).await.map_err(|_| Error::closed())?;
-        if consensus.membership.feature_version() < PAGES_FEATURE_VERSION {
-            let message = "not all members can replicate pages: upgrade them, or wait for the cluster to form";
-            return Err(Error::new(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", message));
+        if database.applied_term() < Some(term) {
+            let is_current = |_: &u64| database.applied_term() >= Some(term);
+            consensus.apply.applied().wait_for(is_current).await.map_err(|_| Error::closed())?;
         }
         Ok(term)
     }
+
+    /// Makes an answer from the applied state as good as one from the log: checks that this node still
+    /// leads in `term`, and waits until all reads include that state. Returns its log index.
+    pub(crate) async fn confirm(&self, term: u64) -> Result<u64> {
+        let (consensus, index) =
+            (&self.replica.consensus, self.replica.consensus.store().applied());
+        consensus.reads.read_index().await?;
+        consensus.apply.applied().wait_for(|it| *it >= index).await.map_err(|_| Error::closed())?;
+        if consensus.leadership.leading_term()? != term {
+            return Err(replaced());
+        }
+        if !InjectedBug::RepeatIgnoresReadLeases.is_active() {
+            consensus.read_leases.wait(Commit { term, index, took: None }, 0).await;
+        }
+        Ok(index)
+    }
+
+    /// The inner error is a refusal, which every later attempt gets too.
+    async fn decide(
+        self: Arc<Self>,
+        request: CommitRequest,
+        term: u64,
+        _turn: Entered,
+    ) -> Result<Result<Commit>> {
+        let CommitRequest { database, mut changes, id, conditions, receipts, fence, .. } = request;
+        let (consensus, store) = (&self.replica.consensus, self.replica.consensus.store());
+        let (base, first) = (store.state(&database), changes.first().cloned());
+        let chunks = |first: &Change| store.chunks(&database, first.result().version, UPLOAD_TIME);
+        let is_unchecked = InjectedBug::SkipBaseCheck.is_active();
+        match &first {
+            Some(first) if first.is_chunk && first.chunks + 1 == chunks(first) => {
+                return Ok(Ok(Commit { term, index: store.applied(), took: None }));
+            }
+            Some(first) if !is_unchecked && first.base_version != base.version => {
+                return Ok(Err(conflict()));
+            }
+            Some(first) if first.chunks != chunks(first) => return Ok(Err(conflict())),
+            _ => {}
+        }
+        let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
+        let is_bare = conditions.is_empty() && receipts.is_empty();
+        let result = is_unchecked.then_some(base).or_else(|| follow(base, &database, &changes));
+        let result = result.filter(|_| is_chunk == (id == 0) && (is_bare || !is_chunk));
+        let bytes = result.ok_or_else(|| codec::malformed("a commit"))?.shape().bytes();
+        let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
+        let growth = bytes.saturating_sub(base.shape().bytes());
+        if growth > 0 && self.replica.max_database_bytes.is_some_and(|max| bytes > max) {
+            let reason =
+                "the database would exceed max_database_bytes. Delete data, or raise the limit";
+            return Err(no_space(reason));
+        }
+
+        changes.retain(|change| change.state.is_some());
+        let records = match is_chunk || changes.is_empty() {
+            true => Vec::new(),
+            false => self.derive_records(term, &database, &changes).await?,
+        };
+        let _gates =
+            self.gates.enter(subjects(fence.is_some(), &conditions, &decoded.receipts)).await;
+        let system = consensus.database();
+        if let Err(refusal) = system.leases().check_fence(fence) {
+            return Ok(Err(refusal));
+        }
+        if let Err(refusal) = self.check_receipts(&database, decoded.receipts).await? {
+            return Ok(Err(refusal));
+        }
+        if let Err(refusal) = self.check_conditions(&conditions) {
+            return Ok(Err(refusal));
+        }
+        // The chunks may have expired during those waits.
+        if first.as_ref().is_some_and(|first| first.chunks != chunks(first)) {
+            return Ok(Err(conflict()));
+        }
+        let acknowledgements = conditions.into_iter().filter(|it| it.position.is_some()).collect();
+        let timestamp_us = consensus.log_time_us();
+        let commits =
+            Commits { timestamp_us, changes, id, database, receipts, acknowledgements, records };
+        Ok(Ok(consensus.append(term, codec::commits_to_entry(&commits), growth).await?.0))
+    }
+
+    fn check_conditions(&self, conditions: &[Condition]) -> Result<()> {
+        // The last position that each feed has within this commit.
+        let mut acknowledged = BTreeMap::new();
+        for condition @ Condition { name, position, .. } in conditions {
+            match position {
+                None if InjectedBug::SkipGuardCheck.is_active() => continue,
+                Some(_) if InjectedBug::SkipAcknowledgementCheck.is_active() => continue,
+                Some(position) if acknowledged.insert(name, position) >= Some(position) => {
+                    return Err(feeds::conflict(name, *position, "it is already acknowledged"));
+                }
+                _ => self.replica.consensus.database().check_condition(condition)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The inner error is a refusal.
+    async fn check_receipts(&self, database: &str, receipts: Vec<Receipt>) -> Result<Result<()>> {
+        if receipts.is_empty() || InjectedBug::SkipReceiptCheck.is_active() {
+            return Ok(Ok(()));
+        }
+        let (consensus, database) = (self.replica.consensus.clone(), database.to_owned());
+        let blocks = receipts.iter().any(Lookups::blocks);
+        let check = move || {
+            let mut lookups =
+                Lookups::new(consensus.database(), &database, consensus.log_time_us());
+            for receipt in &receipts {
+                match lookups.add(receipt)? {
+                    Lookup::Fails(error) if !receipt.is_error => return Err(error),
+                    Lookup::New | Lookup::Fails(_) => {}
+                    Lookup::Answered(Err(refusal)) => return Ok(Err(refusal)),
+                    Lookup::Answered(Ok(_)) | Lookup::Repeated => return Ok(Err(conflict())),
+                }
+            }
+            Ok(Ok(()))
+        };
+        if blocks { blocking(check).await } else { check() }
+    }
+}
+
+/// What a decision about these commits depends on, besides their database.
+fn subjects(is_fenced: bool, conditions: &[Condition], receipts: &[Receipt]) -> Subjects {
+    let mut locks = BTreeSet::new();
+    if is_fenced || receipts.iter().any(|receipt| receipt.fence.is_some()) {
+        locks.extend(FENCED_LOCKS.map(str::to_owned));
+    }
+    let mut subjects = Subjects::new();
+    for Condition { name, position, .. } in conditions {
+        locks.insert(position.map_or_else(|| name.clone(), |_| feeds::lock_name(name)));
+        subjects.extend(position.map(|_| (Subject::Feed(name.clone()), true)));
+    }
+    for Receipt { id, device, .. } in receipts {
+        subjects.extend(id.map(|id| (Subject::Client(id.client()), false)));
+        subjects.extend(device.iter().map(|device| (Subject::Token(device.name.clone()), false)));
+    }
+    subjects.extend(locks.into_iter().map(|name| (Subject::Lock(name), false)));
+    subjects
 }
 
 /// The state after `changes`, unless one of them cannot be applied after those before it.
-fn follow(base: State, changes: &[Change]) -> Option<State> {
+fn follow(base: State, database: &str, changes: &[Change]) -> Option<State> {
     changes.iter().try_fold(base, |base, change| {
-        let is_valid = change.database == changes[0].database
-            && change.base_version == base.version
-            && change.fits(&base)
-            && (changes.len() == 1
-                || !change.is_chunk && change.chunks == 0 && change.result().exists());
-        is_valid.then(|| change.result())
+        let is_small = !change.is_chunk && change.chunks == 0;
+        let fits = match change.state {
+            Some(state) => change.fits(&base) && (changes.len() == 1 || is_small && state.exists()),
+            None => is_small,
+        };
+        let is_next = change.database == database && change.base_version == base.version;
+        (fits && is_next).then(|| change.state.unwrap_or(base))
     })
+}
+
+pub(super) fn conflict() -> Error {
+    let message = "the transaction was not committed, because it has lost the write lock or a commit \
+                   before it has failed: run it again";
+    Error::new(ErrorKind::Conflict, "COMMIT_CONFLICT", message)
 }

@@ -8,6 +8,8 @@
 //!
 //! A damaged file is fetched from another node. If it may have another program's data, it is kept aside.
 
+use quorumlite_pages::proto::Commit;
+use quorumlite_sqlite::prepare_plain_file;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,7 +21,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_pages::ChangeEncoder;
 use quorumlite_pages::proto::{Change, FetchRequest, Lock, Opened};
 use quorumlite_pages::store::{Found, Store};
-use quorumlite_sqlite::{Fence, prepare_plain_file};
+use quorumlite_system::Fence;
 
 use super::Databases;
 use super::commits::result_of;
@@ -69,7 +71,7 @@ impl Databases {
         self.on_store(move |store| store.inspect(&name)).await?
     }
 
-    async fn on_store<T: Send + 'static>(
+    pub(super) async fn on_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,
     ) -> Result<T> {
@@ -85,7 +87,8 @@ impl Databases {
         if self.action(&found).is_some() {
             let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
             let request = Lock { is_early: false, wait_us };
-            let ticket = self.lock(name, self.locks.next_number(), request, deadline).await?;
+            let ticket =
+                self.lock(name, (self.locks.next_number(), None), request, deadline).await?;
             let ticket = ticket.ok_or(quorumlite_pages::Error::Locked)?;
             if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
                 _ = result_of(&predecessor).await;
@@ -93,7 +96,9 @@ impl Databases {
             found = self.inspect(name).await;
             if let Some((action, fence)) = self.action(&found) {
                 let commit = async |change: Change| {
-                    result_of(&self.submit(&ticket, change, (fence, true, self.timeout))?).await
+                    let commit =
+                        Commit { change: Some(change), keeps_lock: true, ..Commit::default() };
+                    result_of(&self.submit(&ticket, commit, fence, self.timeout)?).await.map(drop)
                 };
                 let (store, name) = (self.store.clone(), name.to_owned());
                 match action {
@@ -240,9 +245,8 @@ impl Databases {
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn keep_checking(self: &Arc<Self>, scrub_interval: Duration) {
-        let (mut next_scan, mut next_scrub, mut unscrubbed) =
-            (env::now(), env::now() + scrub_interval, Vec::new());
+    pub(super) async fn keep_checking(self: &Arc<Self>) {
+        let mut next_scan = env::now();
         loop {
             self.pause(CHECK_INTERVAL).await;
             _ = self.check_files(SETTLE_TIME).await;
@@ -251,14 +255,7 @@ impl Databases {
                 if let Err(error) = self.adopt_new_files(SETTLE_TIME).await {
                     tracing::warn!(%error, "a new file is not replicated yet");
                 }
-                next_scan = env::now()
-                    + (env::since(begun) * SCAN_SHARE).min(scrub_interval).min(60 * CHECK_INTERVAL);
-            }
-            if env::now() >= next_scrub && unscrubbed.is_empty() {
-                (next_scrub, unscrubbed) = (env::now() + scrub_interval, self.store.catalog());
-            }
-            if let Some((name, _)) = unscrubbed.pop() {
-                _ = self.on_store(move |store| store.scrub(&name)).await;
+                next_scan = env::now() + (env::since(begun) * SCAN_SHARE).min(60 * CHECK_INTERVAL);
             }
         }
     }
@@ -273,18 +270,18 @@ impl Databases {
 
     /// Waits for `interval`. A node without work waits for more, since a phone should not wake up for it.
     async fn pause(&self, interval: Duration) {
-        let mut applied = self.replica.consensus.apply.applied();
-        loop {
-            applied.mark_unchanged();
-            let has_work = !self.store.places().is_empty() || self.store.has_work();
-            if !has_work && (self.store.is_empty() || self.replica.is_dial_out()) {
-                _ = applied.changed().await;
-            }
-            env::sleep(interval).await;
-            if has_work || !self.store.is_empty() {
-                return;
+        let (mut applied, mut activity) =
+            (self.replica.consensus.apply.applied(), self.activity.subscribe());
+        applied.mark_unchanged();
+        let is_watched = !self.store.places().is_empty() || self.replica.server.is_some();
+        if !is_watched && !self.store.has_work() {
+            tokio::select! {
+            biased;
+            _ = applied.changed() => {}
+            _ = activity.changed() => {}
             }
         }
+        env::sleep(env::coalesced_delay(interval)).await;
     }
 
     /// Answers a node that asks for pages.

@@ -2,6 +2,7 @@
 //!
 //! Leases are not in the log. Safety does not depend on them: of two holders, one gets a conflict.
 
+use quorumlite_base::env::InjectedBug;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,7 +88,8 @@ impl LeaseTable {
             changed.mark_unchanged();
             let wake = {
                 let mut state = self.state.lock();
-                if state.remove_nodes(|node| node.expiry <= env::now()) {
+                let expires = !InjectedBug::LeaseNeverExpires.is_active();
+                if state.remove_nodes(|node| expires && node.expiry <= env::now()) {
                     self.changed.send_replace(());
                 }
                 let statuses: Vec<_> = request

@@ -74,7 +74,7 @@ impl Databases {
         deadline: Instant,
     ) -> Result<LeasesResponse> {
         let (body, local) = (codec::encode(request), || self.lease_table.handle(request));
-        self.writes.router.call_leader(deadline, Method::LeaseDatabases, body, local).await
+        self.acknowledger.router.call_leader(deadline, Method::LeaseDatabases, body, local).await
     }
 
     fn leases_request(&self) -> LeasesRequest {

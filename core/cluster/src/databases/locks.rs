@@ -6,9 +6,12 @@
 //! A transaction that will probably write takes an **early** lock before its first read. Such a guess
 //! must not keep anybody waiting: it is given up if the holder stalls, and revoked for a real writer.
 
+use bytes::Bytes;
+use quorumlite_pages::proto::Condition;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env::{self, InjectedBug};
@@ -16,7 +19,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::sync::{Mutex, MutexGuard};
 use quorumlite_pages::proto::{Change, Grant, State};
 use quorumlite_pages::store::Store;
-use quorumlite_sqlite::Fence;
+use quorumlite_system::Fence;
 use tokio::sync::{Notify, watch};
 
 use crate::proto::LeaseStatus;
@@ -37,8 +40,8 @@ const MAX_PENDING_BYTES: usize = 256 << 10;
 /// If so many slots for early locks are in use, the lock cannot be revoked.
 const SLOT_ATTEMPTS: usize = 256;
 
-/// The result of a commit, once it is acknowledged or has failed.
-pub(super) type Outcome = watch::Sender<Option<Result<()>>>;
+/// The log index of a commit, once it is acknowledged or has failed.
+pub(super) type Outcome = watch::Sender<Option<Result<u64>>>;
 
 pub(super) struct Locks {
     store: Arc<Store>,
@@ -71,16 +74,23 @@ struct Holder {
     since: Instant,
     /// Its number in the shared memory, or 0 if it is not an early lock.
     early: u64,
+    /// That of its connection, if that is in this process.
+    thread: Option<ThreadId>,
 }
 
 struct Waiter {
     is_early: bool,
+    thread: Option<ThreadId>,
     granted: Arc<Notify>,
 }
 
 pub(super) struct Pending {
     pub(super) change: Change,
     pub(super) fence: Option<Fence>,
+    pub(super) conditions: Vec<Condition>,
+    pub(super) receipts: Bytes,
+    /// The leader may well refuse it, so no other commit may share its fate.
+    pub(super) is_conditional: bool,
     pub(super) keeps_lock: bool,
     pub(super) timeout: Duration,
     pub(super) outcome: Outcome,
@@ -126,12 +136,12 @@ impl Locks {
     pub(super) async fn acquire(
         self: &Arc<Self>,
         name: &str,
-        number: u64,
+        (number, thread): (u64, Option<ThreadId>),
         patience: Patience,
     ) -> Option<Ticket> {
         let (granted, start) = (Arc::new(Notify::new()), env::now());
         let ticket = Ticket { locks: self.clone(), name: name.to_owned(), number };
-        let waiter = Waiter { is_early: patience.is_early, granted: granted.clone() };
+        let waiter = Waiter { is_early: patience.is_early, thread, granted: granted.clone() };
         self.change(name, |lock| _ = lock.waiters.insert(number, waiter));
         loop {
             let limit = self.change(name, |lock| {
@@ -156,6 +166,33 @@ impl Locks {
                 }
             }
         }
+    }
+
+    /// Takes the lock of `name` if that needs no wait.
+    pub(super) fn try_acquire(
+        self: &Arc<Self>,
+        name: &str,
+        is_early: bool,
+        thread: Option<ThreadId>,
+    ) -> Option<Ticket> {
+        let number = self.next_number();
+        let ticket = Ticket { locks: self.clone(), name: name.to_owned(), number };
+        let is_held = self.change(name, |lock| {
+            lock.waiters.insert(number, Waiter { is_early, thread, granted: Arc::default() });
+            self.pass_on(lock);
+            lock.waiters.remove(&number);
+            lock.is_held_by(number)
+        });
+        is_held.then_some(ticket)
+    }
+
+    /// Takes the lock of `name` from the connection on `thread`.
+    pub(super) fn revoke(&self, name: &str, thread: ThreadId) {
+        self.change(name, |lock| {
+            if let Some(holder) = lock.holder.take_if(|holder| holder.thread == Some(thread)) {
+                self.store.memory().take_early_lock(holder.early);
+            }
+        });
     }
 
     /// Calls `change` on the lock of `name`, and then passes that on if possible.
@@ -218,7 +255,8 @@ impl Locks {
             let numbers = std::iter::repeat_with(|| self.next_number());
             let mut numbers = numbers.take(if waiter.is_early { SLOT_ATTEMPTS } else { 0 });
             let early = numbers.find(|it| self.store.memory().add_early_lock(*it)).unwrap_or(0);
-            lock.holder = Some(Holder { ticket: number, since: lock.moved.0, early });
+            lock.holder =
+                Some(Holder { ticket: number, since: lock.moved.0, early, thread: waiter.thread });
             waiter.granted.notify_one();
         }
     }
@@ -250,7 +288,7 @@ impl Lock {
 
     /// The state after the pending commits, if there are any.
     pub(super) fn head(&self) -> Option<State> {
-        self.pending.iter().rev().find(|it| !it.change.is_chunk).map(|it| it.change.result())
+        self.pending.iter().rev().filter(|it| !it.change.is_chunk).find_map(|it| it.change.state)
     }
 }
 
@@ -274,6 +312,14 @@ impl Ticket {
         self.locks.change(&self.name, |lock| self.confirm_in(lock))
     }
 
+    /// Whether a writer on any node waits for the lock.
+    pub(super) fn is_wanted(&self) -> bool {
+        self.locks.change(&self.name, |lock| {
+            lock.waiters.values().any(|waiter| !waiter.is_early)
+                || lock.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled)
+        })
+    }
+
     pub(super) fn confirm_in(&self, lock: &Lock) -> bool {
         self.locks.store.memory().take_early_lock(self.early(lock));
         lock.is_held_by(self.number)
@@ -291,7 +337,8 @@ impl Ticket {
                 return Err(lock.index);
             }
             let head = lock.head().unwrap_or_else(|| self.locks.store.state(&self.name));
-            let pending = lock.pending.iter().map(|it| it.change.clone()).collect();
+            let changes = lock.pending.iter().map(|it| &it.change);
+            let pending = changes.filter(|change| change.state.is_some()).cloned().collect();
             let outcome = lock.pending.back().map(|it| it.outcome.clone());
             Ok((Grant { head: Some(head), pending, early: self.early(lock) }, outcome))
         })

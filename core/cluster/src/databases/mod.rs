@@ -1,4 +1,4 @@
-//! [`Databases`]: replicates the application's own SQLite files as pages.
+//! [`Databases`]: replicates the application's databases as pages.
 //!
 //! Each SQLite connection, in any process, has a [`session`] here. To write, it takes the database's
 //! write lock from this node's queue ([`locks`]), for which the node needs a lease from the leader
@@ -6,24 +6,47 @@
 //! appends it ([`decider`]). Every node then applies it to its own file. [`files`] adopts new files and
 //! repairs damaged ones.
 
+mod commands;
 mod commits;
 mod decider;
 mod files;
+mod gates;
 mod lease_table;
 mod leases;
+mod local_link;
 mod locks;
+mod records;
+mod scrub;
 mod session;
 mod socket;
+mod written;
 
+use self::written::Tracker;
+use crate::consensus::blocking;
+use crate::routing::ExternalId;
+use crate::routing::acknowledge::Acknowledger;
+use bytes::Bytes;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_system::proto::{Receipt, RequestId};
+use quorumlite_system::{Fence, Key};
+use quorumlite_transport::hex;
+use quorumlite_vfs::Mount;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::Weak;
+use std::sync::atomic::AtomicU64;
+use std::thread::ThreadId;
 use std::time::Duration;
+use std::time::Instant;
+use tokio::sync::watch;
 
 use quorumlite_base::env;
-use quorumlite_base::error::Error;
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::store::Store;
-use quorumlite_sqlite::Fence;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -35,7 +58,6 @@ use crate::config::Config;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::reads::Reads;
-use crate::routing::writes::Writes;
 
 /// If `quorumlite run` has not connected after this long, the node runs without it.
 const SUPERVISOR_DELAY: Duration = Duration::from_secs(10);
@@ -45,7 +67,8 @@ pub struct Databases {
     replica: Arc<Replica>,
     peers: Arc<Peers>,
     reads: Arc<Reads>,
-    writes: Arc<Writes>,
+    acknowledger: Arc<Acknowledger>,
+    pub(crate) mount: Arc<Mount>,
     store: Arc<Store>,
     locks: Arc<Locks>,
     pub(crate) decider: Arc<Decider>,
@@ -57,15 +80,29 @@ pub struct Databases {
     /// Why this node's last commit has failed, if it has.
     commit_error: Mutex<Option<Error>>,
     /// The timeout of work that no connection has asked for.
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     /// The sessions, which end before the node's other tasks.
     sessions: (TaskTracker, CancellationToken),
+    /// Interrupts a scrub.
+    closing: Cancel,
+    /// The background work has ended, perhaps with its runtime. Nothing will answer a session any more.
+    ended: CancellationToken,
+    /// Signals that a file was opened or closed, which may leave work to do.
+    activity: watch::Sender<()>,
+    /// By database.
+    trackers: Mutex<BTreeMap<String, Weak<Tracker>>>,
+    /// See `Status::checked_index`.
+    pub(crate) checked_index: AtomicU64,
+    pub(crate) scrub_failures: AtomicU64,
+    /// What the last scrub has found in pages that match their checksums.
+    shared_damage: Mutex<Option<String>>,
 }
 
 impl Databases {
     pub(crate) fn new(
         (replica, peers): (&Arc<Replica>, &Arc<Peers>),
-        (reads, writes): (&Arc<Reads>, &Arc<Writes>),
+        reads: &Arc<Reads>,
+        acknowledger: &Arc<Acknowledger>,
         config: &Config,
     ) -> Arc<Databases> {
         let store = replica.consensus.store().clone();
@@ -76,9 +113,10 @@ impl Databases {
             replica: replica.clone(),
             peers: peers.clone(),
             reads: reads.clone(),
-            writes: writes.clone(),
+            acknowledger: acknowledger.clone(),
+            mount: reads.pool.mount().clone(),
             locks: Locks::new(store.clone(), !is_alone),
-            decider: Decider::new(replica, writes, config.max_database_bytes),
+            decider: Decider::new(replica),
             lease_table: LeaseTable::new(replica),
             store,
             active: Mutex::default(),
@@ -86,6 +124,13 @@ impl Databases {
             commit_error: Mutex::default(),
             timeout: config.timeout,
             sessions: Default::default(),
+            closing: Cancel::new(),
+            ended: CancellationToken::new(),
+            activity: watch::Sender::default(),
+            trackers: Mutex::default(),
+            checked_index: AtomicU64::new(0),
+            scrub_failures: AtomicU64::new(0),
+            shared_damage: Mutex::default(),
         })
     }
 
@@ -97,7 +142,9 @@ impl Databases {
         stop: &CancellationToken,
     ) {
         let (this, scrub_interval) = (self.clone(), config.check_interval);
+        let ended = self.ended.clone().drop_guard();
         let work = async move {
+            let _ended = ended;
             tokio::join!(
                 this.keep_leases(),
                 this.keep_syncing(),
@@ -105,18 +152,18 @@ impl Databases {
                     env::sleep(SUPERVISOR_DELAY).await;
                     this.first_adoption.lock().take();
                 },
-                this.keep_checking(scrub_interval)
+                this.keep_checking(),
+                this.keep_scrubbing(scrub_interval)
             )
         };
         env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(work).in_current_span());
-        if self.store.places().is_empty() {
-            return;
-        }
+
         if !self.locks.needs_lease {
             // No other node can commit, so connections may read even while this process is gone.
             let index = self.replica.consensus.commit_index();
             self.replica.read_lease().renew(index, ReadLease::now() + env::FOREVER);
         }
+        self.connect_mount();
         if config.socket {
             self.listen();
         }
@@ -125,10 +172,53 @@ impl Databases {
     /// Ends the sessions, after their commits have been answered.
     pub(crate) async fn stop(&self) {
         let (tasks, stop) = &self.sessions;
+        self.closing.close();
         stop.cancel();
         tasks.close();
         tasks.wait().await;
         self.release_leases().await;
+    }
+
+    /// Takes the write lock of `name` from the connection on `thread`, whose commit would then conflict.
+    pub(crate) fn revoke_lock(&self, name: &str, thread: ThreadId) {
+        self.locks.revoke(name, thread);
+    }
+
+    /// Fails if this replica knows that a transaction on `database` has used `key`. Every read at
+    /// `acknowledged` then includes that transaction.
+    ///
+    /// # Errors
+    /// `CONFIG_KEY_COMMITTED` or `CONFIG_KEY_REUSED`, with the log index; `TIMEOUT_MAYBE_APPLIED`.
+    pub async fn check_key(&self, database: &str, key: Key, deadline: Instant) -> Result<()> {
+        let (consensus, database) = (self.replica.consensus.clone(), database.to_owned());
+        let look_up =
+            move || consensus.database().used_key(&database, &key, consensus.log_time_us());
+        let Some(error) = blocking(look_up).await? else { return Ok(()) };
+        if !InjectedBug::AcknowledgeKeyLocally.is_active() {
+            self.acknowledger.acknowledge(error.index().unwrap_or(0), deadline).await?;
+        }
+        Err(error)
+    }
+
+    /// A hash of the pages of all databases, and the log index at which this replica has them. It comes
+    /// from the checksums in the log, and reads no file.
+    pub async fn content_hash(&self) -> Result<(String, u64)> {
+        let mut applied = self.replica.consensus.apply.applied();
+        loop {
+            let (index, catalog) = (*applied.borrow_and_update(), self.store.catalog());
+            // The store may be in the middle of some entries.
+            if catalog.iter().all(|(_, state)| state.index <= index)
+                && self.store.applied() == index
+            {
+                let mut hash = Sha256::new();
+                for (name, state) in catalog {
+                    hash.update([name.as_bytes(), &[0], &state.checksum.to_le_bytes()].concat());
+                }
+                let hash = hash.finalize();
+                return Ok((hex(&std::array::from_fn(|at| hash[at])), index));
+            }
+            applied.changed().await.map_err(|_| Error::closed())?;
+        }
     }
 
     /// See `Status::commit_error`.
@@ -154,6 +244,20 @@ impl Databases {
                  the same order"
             )
         });
-        unplaced.or_else(|| self.store.notice())
+        self.shared_damage.lock().clone().or(unplaced).or_else(|| self.store.notice())
     }
+}
+
+/// The receipts for the commit of a native transaction. The cluster then commits at most one transaction
+/// with this `id`, and one with this `key`.
+pub fn transaction_receipt(id: Option<ExternalId>, key: Option<Key>) -> Bytes {
+    let mut receipts = Vec::new();
+    if id.is_some() || key.is_some() {
+        let id = id.map(|id| RequestId::new(id.client, id.sequence, id.acked_below));
+        let mut receipt =
+            Receipt { id, key: key.map(Key::to_bytes).unwrap_or_default(), ..Receipt::default() };
+        receipt.set_result(&Ok(Vec::new()), usize::MAX);
+        receipt.append_to(&mut receipts);
+    }
+    receipts.into()
 }

@@ -1,103 +1,51 @@
 //! [`Session`]: answers the requests of one SQLite connection.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Commit, Grant, Lock, Open, Opened, Reply, Request, Supervise};
+use quorumlite_pages::proto::{
+    Commit, Condition, Grant, Lock, Open, Opened, Reply, Request, Supervise,
+};
 use quorumlite_pages::store::User;
-use quorumlite_sqlite::Fence;
-use tokio::sync::mpsc;
-use tracing::Instrument;
+use quorumlite_system::Fence;
 
 use super::Databases;
-use super::commits::{conflict, result_of};
+use super::commits::result_of;
+use super::decider::conflict;
 use super::locks::{Outcome, Patience, Ticket};
-use crate::consensus::{blocking, codec};
+use crate::consensus::codec;
 use crate::routing::deadline::deadline;
 
-/// Carries the messages of one session.
-pub(super) trait Channel: Send + 'static {
-    /// Returns `None` when the connection has ended.
-    fn receive(&mut self) -> impl Future<Output = Option<Request>> + Send;
-    fn send(&mut self, reply: Reply) -> impl Future<Output = ()> + Send;
-}
-
-struct Session {
-    databases: Arc<Databases>,
+#[derive(Default)]
+pub(super) struct Session {
     user: Option<User>,
     fence: Option<Fence>,
     /// The number of a request for the lock that has given up, and keeps its place if it is repeated.
     place: Option<u64>,
-    lock: Option<Ticket>,
+    pub(super) lock: Option<Ticket>,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
     chunk: Option<Outcome>,
     /// This is a `quorumlite run` whose application is the active instance.
     is_active: bool,
+    /// The thread that uses the connection, if it is in this process.
+    pub(super) thread: Option<ThreadId>,
 }
 
 impl Databases {
-    /// Starts a session for a connection in this process.
-    pub fn connect(
-        self: &Arc<Self>,
-    ) -> (mpsc::UnboundedSender<Request>, mpsc::UnboundedReceiver<Reply>) {
-        let ((sender, requests), (replies, receiver)) =
-            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        self.replica.runtime.in_context(|| self.serve((requests, replies)));
-        (sender, receiver)
-    }
-
-    /// Runs a session on `channel` until that ends or the node closes.
-    pub(super) fn serve(self: &Arc<Self>, mut channel: impl Channel) {
-        let (tasks, stop) = (&self.sessions.0, self.sessions.1.clone());
-        let (user, fence, place, lock, predecessor, chunk) = Default::default();
-        let databases = self.clone();
-        let mut session =
-            Session { databases, user, fence, place, lock, predecessor, chunk, is_active: false };
-        let run =
-            async move {
-                while let Some(Some(request)) = stop.run_until_cancelled(channel.receive()).await {
-                    let (Some(call), timeout) = (request.call, request.timeout_ms) else { break };
-                    let reply = match call {
-                        Call::Unlock(_) => {
-                            session.lock = None;
-                            continue;
-                        }
-                        Call::Commit(commit) => {
-                            session.commit(commit, Duration::from_millis(timeout)).await
-                        }
-                        // Boxed, to keep an idle session small.
-                        call => match stop
-                            .run_until_cancelled(Box::pin(session.answer(call, deadline(timeout))))
-                            .await
-                        {
-                            Some(reply) => reply,
-                            None => break,
-                        },
-                    };
-                    channel
-                        .send(reply.unwrap_or_else(|e| Reply {
-                            failure: Some(e.into()),
-                            ..Reply::default()
-                        }))
-                        .await;
-                }
-                session.set_active(None);
-                session.close().await;
-            };
-        env::spawn_tracked(tasks, run.in_current_span());
-    }
-
-    /// Waits for the write lock of `name`, and until this node has the commits of its earlier holders.
+    /// Waits for the write lock of `name`.
     pub(super) async fn lock(
         &self,
         name: &str,
-        number: u64,
+        (number, thread): (u64, Option<ThreadId>),
         Lock { is_early, wait_us }: Lock,
         deadline: Instant,
     ) -> Result<Option<Ticket>> {
@@ -112,7 +60,7 @@ impl Databases {
             },
         };
         self.replica.check_running()?;
-        let ticket = self.locks.acquire(name, number, patience).await;
+        let ticket = self.locks.acquire(name, (number, thread), patience).await;
         // "Database is locked" would hide the reason.
         if ticket.is_none() && !is_early && !self.replica.is_connected() {
             return Err(self.replica.no_leader());
@@ -120,6 +68,7 @@ impl Databases {
         Ok(ticket)
     }
 
+    /// Waits until this node has the commits of the lock's earlier holders.
     pub(super) async fn grant(
         &self,
         ticket: &Ticket,
@@ -146,26 +95,97 @@ impl Databases {
         let timeout = deadline.saturating_duration_since(env::now());
         self.replica.wait_while_applying(index, timeout).await.map(|()| index)
     }
+
+    /// Checks `condition` on this replica, which first catches up if it may not know the subject yet.
+    async fn check(&self, condition: &Condition, deadline: Instant) -> Result<()> {
+        let system = self.replica.consensus.database();
+        let knows_token = condition.token <= system.applied_index();
+        match system.check_condition(condition) {
+            Err(error) if !knows_token || error.kind() == ErrorKind::Config => {}
+            checked => return checked.map_err(|error| error.with_index(self.store.applied())),
+        }
+        self.refresh(Consistency::Linearizable, deadline).await?;
+        system.check_condition(condition).map_err(|error| error.with_index(self.store.applied()))
+    }
+
+    /// Releases all that `session` holds. Does not block.
+    pub(super) fn end_session(self: &Arc<Self>, mut session: Session) {
+        session.set_active(self, None);
+        session.lock = None;
+        if session.user.is_some() {
+            let this = self.clone();
+            let close = async move { session.close(&this).await };
+            self.replica.runtime.spawn(self.sessions.0.track_future(close));
+        }
+    }
 }
 
 impl Session {
-    async fn answer(&mut self, call: Call, deadline: Instant) -> Result<Reply> {
-        let (databases, mut reply) = (self.databases.clone(), Reply::default());
-        match call {
-            Call::Open(open) => reply.opened = Some(self.open(open, deadline).await?),
-            Call::Refresh(true) => databases.refresh(Consistency::Linearizable, deadline).await?,
-            Call::Refresh(false) => databases.refresh(Consistency::Acknowledged, deadline).await?,
-            Call::Lock(lock) => reply.grant = self.lock(lock, deadline).await?,
-            Call::AwaitPending(_) => {
-                result_of(self.predecessor.as_ref().ok_or_else(conflict)?).await?
+    /// Returns `None` if the request has no reply, or the node closes.
+    pub(super) async fn handle(
+        &mut self,
+        databases: &Arc<Databases>,
+        request: Request,
+    ) -> Option<Reply> {
+        let (timeout_ms, done) = (request.timeout_ms, Reply::default());
+        let reply = match request.call {
+            Some(Call::Unlock(_)) => {
+                self.lock = None;
+                return None;
             }
-            Call::Checkpoint(truncates) => self.checkpoint(truncates).await?,
-            Call::Close(_) => self.close().await,
-            Call::Supervise(Supervise { is_active, fence, is_first }) => {
+            Some(Call::Commit(commit)) => {
+                let committed = self.commit(databases, commit, Duration::from_millis(timeout_ms));
+                committed.await.map(|index| Reply { index, ..done })
+            }
+            Some(Call::IsLockWanted(_)) => Ok(Reply {
+                is_lock_wanted: self.lock.as_ref().is_some_and(Ticket::is_wanted),
+                ..done
+            }),
+            Some(Call::AwaitPending(_)) => match &self.predecessor {
+                Some(predecessor) => {
+                    result_of(predecessor).await.map(|index| Reply { index, ..done })
+                }
+                None => Err(conflict()),
+            },
+            // Boxed, to keep an idle session small.
+            call => {
+                let answer = Box::pin(self.answer(databases, call, deadline(timeout_ms)));
+                databases.sessions.1.run_until_cancelled(answer).await?
+            }
+        };
+        Some(
+            reply.unwrap_or_else(|error| Reply { failure: Some(error.into()), ..Reply::default() }),
+        )
+    }
+
+    /// Answers the requests that may wait for a timer.
+    async fn answer(
+        &mut self,
+        databases: &Arc<Databases>,
+        call: Option<Call>,
+        deadline: Instant,
+    ) -> Result<Reply> {
+        let mut reply = Reply::default();
+        match call {
+            Some(Call::Open(open)) => {
+                reply.opened = Some(self.open(databases, open, deadline).await?)
+            }
+            Some(Call::Refresh(true)) => {
+                databases.refresh(Consistency::Linearizable, deadline).await?
+            }
+            Some(Call::Refresh(false)) => {
+                databases.refresh(Consistency::Acknowledged, deadline).await?
+            }
+            Some(Call::Reach(index)) => reply.index = databases.reach(index, deadline).await?,
+            Some(Call::Lock(lock)) => reply.grant = self.lock(databases, lock, deadline).await?,
+            Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
+            Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,
+            Some(Call::Close(_)) => self.close(databases).await,
+            Some(Call::Supervise(Supervise { is_active, fence, is_first })) => {
                 let adoption = databases.first_adoption.lock().take();
                 // Whatever has happened until now is judged by who was active then.
                 let checked = databases.check_files(Duration::ZERO).await;
-                self.set_active(is_active.then_some(fence));
+                self.set_active(databases, is_active.then_some(fence));
                 let adopted = databases.adopt_new_files(Duration::ZERO).await;
                 drop(adoption);
                 if is_first {
@@ -173,39 +193,55 @@ impl Session {
                 }
                 checked.and(adopted)?;
             }
-            Call::Unlock(_) | Call::Commit(_) => {}
+            _ => return Err(codec::malformed("a request")),
         }
         Ok(reply)
     }
 
-    async fn open(&mut self, open: Open, deadline: Instant) -> Result<Opened> {
+    async fn open(
+        &mut self,
+        databases: &Arc<Databases>,
+        open: Open,
+        deadline: Instant,
+    ) -> Result<Opened> {
         let Open { database, fence, is_damaged } = open;
-        let store = self.databases.store.clone();
-        if !store.places().has_place(&database) {
-            let message = format!(
-                "the node does not replicate {database:?}: restart it with the same --database options"
-            );
-            return Err(Error::config("CONFIG_DATABASES", message));
-        }
-        (self.lock, self.user, self.fence) = (None, Some(store.add_user(&database)), fence);
+        check_name(&database)?;
+        (self.lock, self.user, self.fence) =
+            (None, Some(databases.store.add_user(&database)), fence);
         if is_damaged {
             let name = database.clone();
             // Opening reports the result.
-            _ = blocking(move || store.verify(&name)).await;
+            _ = databases.on_store(move |store| store.verify(&name)).await;
         }
-        self.databases.open(&database, deadline).await
+        let opened = databases.open(&database, deadline).await;
+        databases.activity.send_replace(());
+        opened
     }
 
-    async fn lock(&mut self, request: Lock, deadline: Instant) -> Result<Option<Grant>> {
-        let databases = &self.databases;
+    /// Answers a request for the lock if that needs no wait.
+    pub(super) fn try_lock(&mut self, databases: &Databases, request: &Lock) -> Option<Reply> {
+        let is_new = self.lock.is_none() && self.place.is_none();
+        let user =
+            self.user.as_ref().filter(|_| is_new && databases.replica.stopped().is_none())?;
+        let ticket = databases.locks.try_acquire(user.name(), request.is_early, self.thread)?;
+        let (grant, predecessor) = ticket.grant(databases.store.memory().applied()).ok()?;
+        (self.lock, self.predecessor, self.chunk) = (Some(ticket), predecessor, None);
+        Some(Reply { grant: Some(grant), ..Reply::default() })
+    }
+
+    async fn lock(
+        &mut self,
+        databases: &Databases,
+        request: Lock,
+        deadline: Instant,
+    ) -> Result<Option<Grant>> {
         let name = self.user.as_ref().ok_or_else(|| codec::malformed("a request"))?.name();
         let ticket = match self.lock.take().filter(Ticket::confirm) {
             Some(ticket) => ticket,
             None => {
                 let number = *self.place.get_or_insert_with(|| databases.locks.next_number());
-                let Some(ticket) = databases.lock(name, number, request, deadline).await? else {
-                    return Ok(None);
-                };
+                let ticket = databases.lock(name, (number, self.thread), request, deadline).await?;
+                let Some(ticket) = ticket else { return Ok(None) };
                 self.place = None;
                 ticket
             }
@@ -215,61 +251,52 @@ impl Session {
         Ok(Some(grant))
     }
 
+    /// Returns the log index, or 0 for a chunk.
     async fn commit(
         &mut self,
-        Commit { change, keeps_lock }: Commit,
+        databases: &Arc<Databases>,
+        commit: Commit,
         timeout: Duration,
-    ) -> Result<Reply> {
-        let (change, ticket) = change.zip(self.lock.take()).ok_or_else(conflict)?;
+    ) -> Result<u64> {
+        let ticket = self.lock.take().ok_or_else(conflict)?;
         if let Some(chunk) = self.chunk.take() {
             result_of(&chunk).await?;
         }
-        let is_chunk = change.is_chunk;
-        let outcome = self.databases.submit(
-            &ticket,
-            change,
-            (self.fence, keeps_lock, timeout.min(env::FOREVER)),
-        )?;
+        let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
+        let outcome = databases.submit(&ticket, commit, self.fence, timeout.min(env::FOREVER))?;
         if is_chunk {
             (self.lock, self.chunk) = (Some(ticket), Some(outcome));
-        } else {
-            drop(ticket);
-            result_of(&outcome).await?;
+            return Ok(0);
         }
-        Ok(Reply::default())
+        drop(ticket);
+        let result = result_of(&outcome).await;
+        let index = result.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
+        databases.replica.session_index().fetch_max(index, Ordering::AcqRel);
+        result
     }
 
-    async fn checkpoint(&self, truncates: bool) -> Result<()> {
+    async fn checkpoint(&self, databases: &Databases, truncates: bool) -> Result<()> {
         let Some(name) = self.user.as_ref().map(|user| user.name().to_owned()) else {
             return Ok(());
         };
-        let store = self.databases.store.clone();
         let busy = || Error::new(ErrorKind::Busy, "SQLITE_BUSY", "a reader delays the checkpoint");
-        blocking(move || store.checkpoint(&name, truncates)).await?.then_some(()).ok_or_else(busy)
+        let is_done = databases.on_store(move |store| store.checkpoint(&name, truncates)).await??;
+        is_done.then_some(()).ok_or_else(busy)
     }
 
-    async fn close(&mut self) {
+    async fn close(&mut self, databases: &Databases) {
         self.lock = None;
-        let Some(name) = self.user.take().and_then(User::leave) else { return };
-        let store = self.databases.store.clone();
-        _ = env::blocking::run(move || store.release_file(&name)).await;
+        if let Some(name) = self.user.take().and_then(User::leave) {
+            _ = databases.on_store(move |store| store.release_file(&name)).await;
+            databases.activity.send_replace(());
+        }
     }
 
-    fn set_active(&mut self, fence: Option<Option<Fence>>) {
-        let mut active = self.databases.active.lock();
+    fn set_active(&mut self, databases: &Databases, fence: Option<Option<Fence>>) {
+        let mut active = databases.active.lock();
         let own = active.iter().position(|fence| self.is_active && *fence == self.fence);
         own.map(|own| active.remove(own));
         active.extend(fence);
         (self.is_active, self.fence) = (fence.is_some(), fence.flatten());
-    }
-}
-
-impl Channel for (mpsc::UnboundedReceiver<Request>, mpsc::UnboundedSender<Reply>) {
-    async fn receive(&mut self) -> Option<Request> {
-        self.0.recv().await
-    }
-
-    async fn send(&mut self, reply: Reply) {
-        _ = self.1.send(reply);
     }
 }

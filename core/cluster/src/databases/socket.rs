@@ -1,7 +1,10 @@
 //! Accepts the connections of other processes on a socket in the data directory. Only the owner of
 //! that directory can open it.
 
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::host::is_process_stopped;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,12 +15,15 @@ use tokio::io::Interest;
 use tracing::Instrument;
 
 use super::Databases;
-use super::session::Channel;
+use super::locks::Ticket;
+use super::session::Session;
 
 /// The pause after a failure, such as running out of descriptors.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// An idle connection keeps at most this much of its buffer.
 const KEPT_BYTES: usize = 16 << 10;
+/// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Socket {
     stream: Stream,
@@ -44,9 +50,51 @@ impl Databases {
         };
         env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(accept).in_current_span());
     }
+
+    /// Runs a session until its connection ends or the node closes.
+    fn serve(self: &Arc<Self>, mut socket: Socket) {
+        let (this, process) = (self.clone(), socket.stream.peer_process());
+        let run = async move {
+            let (mut session, mut reply) = (Session::default(), None);
+            loop {
+                let mut exchange = pin!(async {
+                    if let Some(reply) = reply {
+                        socket.send(reply).await;
+                    }
+                    this.sessions.1.run_until_cancelled(socket.receive()).await.flatten()
+                });
+                let request = tokio::select! {
+                biased;
+                request = &mut exchange => request,
+                Some(process) = this.find_stopped(process, session.lock.as_ref()) => {
+                    session.lock = None;
+                    this.peers.report_suspended_client(&process);
+                    exchange.await
+                }
+                };
+                let Some(request) = request else { break };
+                reply = session.handle(&this, request).await;
+            }
+            this.end_session(session);
+        };
+        env::spawn_tracked(&self.sessions.0, run.in_current_span());
+    }
+
+    /// Returns `process` once it is stopped while it keeps the writers of a cluster from `lock`.
+    async fn find_stopped(&self, process: Option<u32>, lock: Option<&Ticket>) -> Option<Arc<u32>> {
+        let is_revocable =
+            self.locks.needs_lease && !InjectedBug::SuspendedClientKeepsLock.is_active();
+        let ((process, lock), mut checks) = (process.zip(lock).filter(|_| is_revocable)?, 0);
+        while checks < 2 {
+            env::sleep(STOP_CHECK_INTERVAL).await;
+            checks = if lock.is_wanted() && is_process_stopped(process) { checks + 1 } else { 0 };
+        }
+        tracing::warn!(process, database = lock.name, "a stopped process has lost the write lock");
+        Some(Arc::new(process))
+    }
 }
 
-impl Channel for Socket {
+impl Socket {
     async fn receive(&mut self) -> Option<Request> {
         loop {
             if let Some(request) = take_frame(&mut self.received).ok()? {

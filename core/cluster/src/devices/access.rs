@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_base::token::{Device, Rights};
-use quorumlite_sqlite::tokens::{self, StoredToken};
+use quorumlite_system::tokens::{self, StoredToken};
 use quorumlite_transport::{Credential, Local};
 use tokio::sync::oneshot;
 
@@ -122,17 +122,16 @@ impl DeviceAccess {
     /// `None` if the token is no longer valid.
     fn time_left(&self, device: &Device) -> Option<Duration> {
         let end = self.token(&device.name, &device.key_hash).ok()?.expires_us.unwrap_or(i64::MAX);
-        Some(Duration::from_micros(end.saturating_sub(self.now_us()).max(1).cast_unsigned()))
+        Some(Duration::from_micros(
+            end.saturating_sub(self.replica.consensus.log_time_us()).max(1).cast_unsigned(),
+        ))
     }
 
     fn token(&self, name: &str, key_hash: &[u8]) -> Result<StoredToken> {
-        let (all, now_us) = (self.replica.consensus.database().watch_tokens(), self.now_us());
+        let (all, now_us) = (
+            self.replica.consensus.database().watch_tokens(),
+            self.replica.consensus.log_time_us(),
+        );
         tokens::valid(all.borrow().get(name), key_hash, now_us).cloned()
-    }
-
-    /// The time that a command would get now.
-    fn now_us(&self) -> i64 {
-        let recorded = self.replica.consensus.database().applied().timestamp_us;
-        self.replica.consensus.clock().stamp_us(recorded).max(recorded)
     }
 }

@@ -7,16 +7,20 @@ use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::token::{Device, Rights};
+use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
+use quorumlite_system::{Action, Key};
 use sha2::{Digest, Sha256};
 
-use crate::consensus::codec::{client_from_bytes, decode, encode, key_from_proto, malformed};
+use crate::consensus::codec::{decode, encode, malformed};
 use crate::proto;
 use crate::proto::Method;
-use crate::routing::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
+use crate::writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
 
-/// Above any request of this library, and low enough that its log entry fits into a frame.
+/// Above any request of this library.
 const MAX_BYTES: usize = MAX_COMMAND_BYTES + MAX_COMMAND_BYTES / 2;
 const MAX_READ_BYTES: usize = 64 << 10;
+/// The longest time for which the statements of a device may keep other writers waiting.
+const MAX_RUN_MS: u64 = 10_000;
 /// The end of the year 9999, in microseconds since 1970.
 const MAX_TIME_US: i64 = 253_402_300_800_000_000;
 
@@ -37,9 +41,12 @@ pub(super) fn authorize(
     let Ok(method) = Method::try_from(method.cast_signed()) else {
         return Err(denied("an unknown request"));
     };
-    let stamp = |command| stamp(device, command, on_client);
     match method {
-        Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase
+        Method::Follow
+        | Method::PinImage
+        | Method::FetchPages
+        | Method::FetchDatabase
+        | Method::Command
             if body.len() > MAX_READ_BYTES =>
         {
             Err(malformed("a replica's request"))
@@ -52,31 +59,29 @@ pub(super) fn authorize(
         }
         // The member reads only the index and the timeout, and does not pass the request on.
         Method::Acknowledge => Ok(body),
-        Method::Execute | Method::ExecuteGroup if rights != Rights::Write => Err(read_only_token()),
+        Method::Execute | Method::Command if rights != Rights::Write => Err(read_only_token()),
         Method::Execute => {
-            let proto::ExecuteRequest { command, timeout_ms, read_lease: _ } = decode_writes(body)?;
-            let command = command.map(stamp).transpose()?;
-            Ok(encode(&proto::ExecuteRequest { command, timeout_ms, read_lease: 0 }))
+            let proto::ExecuteRequest { writes, database, timeout_ms, run_ms } =
+                decode_writes(body)?;
+            let writes = writes.into_iter().map(|write| stamp(device, write, on_client));
+            let (writes, run_ms) = (writes.collect::<Result<_>>()?, run_ms.min(MAX_RUN_MS));
+            Ok(encode(&proto::ExecuteRequest { writes, database, timeout_ms, run_ms }))
         }
-        Method::ExecuteGroup => {
-            let proto::GroupRequest { commands, timeout_ms, lease: None, read_lease: _ } =
-                decode_writes(body)?
-            else {
-                return Err(denied("holding the write lock"));
+        Method::Command => {
+            let proto::CommandRequest { command, timeout_ms, read_lease: _ } =
+                decode(body, "a command")?;
+            let Some(Command { id, action: Some(Action::Refuse(_)), .. }) = command else {
+                return Err(denied("changing locks, tokens or feeds"));
             };
-            let commands = commands.into_iter().map(stamp).collect::<Result<_>>()?;
-            Ok(encode(&proto::GroupRequest { commands, timeout_ms, lease: None, read_lease: 0 }))
+            let (id, action) = (Some(scope(device, id, on_client)?), Some(not_applied()));
+            let command = Some(Command { id, action, ..Command::default() });
+            Ok(encode(&proto::CommandRequest { command, timeout_ms, read_lease: 0 }))
         }
-        Method::ReserveWrites
-        | Method::RenewLease
-        | Method::ReleaseLease
-        | Method::LeaseDatabases
-        | Method::AnnounceHolder => Err(denied("holding the write lock")),
+        Method::LeaseDatabases => Err(denied("holding the write lock")),
         Method::Query | Method::CancelQuery | Method::LogBarrier => {
             Err(denied("reading through the leader"))
         }
         Method::CommitPages => Err(denied("committing pages")),
-        Method::Load => Err(denied("load or VACUUM")),
         Method::Join
         | Method::JoinVia
         | Method::RemoveMember
@@ -85,7 +90,6 @@ pub(super) fn authorize(
         | Method::Promote
         | Method::Demote
         | Method::KeepVoters
-        | Method::VoidCommand
         | Method::ResetClock => Err(denied("administering the cluster")),
         Method::Append
         | Method::Vote
@@ -96,65 +100,37 @@ pub(super) fn authorize(
         | Method::SnapshotPages
         | Method::Ping
         | Method::ReadLease
-        | Method::ReplicaHash
-        | Method::Hold
-        | Method::Digests
         | Method::RequestPages => Err(denied("acting as a member")),
     }
 }
 
-/// Marks `command` as the device's, so that every replica restricts its statements.
-fn stamp(
-    device: &Device,
-    command: proto::Command,
-    on_client: OnClient<'_>,
-) -> Result<proto::Command> {
-    let proto::Command {
-        client,
-        sequence,
-        acked_below,
-        seed: _,
-        statements,
-        steps,
-        key,
-        locked,
-        outbox,
-        device: _,
-        fence: _,
-    } = command;
-    if locked.is_some() || steps.iter().any(|step| !step.repeats.is_empty()) {
-        return Err(denied("holding the write lock"));
-    }
-    // Their results cannot be checked, and each name would occupy memory on every replica.
-    if steps.iter().any(|step| !step.functions.is_empty()) {
-        return Err(denied("user-defined functions in writes"));
-    }
-    let is_plausible = (acked_below..u64::MAX / 2).contains(&sequence)
-        && steps.iter().all(|step| (0..MAX_TIME_US).contains(&step.timestamp_us));
-    if !is_plausible {
+/// Marks `write` as the device's, so that the leader restricts its statements and checks its token.
+fn stamp(device: &Device, write: proto::Write, on_client: OnClient<'_>) -> Result<proto::Write> {
+    let proto::Write { receipt, statements, steps, is_http: _ } = write;
+    let Receipt { id, key, outbox, device: _, fence: _, outcome: _, is_error: _ } =
+        receipt.unwrap_or_default();
+    if !steps.iter().all(|step| (0..MAX_TIME_US).contains(&step.timestamp_us)) {
         return Err(malformed("a write"));
     }
-    on_client(client_from_bytes(&client)?)?;
-    let key = key.as_ref().map(key_from_proto).transpose()?.map(|key| proto::Key {
-        name: scoped_id(device.id, &key.name).to_vec(),
-        request: key.request.to_vec(),
-    });
-    let client = scoped_id(device.id, &client).to_vec();
-    let Device { id, name, key_hash } = device.clone();
-    let device = Some(proto::Device { id, name, key_hash: key_hash.to_vec() });
-    Ok(proto::Command {
-        client,
-        sequence,
-        acked_below,
-        seed: 0,
-        statements,
-        steps,
-        key,
-        locked: None,
-        outbox,
-        device,
-        fence: None,
-    })
+    let key = match Key::from_bytes(&key) {
+        Some(key) => Key { name: scoped_id(device.id, &key.name), ..key }.to_bytes(),
+        None if key.is_empty() => key,
+        None => return Err(malformed("an idempotency key")),
+    };
+    let id = Some(scope(device, id, on_client)?);
+    let (name, key_hash) = (device.name.clone(), device.key_hash.to_vec());
+    let device = Some(system::Device { id: device.id, name, key_hash });
+    let receipt = Some(Receipt { id, key, outbox, device, ..Receipt::default() });
+    Ok(proto::Write { receipt, statements, steps, is_http: false })
+}
+
+/// The request ID that the cluster uses in place of `id`.
+fn scope(device: &Device, id: Option<RequestId>, on_client: OnClient<'_>) -> Result<RequestId> {
+    let is_plausible = |id: &RequestId| (id.acked_below..u64::MAX / 2).contains(&id.sequence);
+    let id = id.filter(is_plausible).ok_or_else(|| malformed("a request ID"))?;
+    on_client(id.client())?;
+    let client = u128::from_be_bytes(scoped_id(device.id, &id.client().to_be_bytes()));
+    Ok(RequestId::new(client, id.sequence, id.acked_below))
 }
 
 /// What the cluster uses for a device's client ID or idempotency key. A device can read those of
@@ -164,25 +140,24 @@ pub fn scoped_id(device_id: u64, id: &[u8]) -> [u8; 16] {
     std::array::from_fn(|i| hash[i])
 }
 
-/// Decodes an `ExecuteRequest` or a `GroupRequest`. It first counts their parts without allocating,
+/// First counts the parts of the request without allocating,
 /// because two bytes can decode to hundreds.
-fn decode_writes<M: Message + Default>(body: Bytes) -> Result<M> {
+fn decode_writes(body: Bytes) -> Result<proto::ExecuteRequest> {
     #[derive(Message)]
-    struct Commands(#[prost(message, repeated, tag = "1")] Vec<()>);
+    struct Writes(#[prost(message, repeated, tag = "1")] Vec<()>);
     /// Protobuf merges the occurrences of a singular field.
     #[derive(Message)]
     struct Merged(#[prost(message, required, tag = "1")] Parts);
     #[derive(Message)]
     struct Parts {
-        #[prost(message, repeated, tag = "5")]
+        #[prost(message, repeated, tag = "2")]
         statements: Vec<()>,
-        #[prost(message, repeated, tag = "6")]
+        #[prost(message, repeated, tag = "3")]
         steps: Vec<()>,
     }
-    let Commands(commands) = decode(body.clone(), "a write")?;
+    let Writes(writes) = decode(body.clone(), "a write")?;
     let Merged(Parts { statements, steps }) = decode(body.clone(), "a write")?;
-    if body.len() > MAX_BYTES
-        || commands.len() + statements.len() + steps.len() > 4 * MAX_STATEMENTS
+    if body.len() > MAX_BYTES || writes.len() + statements.len() + steps.len() > 4 * MAX_STATEMENTS
     {
         return Err(denied("a write of this size"));
     }

@@ -1,5 +1,5 @@
 //! Device tokens on a member: `tokens` issues them, `access` admits their holders, and `authorize`
-//! decides each request. SQLite's authorizer restricts the statements when they are applied.
+//! decides each request. SQLite's authorizer restricts the statements when the leader runs them.
 
 mod access;
 mod authorize;

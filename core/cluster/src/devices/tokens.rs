@@ -1,20 +1,22 @@
 //! [`Tokens`]: issues, lists and revokes device tokens.
 
+use crate::routing::Caller;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::address::validate_node_id;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_base::statement::ExecuteResult;
 use quorumlite_base::token::{Rights, TokenInfo};
-use quorumlite_sqlite::{DEVICES_FEATURE_VERSION, tokens};
+use quorumlite_system::Action;
+use quorumlite_system::proto::IssueToken;
 use quorumlite_transport::{Credential, Local, Tls, Token};
 
 use crate::consensus::codec::malformed;
 use crate::random::random_id;
 use crate::replica::Replica;
-use crate::routing::writes::Writes;
+use crate::writes::Writes;
 
 const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 86_400);
 
@@ -53,8 +55,9 @@ impl Tokens {
             index: 0,
         };
         let lifetime_us = expires.map(|lifetime| lifetime.as_micros() as i64);
-        let statement = tokens::issue(name, &credential.key_hash(), rights, lifetime_us);
-        let result = self.execute(statement, deadline).await?;
+        let (key_hash, may_write) = (credential.key_hash().to_vec(), rights == Rights::Write);
+        let token = IssueToken { name: name.to_owned(), key_hash, may_write, lifetime_us };
+        let result = self.execute(Action::IssueToken(token), deadline).await?;
         let id = result.rows.values().first().and_then(|row| row.first()?.as_i64());
         let device_id = id.ok_or_else(|| malformed("a device's ID"))?.cast_unsigned();
         credential.index = result.index;
@@ -63,7 +66,7 @@ impl Tokens {
 
     pub async fn revoke(&self, name: &str, deadline: Instant) -> Result<()> {
         check_name(name)?;
-        self.execute(tokens::revoke(name), deadline).await.map(drop)
+        self.execute(Action::RevokeToken(name.to_owned()), deadline).await.map(drop)
     }
 
     /// The tokens in the local replica, by name.
@@ -72,18 +75,14 @@ impl Tokens {
         all.borrow().iter().map(|(name, token)| token.info(name)).collect()
     }
 
-    async fn execute(&self, statement: Statement, deadline: Instant) -> Result<ExecuteResult> {
-        let version = self.replica.consensus.database().feature_version().load(Ordering::Acquire);
-        if version < DEVICES_FEATURE_VERSION {
-            let message = format!(
-                "tokens need feature version {DEVICES_FEATURE_VERSION}, but the cluster is at \
-                 {version}: upgrade all of its members"
-            );
-            return Err(Error::config("CONFIG_FEATURE", message));
-        }
-        let result =
-            self.writes.execute_privileged(statement, deadline).await?.pop().unwrap_or_default();
-        self.replica.session_index.fetch_max(result.index, Ordering::AcqRel);
+    async fn execute(&self, action: Action, deadline: Instant) -> Result<ExecuteResult> {
+        let result = self
+            .writes
+            .command(action, Caller::default(), deadline)
+            .await?
+            .pop()
+            .unwrap_or_default();
+        self.replica.session_index().fetch_max(result.index, Ordering::AcqRel);
         Ok(result)
     }
 }

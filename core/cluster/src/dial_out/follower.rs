@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::DigestSource;
 use quorumlite_transport::Local;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -50,18 +49,9 @@ pub(crate) async fn enter(
              the dial-out replica an empty directory",
         ));
     }
-    database.reference().send_modify(|reference| {
-        (reference.source, reference.survives_mismatch) = (DigestSource::Running, true);
-    });
     let has_data = database.applied_index() > 0;
-    // A foreign replica cannot replay its log without a member's digests.
-    if has_data && !database.is_foreign() {
-        let mut reference = database.reference().subscribe();
-        tokio::select! {
-            biased;
-            replayed = replica.wait_caught_up(consensus.commit_index(), deadline) => replayed?,
-            _ = reference.wait_for(|reference| reference.wanted != 0) => {}
-        }
+    if has_data {
+        replica.wait_caught_up(consensus.commit_index(), deadline).await?;
     }
     let follower = Follower {
         replica: replica.clone(),
@@ -190,13 +180,6 @@ impl Follower {
         if env::since(began) > LEADER_WAIT && !self.uplink.state.borrow().is_copying {
             *failures = 0;
         }
-        let has_other_engine =
-            connection.link.peer.build.engine != self.replica.identity.build().engine;
-        if error.code() == "BAD_IMAGE" && has_other_engine {
-            // Another attempt would download the same pages in vain.
-            self.disconnect(too_old(&error), Some(env::now() + env::FOREVER)).await;
-            return std::future::pending().await;
-        }
         let is_specific = is_refusal(&error) || matches!(error.code(), "OFFLINE" | "NO_LEADER");
         self.disconnect(if is_specific { error } else { offline(error.message()) }, None).await;
     }
@@ -223,7 +206,7 @@ impl Follower {
                 }
                 (term, member_index) = (self.note_leader(&response), response.applied_index);
                 match request.applied.filter(|_| !response.needs_pages) {
-                    Some(prev) => consensus.apply_followed(prev, response).await,
+                    Some(prev) => consensus.apply_followed(prev, response.entries).await,
                     None => Ok(false),
                 }
             };
@@ -276,13 +259,4 @@ impl Follower {
         self.observer.observe();
         self.replica.consensus.abort_pull().await;
     }
-}
-
-fn too_old(cause: &Error) -> Error {
-    let message = format!(
-        "this replica's SQLite cannot use the cluster's database ({}): upgrade this replica. \
-         Reads at \"none\" and \"session\" still work",
-        cause.message()
-    );
-    Error::new(ErrorKind::Forbidden, "FORBIDDEN_VERSION", message)
 }

@@ -1,6 +1,6 @@
 //! [`Images`]: the page image that a member shares among its dial-out replicas.
 //!
-//! An image blocks checkpoints and log purging, so no replica may keep one for long. A replica
+//! An image delays flushes and log purging, so no replica may keep one for long. A replica
 //! whose image is released continues with a new one, and keeps the pages that it has.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::Image;
+use quorumlite_system::Image;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{Consensus, IMAGE_RENEWAL, not_ready, read_pages};
@@ -19,9 +19,9 @@ use crate::random::random_u64;
 
 /// An image that is unused for this long is released.
 const IDLE_TIMEOUT: Duration = IMAGE_RENEWAL.saturating_mul(3);
-/// So is one whose WAL exceeds both this many bytes and a quarter of the image.
-const MAX_WAL_BYTES: u64 = 32 << 20;
-/// The interval of these checks, and the shortest between two images, which briefly block writes.
+/// So is one of this age.
+const MAX_AGE: Duration = Duration::from_secs(60);
+/// The interval of these checks, and the shortest between two images, which each cost a flush.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The threads that read pages at once.
 const READERS: usize = 2;
@@ -38,6 +38,7 @@ pub(super) struct Images {
 struct Pinned {
     image: Image,
     response: PinImageResponse,
+    taken: Instant,
     used: Instant,
 }
 
@@ -55,8 +56,12 @@ impl Images {
     /// Describes an image that includes `min_index`, which this node has applied.
     pub(super) async fn pin(&self, min_index: u64) -> Result<PinImageResponse> {
         let mut next = self.next.lock().await;
-        let suits = |image: &Image| image.applied().index() >= min_index && self.may_keep(image);
-        if let Some(pinned) = self.current.lock().as_mut().filter(|pinned| suits(&pinned.image)) {
+        if let Some(pinned) = self
+            .current
+            .lock()
+            .as_mut()
+            .filter(|it| it.image.applied().index() >= min_index && self.may_keep(it))
+        {
             pinned.used = env::now();
             return Ok(pinned.response.clone());
         }
@@ -67,11 +72,12 @@ impl Images {
         let taken = self.consensus.take_image().await;
         *next = env::now() + INTERVAL;
         let (image, description) = taken?;
-        if !suits(&image) {
+        if image.applied().index() < min_index {
             return Err(not_ready("a backup or another transfer still uses an older snapshot"));
         }
         let response = PinImageResponse { image: random_u64()?, description: Some(description) };
-        *self.current.lock() = Some(Pinned { image, response: response.clone(), used: env::now() });
+        *self.current.lock() =
+            Some(Pinned { image, response: response.clone(), taken: env::now(), used: env::now() });
         self.taken.notify_one();
         Ok(response)
     }
@@ -79,7 +85,7 @@ impl Images {
     pub(super) async fn fetch(&self, request: FetchPagesRequest) -> Result<Bytes> {
         let _turn = self.readers.acquire().await;
         let image = match &mut *self.current.lock() {
-            Some(pinned) if pinned.response.image == request.image => {
+            Some(pinned) if pinned.response.image == request.image && self.may_keep(pinned) => {
                 pinned.used = env::now();
                 pinned.image.clone()
             }
@@ -94,9 +100,10 @@ impl Images {
         read_pages(image, request).await
     }
 
-    fn may_keep(&self, image: &Image) -> bool {
-        image.check().is_ok()
-            && self.consensus.database().wal_bytes() <= MAX_WAL_BYTES.max(image.len() / 4)
+    /// The database ends an image once too many changes wait for it.
+    fn may_keep(&self, pinned: &Pinned) -> bool {
+        env::since(pinned.taken) < MAX_AGE
+            && self.consensus.database().image_applied().as_ref() == Some(pinned.image.applied())
     }
 
     pub(super) fn release(&self) {
@@ -105,7 +112,7 @@ impl Images {
 
     /// Releases each image when it is due. Never returns.
     pub(super) async fn expire(&self) {
-        let is_due = |p: &mut Pinned| env::since(p.used) > IDLE_TIMEOUT || !self.may_keep(&p.image);
+        let is_due = |p: &mut Pinned| env::since(p.used) > IDLE_TIMEOUT || !self.may_keep(p);
         loop {
             self.taken.notified().await;
             while self.current.lock().is_some() {

@@ -87,7 +87,6 @@ impl Source {
     fn check_serving(&self) -> Result<()> {
         self.replica.check_running()?;
         self.replica.check_not_claimed()?;
-        self.replica.check_halted_before(u64::MAX)?;
         let database = self.replica.consensus.database();
         match database.health().get().is_paused() || database.applied_index() == 0 {
             true => Err(not_ready("it is not applying the log at the moment")),

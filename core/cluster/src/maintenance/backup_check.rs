@@ -12,7 +12,6 @@ use tracing::Instrument;
 use super::backup_writer::{BackupWriter, clash};
 use super::backups::{Work, task_failed};
 use crate::archive::{Backups, Name, Point};
-use crate::proto::ArchivedEntry;
 
 /// The time between checks is this many segment intervals, up to the maximum.
 const SEGMENTS_PER_CHECK: u32 = 60;
@@ -83,15 +82,9 @@ async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<bool> {
     let problem = backups.run_blocking(move || Ok(family.clash(&id))).await?;
     backups.report(Work::Check, problem.map(clash));
     let Some(end) = end else { return Ok(true) };
-    let (chain, consensus) = (own.chain_to(end), &backups.consensus);
+    let chain = own.chain_to(end);
     if chain.is_empty() {
         return Ok(false);
     }
-    let agrees = |entry: &ArchivedEntry| {
-        let digest = consensus.database().digest_at(entry.index).filter(|_| entry.digest != 0);
-        let hash = consensus.apply.hashes().get(entry.index);
-        digest.is_none_or(|digest| digest == entry.digest)
-            && hash.is_none_or(|hash| entry.content_hash.is_empty() || hash == entry.content_hash)
-    };
-    archive.verify(chain, &agrees).await.map(|()| true)
+    archive.verify(chain).await.map(|()| true)
 }

@@ -10,8 +10,9 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::disk::check_free_space;
 use quorumlite_base::host::files;
-use quorumlite_sqlite::{check_copy, check_free_space};
+use quorumlite_system::verify_image;
 
 use super::backups::BackupService;
 use crate::archive::{Archive, Backups, Catalog, Kind, Name, Point};
@@ -110,10 +111,7 @@ impl BackupWriter {
     ) -> Result<(Point, Vec<ArchivedEntry>)> {
         let consensus = self.backups.consensus.clone();
         let read = self.backups.run_blocking(move || {
-            let mut entries = consensus.export.to_ship(from.index + 1, last, SEGMENT)?;
-            for entry in &mut entries {
-                entry.content_hash = consensus.apply.hashes().get(entry.index).unwrap_or_default();
-            }
+            let entries = consensus.export.to_ship(from.index + 1, last, SEGMENT)?;
             Ok((from.after(&entries), entries))
         });
         read.await.and_then(|segment| self.check_sound().map(|()| segment))
@@ -176,7 +174,7 @@ impl BackupWriter {
 
     pub(super) async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
         let consensus = self.backups.consensus.clone();
-        let bytes = consensus.database().usage().size + consensus.store().bytes();
+        let bytes = consensus.database().file_bytes() + consensus.store().bytes();
         let folder = self
             .backups
             .replica
@@ -188,16 +186,7 @@ impl BackupWriter {
             .run_blocking(move || {
                 files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
                 let copy = TempCopy(folder);
-                if consensus.store().is_empty() {
-                    let index = consensus.database().copy_replica_to(&copy.file(), &cancel)?;
-                    // The first database may have been created meanwhile.
-                    if consensus.store().is_empty() {
-                        return Ok((copy, index));
-                    }
-                    files::remove_file(&copy.file())
-                        .map_err(|e| backup_failed("remove", &copy.0, e))?;
-                }
-                copy.add_databases(&consensus, &cancel).map(|index| (copy, index))
+                copy.write(&consensus, &cancel).map(|index| (copy, index))
             })
             .await
     }
@@ -210,12 +199,9 @@ impl BackupWriter {
         cancel: &Cancel,
         confirm: impl Future<Output = Result<()>> + Send,
     ) -> Result<()> {
-        let (file, pages, ends) = (copy.file(), copy.pages(), cancel.clone());
+        let (file, pages) = (copy.file(), copy.pages());
         let assemble = move || {
-            check_copy(&file, &ends)?;
-            if !files::exists(&pages) {
-                return Ok(file);
-            }
+            verify_image(&file)?;
             let append = || {
                 std::io::copy(
                     &mut File::open(&file)?,
@@ -252,24 +238,25 @@ impl BackupWriter {
     }
 }
 
-/// A copy of the database, deleted on drop.
+/// A copy of all databases, deleted on drop.
 pub(super) struct TempCopy(PathBuf);
 
 impl TempCopy {
+    /// The system database.
     fn file(&self) -> PathBuf {
         self.0.join("base")
     }
 
-    /// The databases that are replicated as pages, if there are any. In a base they precede the replica.
+    /// The application's databases, with which a base begins.
     fn pages(&self) -> PathBuf {
         self.0.join("pages")
     }
 
     /// Writes both files, and returns their log index.
-    fn add_databases(&self, consensus: &Consensus, cancel: &Cancel) -> Result<u64> {
+    fn write(&self, consensus: &Consensus, cancel: &Cancel) -> Result<u64> {
         let path = self.pages();
         let failed = |e| backup_failed("write", &path, e);
-        let mut file = files::File::create(&path).map_err(failed)?;
+        let mut file = files::create(&path).map_err(failed)?;
         let write = |bytes: &[u8]| {
             cancel.reason().map_or(Ok(()), Err)?;
             check_free_space(&file, bytes.len() as u64)
@@ -277,11 +264,20 @@ impl TempCopy {
                 .map_err(failed)
         };
         consensus.store().export(write, |index| {
-            while consensus.database().applied_index() < index {
+            loop {
                 cancel.reason().or_else(|| consensus.failure()).map_or(Ok(()), Err)?;
-                env::block_for(POLL_INTERVAL);
+                // A transfer may still share an older image.
+                let image = (consensus.database().applied_index() >= index)
+                    .then(|| consensus.database().image());
+                match image.transpose()?.filter(|image| image.applied().index() >= index) {
+                    Some(image) => {
+                        return image
+                            .copy_to(&self.file(), cancel)
+                            .map(|()| image.applied().index());
+                    }
+                    None => env::block_for(POLL_INTERVAL),
+                }
             }
-            consensus.database().copy_replica_to(&self.file(), cancel)
         })
     }
 }

@@ -197,7 +197,7 @@ impl BackupService {
 
     /// The cluster's time in microseconds since 1970.
     pub(super) fn now(&self) -> u64 {
-        let recorded = self.consensus.database().applied().timestamp_us;
+        let recorded = self.consensus.database().timestamp_us();
         self.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
     }
 

@@ -6,19 +6,20 @@
 //!
 //! A wrong decision only restarts the application: the fence rejects the old instance's writes.
 
+use crate::routing::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_sqlite::fence::FENCED_LOCKS;
-use quorumlite_sqlite::leases::Claim;
+use quorumlite_system::leases::Claim;
+use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_transport::CallError;
 use tracing::Instrument;
 
 use crate::consensus::HEARTBEAT;
 use crate::peers::Peers;
 use crate::routing::failover::is_refused;
-use crate::routing::writes::Writes;
+use crate::writes::Writes;
 
 /// How long a holder may be silent. By then one that is cut off has noticed it (`LEADER_TIMEOUT`).
 const HOLDER_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -41,7 +42,7 @@ pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
                 }
                 continue;
             }
-            let ages = peers.replica.consensus.database().lease_ages();
+            let ages = peers.replica.consensus.database().leases();
             let claims: Vec<_> = FENCED_LOCKS.iter().flat_map(|name| ages.claims(name)).collect();
             let checks = claims.iter().map(|claim| release_if_gone(&peers, &writes, claim));
             futures_util::future::join_all(checks).await;
@@ -64,8 +65,8 @@ async fn release_if_gone(peers: &Peers, writes: &Writes, claim: &Claim) {
         return;
     }
     tracing::info!(member = claim.node_id, "releasing the lock of a supervisor that is gone");
-    let (release, deadline) = ([claim.release()].into(), env::now() + RELEASE_TIMEOUT);
-    if let Err(error) = writes.execute(&release, None, deadline.into()).await {
+    let deadline = env::now() + RELEASE_TIMEOUT;
+    if let Err(error) = writes.command(claim.release(), Caller::default(), deadline).await {
         tracing::debug!(%error, "the lock was not released");
     }
 }
@@ -75,7 +76,7 @@ async fn release_if_gone(peers: &Peers, writes: &Writes, claim: &Claim) {
 async fn has_exited(peers: &Peers, claim: &Claim) -> bool {
     let (replica, membership) = (&peers.replica, &peers.replica.consensus.membership);
     loop {
-        let claims = replica.consensus.database().lease_ages().claims(&claim.name);
+        let claims = replica.consensus.database().leases().claims(&claim.name);
         if replica.stopped().is_some() || claims.iter().all(|now| now.holder != claim.holder) {
             return false;
         }

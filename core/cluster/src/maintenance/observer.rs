@@ -10,7 +10,6 @@ use quorumlite_base::error::ErrorKind;
 use quorumlite_base::events::{Event, EventKind, EventStream, Events};
 use quorumlite_base::metrics::Counters;
 use quorumlite_base::role::Role;
-use quorumlite_base::status::Halted;
 use quorumlite_base::sync::Mutex;
 use tracing::Instrument;
 
@@ -41,8 +40,6 @@ pub(crate) struct Observed {
     unreachable: BTreeSet<String>,
     problems: BTreeMap<String, Problem>,
     stopped: Option<String>,
-    halted: Option<Halted>,
-    divergence: Option<String>,
     damage: Option<String>,
     space_warning: Option<String>,
     options_warning: Option<String>,
@@ -91,24 +88,6 @@ impl Observed {
         for id in self.problems.keys().filter(|id| !now.problems.contains_key(*id)) {
             let message = format!("{id} no longer reports a problem");
             events.push(Event::new(EventKind::AlarmCleared, message).about(id));
-        }
-        match (&self.halted, &now.halted) {
-            (None, Some(halted)) => {
-                let message = halted.error().message().to_owned();
-                events.push(Event::new(EventKind::Halted, message).at(halted.index));
-            }
-            (Some(halted), None) => {
-                let message = format!(
-                    "this node has resumed after the command at log index {}",
-                    halted.index
-                );
-                events.push(Event::new(EventKind::Resumed, message).at(halted.index));
-            }
-            _ => {}
-        }
-        if let (None, Some(found)) = (&self.divergence, &now.divergence) {
-            let message = format!("replicas have different content: {found}");
-            events.push(Event::new(EventKind::Diverged, message));
         }
         let alarms = [
             (&self.damage, &now.damage, "this replica is no longer quarantined"),
@@ -164,8 +143,6 @@ pub struct Observer {
     observed: Mutex<Observed>,
     /// The leaders of recent terms.
     leaders: Mutex<BTreeMap<u64, String>>,
-    /// The differences between replicas that no majority settles, by the kind of value compared.
-    pub(super) divergence: Mutex<BTreeMap<&'static str, String>>,
 }
 
 impl Observer {
@@ -183,7 +160,6 @@ impl Observer {
             counters,
             observed: Mutex::default(),
             leaders: Mutex::default(),
-            divergence: Mutex::default(),
         })
     }
 
@@ -217,11 +193,6 @@ impl Observer {
         self.leaders.lock().get(&term).cloned()
     }
 
-    /// See `Status::divergence`.
-    pub(super) fn divergence(&self) -> Option<String> {
-        self.divergence.lock().values().next().cloned()
-    }
-
     fn capture(&self) -> Observed {
         let answers = self.peers.health();
         let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
@@ -234,10 +205,9 @@ impl Observer {
             unreachable: silent.map(|(id, _)| id).collect(),
             problems: self.peers.problems(),
             stopped: failure.map(|e| e.message().to_owned()),
-            halted: self.consensus.database().halted(),
-            divergence: self.divergence(),
+
             damage: damage.map(|e| e.message().to_owned()),
-            space_warning: self.consensus.database().space_warning(),
+            space_warning: self.replica.space_warning(),
             options_warning: self.peers.options_warning(),
             connection: self.replica.uplink.as_ref().map(|uplink| match uplink.connection() {
                 Some(connection) => Ok(connection.link.peer.node_id.clone()),
@@ -349,28 +319,11 @@ mod tests {
         );
         assert_eq!(events[0].term, Some(2));
         now.leader = None;
-        now.divergence = Some("n1 and n2".into());
         now.stopped = Some("the disk is full".into());
-        now.halted = Some(Halted { index: 7, attempts: 2, reason: "killed".into() });
         // A new subscriber gets the current problems, and no event for a missing leader.
         let initial_events = now.initial_events();
-        assert_eq!(
-            kinds(&initial_events),
-            [
-                ("peer_unreachable", Some("n4")),
-                ("halted", None),
-                ("diverged", None),
-                ("stopped", None)
-            ]
-        );
-        assert_eq!(
-            (initial_events[1].index, initial_events[3].message.as_str()),
-            (Some(7), "the disk is full")
-        );
-        assert_eq!(
-            kinds(&now.diff(&Observed { halted: None, ..now.clone() })),
-            [("resumed", None)]
-        );
+        assert_eq!(kinds(&initial_events), [("peer_unreachable", Some("n4")), ("stopped", None)]);
+        assert_eq!(initial_events[1].message, "the disk is full");
         let low = Observed { space_warning: Some("90 %".into()), ..before.clone() };
         assert_eq!(kinds(&before.diff(&low)), [("alarm", None)]);
         assert_eq!(low.diff(&Observed { space_warning: Some("91 %".into()), ..low.clone() }), []);

@@ -3,7 +3,7 @@
 //! After an election or a failure the leader **resyncs**: it lists the store and then confirms its
 //! leadership, which proves that no later leader listed it first. It continues from the end of the
 //! store if its log contains that point, and otherwise uploads a new base. Only applied entries are
-//! uploaded, because only then is it known whether they were voided.
+//! uploaded.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,8 +25,6 @@ use crate::random::random_u64;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// For this long after it led, a closing member continues from its own tip without a listing.
 const TIP_LIFETIME: Duration = Duration::from_secs(10);
-/// How long a base waits for open transactions, which copying would abort.
-const MAX_BASE_DELAY: Duration = Duration::from_secs(60);
 
 /// A base being uploaded.
 struct Upload {
@@ -45,10 +43,6 @@ pub(super) struct Shipper {
     /// The last base, unless a new one is needed at once.
     base: Option<Name>,
     upload: Option<Upload>,
-    /// The tip at the last resync. Another node may have uploaded the entries up to it.
-    inherited: u64,
-    /// The replica was quarantined since the last base, so earlier uploads may be wrong.
-    was_damaged: bool,
     /// The applied index when the node opened.
     opened_at: u64,
     last_led: Instant,
@@ -76,8 +70,7 @@ impl Shipper {
             has_base: false,
             base: None,
             upload: None,
-            inherited: 0,
-            was_damaged: false,
+
             opened_at,
             last_led: env::now(),
             logs: Backoff::new(Work::Log),
@@ -91,7 +84,6 @@ impl Shipper {
         // Check only for failure: a closing node still makes a final upload.
         while backups.consensus.failure().is_none() {
             let is_last = backups.closing.ended();
-            self.was_damaged |= self.leader.check_sound().is_err();
             if !backups.consensus.leadership.is_leader() {
                 backups.consensus.export.keep_log_from(None);
                 self.logs.succeeded(&backups);
@@ -144,7 +136,7 @@ impl Shipper {
             Err(_) if limit.ended() => return Ok(true),
             Err(e) => return Err(e),
         }
-        let (mut shipped, mut due) = (None::<Instant>, None::<Instant>);
+        let mut shipped = None::<Instant>;
         let mut check = Check::default();
         let pause = if options.is_continuous() { options.continuous } else { POLL_INTERVAL };
         let pause = pause.min(options.interval).min(POLL_INTERVAL);
@@ -154,11 +146,7 @@ impl Shipper {
             self.leader.check_sound()?;
             let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
-                let is_late = env::since(*due.get_or_insert_with(env::now)) >= MAX_BASE_DELAY;
-                if is_last || is_late || !backups.consensus.database().readers().has_long_reads() {
-                    due = None;
-                    self.begin_base().await?;
-                }
+                self.begin_base().await?;
             }
             let is_time = shipped.is_none_or(|at| env::since(at) >= options.continuous);
             if is_last || (is_time && env::now() >= self.logs.until) {
@@ -245,7 +233,6 @@ impl Shipper {
         }
         let (mut base, mut tip) = (None, None);
         if let (Some(first), Some(last)) = (latest.first(), latest.last())
-            && !self.was_damaged
             && archive.is_compatible(first).await?
         {
             let end = last.name.to;
@@ -258,7 +245,6 @@ impl Shipper {
             base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
         }
         (self.base, self.tip, self.has_base) = (base, tip, tip.is_some());
-        self.inherited = tip.map_or(0, |tip| tip.index);
         Ok(true)
     }
 
@@ -276,7 +262,7 @@ impl Shipper {
             None if applied == base.to.index => Some(base.to),
             None => self.leader.point(applied).await?,
         };
-        // Elections, scrubs and membership changes alter nothing that is restored.
+        // Elections and membership changes alter nothing that is restored.
         match now {
             Some(now) if now.time == base.to.time => Ok(false),
             None if applied > base.to.index => {
@@ -302,11 +288,8 @@ impl Shipper {
                 (self.tip, self.base, self.has_base) = (None, None, false);
                 break;
             }
-            // A forced void can cancel an entry that an earlier leader already uploaded as applied.
-            // After an engine switch, a restore should not depend on the previous release.
-            let needs_base = entries.iter().any(|entry| {
-                entry.voids().is_some_and(|index| index <= self.inherited) || entry.sets_version()
-            });
+            // A later build may not support the entries of an earlier feature version.
+            let needs_base = entries.iter().any(|entry| entry.sets_version());
             let BackupWriter { backups, archive, options, .. } = &self.leader;
             let name = self.leader.name(Kind::Segment { from, is_early: !self.has_base }, to);
             archive.write_segment(&name, entries, options).await?;
@@ -372,7 +355,6 @@ impl Shipper {
             return self.bases.failed(&backups, &e);
         }
         self.has_base = self.tip.is_some();
-        self.was_damaged = false;
         backups.progress.lock().base_time = name.made().unwrap_or(0);
         backups.reaches(self.tip.unwrap_or(name.to).index);
         let message = format!("the database at log index {} is backed up as {name}", name.to.index);

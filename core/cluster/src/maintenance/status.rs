@@ -3,6 +3,8 @@
 //! Monitoring must never block the node. It takes no lock that is held during disk I/O, metrics are
 //! atomic counters, and the queues of events and log records drop items when they are full.
 
+use super::repair::Repair;
+use crate::writes::Writes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,21 +16,19 @@ use quorumlite_base::metrics::{Counters, Exporter, Totals, samples, text};
 use quorumlite_base::role::Role;
 use quorumlite_base::status::{FeedInfo, Member, Status, VERSION};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::fence::ACTIVE_LOCK;
+use quorumlite_system::leases::ACTIVE_LOCK;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
 use super::backups::BackupService;
 use super::clock_warning;
 use super::observer::Observer;
-use super::replica_check::ReplicaCheck;
 use super::tolerance::Tolerance;
 use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
 use crate::databases::Databases;
 use crate::peers::{PeerHealth, Peers};
 use crate::replica::Replica;
-use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::supervisors::application;
 
 /// The interval of updates to the application's metrics recorder.
@@ -39,9 +39,9 @@ pub struct Reporter {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
     observer: Arc<Observer>,
-    replica_check: Arc<ReplicaCheck>,
+    repair: Arc<Repair>,
     backups: Arc<BackupService>,
-    arbiter: Arc<LeaseArbiter>,
+    writes: Arc<Writes>,
     webhooks: Arc<Webhooks>,
     databases: Arc<Databases>,
     replica: Arc<Replica>,
@@ -55,9 +55,9 @@ impl Reporter {
         replica: &Arc<Replica>,
         peers: &Arc<Peers>,
         observer: &Arc<Observer>,
-        replica_check: &Arc<ReplicaCheck>,
+        repair: &Arc<Repair>,
         backups: &Arc<BackupService>,
-        arbiter: &Arc<LeaseArbiter>,
+        writes: &Arc<Writes>,
         webhooks: &Arc<Webhooks>,
         databases: &Arc<Databases>,
         counters: Arc<Counters>,
@@ -66,10 +66,10 @@ impl Reporter {
             consensus: replica.consensus.clone(),
             peers: peers.clone(),
             observer: observer.clone(),
-            replica_check: replica_check.clone(),
+            repair: repair.clone(),
             backups: backups.clone(),
             replica: replica.clone(),
-            arbiter: arbiter.clone(),
+            writes: writes.clone(),
             webhooks: webhooks.clone(),
             databases: databases.clone(),
             counters,
@@ -87,10 +87,8 @@ impl Reporter {
         let members = self.known_members();
         let role = members.iter().find(|m| m.node_id == self.replica.node_id()).map(|m| m.role);
         let build = self.replica.identity.build();
-        let (running_reads, waiting_reads) = database.readers().load();
         let (backups, usage) = (self.backups.status(), database.usage());
         let base_time = backups.as_ref().map(|report| report.base_time).filter(|time| *time != 0);
-        let holder = self.arbiter.holder();
         let problems = self.peers.problems();
         let tolerance = Tolerance::of(self.consensus.membership.voter_sets(), |id| {
             members.iter().any(|member| member.node_id == id && self.is_working(member))
@@ -115,16 +113,14 @@ impl Reporter {
             last_log_index: raft.last_log_index.max(commit_index),
             commit_index,
             applied_index,
-            durable_index: database.durable().map_or(0, |p| p.index),
+            durable_index: database.durable().index().min(self.consensus.store().synced_index()),
             purged_index: raft.purged_index,
             log_bytes: self.consensus.log_bytes(),
-            waiting_proposals: self.consensus.proposer.waiting() as u64,
+            waiting_proposals: self.writes.executor.waiting() as u64,
             waiting_entries: commit_index - applied_index,
-            running_reads,
-            waiting_reads,
+
             address: self.replica.address().map(str::to_owned),
-            checked_index: self.replica_check.checked_index.load(Ordering::Acquire),
-            divergence: self.observer.divergence(),
+            checked_index: self.databases.checked_index.load(Ordering::Acquire),
             last_refusal: self.last_refusal(),
             clock_warning: self.clock_warning(&members),
             backup_index: backups.as_ref().map_or(0, |report| report.index),
@@ -133,29 +129,20 @@ impl Reporter {
             backup_error: backups.and_then(|report| report.error),
             active_node: self.active_node(),
             options_warning: self.peers.options_warning(),
-            database_used_bytes: usage.used,
+            database_used_bytes: self.consensus.store().bytes(),
             disk_free_bytes: usage.disk.map(|disk| disk.free),
             version: VERSION,
             sqlite_version: quorumlite_sqlite::version(),
             feature_version: build.newest_feature_version,
             cluster_feature_version: build.feature_version,
-            fingerprint: build.fingerprint,
-            halted: database.halted(),
             snapshot: self.consensus.service.snapshot_progress(),
             voters: self.consensus.membership.voter_policy().map(|policy| policy.voters),
             members,
-            write_lock_held_us: holder.as_ref().map(|h| env::since(h.since).as_micros() as u64),
-            write_lock_holder: holder.map(|holder| holder.node_id),
-            write_lock_waiters: self.arbiter.waiters() as u64,
             feeds: self.feeds(),
             http_url: self.peers.http_url(self.replica.node_id()),
             owner_pid: std::process::id(),
-            // Disk space.
             space_warning: self.space_warning(),
-            // Quarantine.
-            damage: self.replica_check.damage(),
-            // The file format.
-            page_checksums: self.consensus.database().has_checksums(),
+            damage: self.repair.damage(),
             suspended: self.replica.client.is_suspended(),
             connected: self.replica.is_connected(),
             staleness_us: self.consensus.reads.staleness().map(|age| age.as_micros() as u64),
@@ -177,7 +164,7 @@ impl Reporter {
         if self.replica.address().is_none() && !self.replica.is_dial_out() {
             return None;
         }
-        let mut claims = self.consensus.database().lease_ages().claims(ACTIVE_LOCK);
+        let mut claims = self.consensus.database().leases().claims(ACTIVE_LOCK);
         claims.pop().map(|claim| claim.node_id)
     }
 
@@ -191,8 +178,7 @@ impl Reporter {
 
     fn clock_warning(&self, members: &[Member]) -> Option<String> {
         let database = self.consensus.database();
-        let (recorded_us, now_us) =
-            (database.applied().timestamp_us, self.consensus.clock().now_us());
+        let (recorded_us, now_us) = (database.timestamp_us(), self.consensus.clock().now_us());
         clock_warning::of_members(self.replica.node_id(), members).or_else(|| {
             let leader = self.observer.leader_of(database.timestamp_term());
             clock_warning::of_log(recorded_us, now_us, leader)
@@ -203,8 +189,7 @@ impl Reporter {
     fn space_warning(&self) -> Option<String> {
         let others = self.peers.health().into_iter();
         let others = others.filter_map(|(id, it)| Some(format!("on {id}, {}", it?.space_warning?)));
-        let all: Vec<_> =
-            self.consensus.database().space_warning().into_iter().chain(others).collect();
+        let all: Vec<_> = self.replica.space_warning().into_iter().chain(others).collect();
         (!all.is_empty()).then(|| all.join("; "))
     }
 
@@ -283,8 +268,7 @@ impl Reporter {
             .stopped()
             .or_else(|| self.replica.removed())
             .or_else(|| self.consensus.database().health().check_sound().err())
-            .or_else(|| self.replica.check_not_claimed().err())
-            .or_else(|| self.consensus.database().halted().map(|halted| halted.error()));
+            .or_else(|| self.replica.check_not_claimed().err());
         if let Some(reason) = reason {
             return Some(reason.message().to_owned());
         }
@@ -328,8 +312,8 @@ impl Reporter {
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),
             snapshots_installed: transfers.installed(),
-            repairs: self.consensus.database().health().repairs(),
-            scrub_failures: self.replica_check.scrub_failures.load(Ordering::Relaxed),
+            repairs: self.consensus.database().repairs(),
+            scrub_failures: self.databases.scrub_failures.load(Ordering::Relaxed),
             log_syncs: self.consensus.log_syncs(),
         }
     }

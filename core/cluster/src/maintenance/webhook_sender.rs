@@ -8,20 +8,20 @@
 //! Each acknowledgement is committed during the next request, except the last of a sealed range.
 //! Ranges grow with the backlog, so that wait does not limit throughput.
 
+use crate::routing::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::changes::Webhook;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
-use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::feeds;
-use quorumlite_sqlite::feeds::FeedState;
+use quorumlite_system::feeds;
+use quorumlite_system::feeds::FeedState;
 
 use crate::replica::Replica;
-use crate::routing::writes::Writes;
 use crate::webhook::{Endpoint, Request, WebhookOptions};
+use crate::writes::Writes;
 
 /// The stored size of a batch, unless one record is larger. All members must use the same value.
 const BATCH_BYTES: usize = 256 << 10;
@@ -111,9 +111,8 @@ impl Sender {
     }
 
     async fn acknowledge(&self, position: u64) -> Result<()> {
-        let statements: Arc<[Statement]> =
-            Arc::new([feeds::acknowledge(&self.name, position, None)]);
-        self.writes.execute(&statements, None, (env::now() + ACK_TIMEOUT).into()).await?;
+        let action = feeds::acknowledge(&self.name, position, None);
+        self.writes.command(action, Caller::default(), env::now() + ACK_TIMEOUT).await?;
         Ok(())
     }
 
@@ -143,8 +142,7 @@ impl Sender {
         after: u64,
         sealed: u64,
     ) -> Result<Option<(Request, u64)>> {
-        let database = self.replica.consensus.database();
-        let mut commits = database.feed_records(&self.name, after, BATCH_BYTES)?;
+        let mut commits = self.replica.feed_records(&self.name, after, BATCH_BYTES)?;
         commits.retain(|commit| commit.position <= sealed);
         let (first, last) = (after + 1, after + commits.len() as u64);
         if commits.first().is_none_or(|commit| commit.position != first) {

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use quorumlite_base::env;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::feeds::FeedState;
+use quorumlite_system::feeds::FeedState;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use super::webhook_sender::Sender;
 use crate::replica::Replica;
-use crate::routing::writes::Writes;
 use crate::webhook::WebhookOptions;
+use crate::writes::Writes;
 
 pub(crate) struct Webhooks {
     options: WebhookOptions,

@@ -34,13 +34,13 @@ impl MembershipService {
         request: &proto::JoinRequest,
     ) -> Result<proto::MemberResponse> {
         // Confirm leadership even for a no-op.
-        let mut index = self.consensus.control.log_barrier().await?;
+        let mut index = self.consensus.log_barrier().await?;
         if self.replica.identity.feature_version() == 0 {
             return Err(no_feature_version_yet());
         }
         // Refuse now: a voter that joined and then failed to open would count towards the quorum.
         if request.import_hash.is_some()
-            && request.import_hash != self.consensus.database().imported_hash()?
+            && request.import_hash != self.consensus.database().imported_hash()
         {
             return Err(crate::import_file::differs("the joining node's SQLite file"));
         }
@@ -130,7 +130,7 @@ impl MembershipService {
         }
         if has_waited {
             // The promotion may have been made by another request, or by the voter manager.
-            index = self.consensus.control.log_barrier().await?;
+            index = self.consensus.log_barrier().await?;
         }
         Ok(proto::MemberResponse { index, listed: None })
     }

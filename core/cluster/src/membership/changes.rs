@@ -102,7 +102,7 @@ impl MembershipService {
         request: &proto::MemberRequest,
     ) -> Result<u64> {
         // Confirm leadership even for a no-op.
-        let index = self.consensus.control.log_barrier().await?;
+        let index = self.consensus.log_barrier().await?;
         let id = &request.node_id;
         let mut stored = false;
         loop {
@@ -183,7 +183,7 @@ impl MembershipService {
         if let Some(policy) = &voter_policy {
             policy.validate()?;
         }
-        let index = self.consensus.control.log_barrier().await?;
+        let index = self.consensus.log_barrier().await?;
         loop {
             let seen = self.consensus.membership.current_membership().await?;
             if seen.voter_policy() == voter_policy {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::FIRST_FEATURE_VERSION;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
@@ -79,10 +78,6 @@ impl VersionUpgrade {
 
     /// The newest feature version that all members and initial peers support, or `None` if unknown.
     async fn feature_version_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
-        // A halted node may need a downgrade to continue.
-        if self.consensus.database().blocked_index().is_some() {
-            return None;
-        }
         let build = self.replica.identity.build();
         let members = seen.members();
         let others = members.iter().filter(|m| m.node_id != self.replica.node_id());
@@ -98,9 +93,7 @@ impl VersionUpgrade {
     }
 
     async fn newest_feature_version_of(&self, member: &MemberEntry) -> Option<u32> {
-        let pong = self.peers.ping_member(member).await?;
-        // Builds that report no version support only the first.
-        (pong.halted_index == 0).then_some(pong.newest_feature_version.max(FIRST_FEATURE_VERSION))
+        Some(self.peers.ping_member(member).await?.newest_feature_version)
     }
 
     /// The newest feature version of each initial peer yet to join; `None` if unreachable.

@@ -46,7 +46,7 @@ impl MembershipService {
             return Ok(());
         }
         // Only a member that stores a new entry has shown that its disk works now.
-        let index = self.consensus.control.log_barrier().await?;
+        let index = self.consensus.log_barrier().await?;
         let stored = reachable.into_iter().map(|m| async move {
             membership.wait_until_stored(seen, &m.node_id, index).await.map(|()| m)
         });

@@ -5,19 +5,19 @@
 mod sender;
 mod store;
 
+use crate::writes::{Writes, check_size};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
-use quorumlite_base::host::files;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
 use quorumlite_base::token::Rights;
-use quorumlite_sqlite::{DEVICES_FEATURE_VERSION, precheck_statements};
+use quorumlite_pages::check_name;
 use store::Store;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +27,6 @@ use crate::consensus::codec;
 use crate::devices::read_only_token;
 use crate::proto::OutboxRecord;
 use crate::replica::Replica;
-use crate::routing::writes::{Writes, check_size};
 
 /// The durable outbox of a data directory.
 pub struct Outbox {
@@ -73,7 +72,7 @@ impl Outbox {
 
     /// Starts sending, beginning with the writes of earlier runs.
     pub(crate) fn start(self: &Arc<Self>) {
-        if files::exists(&self.data_dir.join(store::FOLDER)) {
+        if self.data_dir.join(store::FOLDER).exists() {
             self.wake.notify_one();
         }
         let this = self.clone();
@@ -90,8 +89,9 @@ impl Outbox {
         drop(self.store.lock().await);
     }
 
-    /// Stores one atomic write, and returns its ID once it is on disk.
-    pub async fn add(self: &Arc<Self>, statements: &[Statement], deadline: Instant) -> Result<u64> {
+    /// Stores one atomic write on `database`, and returns its ID once it is on disk.
+    pub async fn add(self: &Arc<Self>, database: &str, statements: &[Statement]) -> Result<u64> {
+        check_name(database)?;
         if statements.is_empty() {
             return Err(Error::config("CONFIG_OUTBOX", "a write needs at least one statement"));
         }
@@ -100,18 +100,11 @@ impl Outbox {
             return Err(read_only_token());
         }
         let device = token.map_or(0, |token| token.device_id);
-        let version = self.replica.consensus.database().feature_version().load(Ordering::Acquire);
-        if version < DEVICES_FEATURE_VERSION {
-            let message = "the outbox needs a newer feature version: upgrade all members";
-            return Err(Error::config("CONFIG_FEATURE", message));
-        }
         check_size(statements.iter().map(Statement::size).sum(), statements.len())?;
-        precheck_statements(statements)?;
-        self.writes.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
-        let (this, statements) =
-            (self.clone(), statements.iter().map(codec::statement_to_proto).collect());
+        let (this, database) = (self.clone(), database.to_owned());
+        let statements = statements.iter().map(codec::statement_to_proto).collect();
         self.with_store(move |store| {
-            let id = store.add(device, statements)?;
+            let id = store.add(device, database, statements)?;
             this.wake.notify_one();
             this.changed(format!("write {id} was added to the outbox"));
             Ok(id)

@@ -3,22 +3,24 @@
 //! Only the log decides an outcome. After any other answer the write stays pending and is sent
 //! again, because an earlier attempt may have applied it.
 
+use crate::consensus::codec;
+use crate::proto::OutboxRecord;
+use crate::writes::Identified;
+use quorumlite_system::proto::{OutboxPosition, Receipt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use prost::Message;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::CommandResult;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_system::CommandResult;
 
 use super::Outbox;
 use crate::consensus::transfer_time;
-use crate::proto::{self, OutboxPosition, OutboxRecord};
 
-/// The time for one attempt, in addition to the transfer.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for one attempt, in addition to the transfer. It exceeds the time that a write may run.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause after a failed attempt doubles from the first value to the second.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
@@ -60,7 +62,7 @@ impl Outbox {
     async fn step(self: &Arc<Self>, backoff: Duration) -> Duration {
         let sent = self.send_next().await;
         *self.last_error.lock() = sent.as_ref().err().cloned();
-        // A group is voided as a whole, although its writes may fit one by one.
+        // The writes of a group may fit one by one.
         let limit = match &sent {
             Ok(_) => self.group_limit.load(Ordering::Relaxed).saturating_mul(2),
             Err(error) if matches!(error.code(), "SQLITE_FULL" | "OUTBOX_ORDER") => 1,
@@ -114,16 +116,7 @@ impl Outbox {
     /// Cuts `group` to the writes that have an outcome, and sets the errors of rejected ones.
     /// Returns the log index of the last outcome.
     async fn decide(&self, group: &mut Vec<OutboxRecord>) -> Result<u64> {
-        let mut results = self.send(group).await;
-        if let Some(reason) = refusal(&results).cloned() {
-            let empty = OutboxRecord { position: group[0].position, ..OutboxRecord::default() };
-            results = self.send(&[empty]).await;
-            if let Some(Err(error)) = results.first_mut()
-                && let ("OUTBOX_REFUSED", Some(index)) = (error.code(), error.index())
-            {
-                *error = reason.with_index(index);
-            }
-        }
+        let results = self.send(group).await?;
         let (mut decided, mut last_index) = (0, 0);
         for (record, result) in group.iter_mut().zip(results) {
             match outcome(result) {
@@ -139,27 +132,21 @@ impl Outbox {
         Ok(last_index)
     }
 
-    async fn send(&self, group: &[OutboxRecord]) -> Vec<CommandResult> {
-        let (mut commands, mut previous, mut bytes) = (Vec::new(), 0, 0);
-        for record in group {
-            let command = proto::Command {
-                outbox: record.position.map(|position| OutboxPosition { previous, ..position }),
-                statements: record.statements.clone(),
-                ..proto::Command::default()
-            };
-            (previous, bytes) = (record.id(), bytes + command.encoded_len());
-            commands.push((command, None));
+    /// The writes get new request IDs each time, since their positions identify them.
+    async fn send(&self, group: &[OutboxRecord]) -> Result<Vec<CommandResult>> {
+        let ids: Vec<_> = group.iter().map(|_| self.writes.request_ids.begin()).collect();
+        let (mut writes, mut previous) = (Vec::new(), 0);
+        for (record, id) in group.iter().zip(&ids) {
+            let outbox = record.position.map(|position| OutboxPosition { previous, ..position });
+            let receipt = Receipt { id: Some(id.to_proto()), outbox, ..Receipt::default() };
+            let statements = codec::statements_from_proto(record.statements.clone())?;
+            writes.push(Identified::new(receipt, statements, Vec::new(), false));
+            previous = record.id();
         }
+        let bytes = writes.iter().map(|write| write.bytes).sum::<usize>();
         let deadline = env::now() + ATTEMPT_TIMEOUT + transfer_time(2 * bytes);
-        self.writes.send_in_turn(commands, deadline).await
+        Ok(self.writes.send(&group[0].database, writes.into(), false, deadline).await)
     }
-}
-
-/// The error of the first write, if the leader could not compile it.
-fn refusal(results: &[CommandResult]) -> Option<&Error> {
-    let error = results.first()?.as_ref().err()?;
-    let is_permanent = error.kind() == ErrorKind::Sql && error.code() != "SQLITE_FULL";
-    (is_permanent && error.index().is_none()).then_some(error)
 }
 
 /// The log index that decided a write, and its error if it was rejected. Fails if it is undecided.
@@ -170,8 +157,6 @@ fn outcome(result: CommandResult) -> Result<(u64, Option<Error>)> {
     };
     match (error.code(), error.index()) {
         ("OUTBOX_ORDER" | "EXPIRED_IDENTITY" | "FORBIDDEN_TOKEN", _) | (_, None) => Err(error),
-        // These describe the node that answered.
-        ("CORRUPTION_DIGEST" | "APPLY_HALTED", _) => Err(error),
         ("RESULT_DROPPED", Some(index)) => Ok((index, None)),
         (_, Some(index)) => Ok((index, Some(error))),
     }

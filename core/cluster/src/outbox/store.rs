@@ -4,6 +4,8 @@
 //! one write, and a backup of a running application holds only complete ones. The files are
 //! separate from the replica and the log, which a snapshot or a repair replaces.
 
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
+use quorumlite_system::proto::OutboxPosition;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -15,9 +17,9 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::files;
 
-use crate::consensus::MAX_COMMANDS;
-use crate::proto::{OutboxPosition, OutboxRecord, Statement};
+use crate::proto::{OutboxRecord, Statement};
 use crate::random::random_u64;
+use crate::writes::MAX_GROUP_WRITES;
 
 /// The subfolder of the data directory. The first write creates it.
 pub(super) const FOLDER: &str = "quorumlite.outbox";
@@ -25,7 +27,7 @@ pub(super) const FOLDER: &str = "quorumlite.outbox";
 const EPOCH_FILE: &str = "epoch";
 const TEMPORARY_FILE: &str = "new";
 /// The sequence numbers of one epoch. This bounds a group, and the rejections that the cluster keeps.
-const EPOCH_LEN: u64 = MAX_COMMANDS as u64;
+const EPOCH_LEN: u64 = MAX_GROUP_WRITES as u64;
 /// The size of a group of several writes, chosen for slow networks.
 const GROUP_BYTES: usize = 128 << 10;
 
@@ -61,7 +63,12 @@ impl Store {
     }
 
     /// Stores a write durably, and returns its sequence number.
-    pub(super) fn add(&mut self, device: u64, statements: Vec<Statement>) -> Result<u64> {
+    pub(super) fn add(
+        &mut self,
+        device: u64,
+        database: String,
+        statements: Vec<Statement>,
+    ) -> Result<u64> {
         // After an error the next write starts an epoch, so no position is used twice.
         let last = match self.last.take().filter(|last| last.sequence % EPOCH_LEN != 0) {
             Some(last) => last,
@@ -70,7 +77,7 @@ impl Store {
         let id = last.sequence + 1;
         let position = Some(OutboxPosition { device, sequence: id, ..last });
         let path = self.path(id, false);
-        self.save(&path, &OutboxRecord { position, statements, error: None })
+        self.save(&path, &OutboxRecord { position, statements, error: None, database })
             .inspect_err(|_| _ = remove(&path))?;
         self.pending.insert(id);
         self.last = position;
@@ -108,7 +115,7 @@ impl Store {
         ids.iter().map(|id| self.read(*id, rejected)).collect()
     }
 
-    /// At most `limit` of the oldest pending writes, all of one epoch. A damaged one is alone.
+    /// At most `limit` of the oldest pending writes, all of one epoch and database. A damaged one is alone.
     pub(super) fn next_group(&self, limit: usize) -> Result<Vec<OutboxRecord>> {
         let epoch = |record: &OutboxRecord| record.position.map(|at| at.epoch_nonce);
         let (mut group, mut bytes) = (Vec::new(), 0);
@@ -116,7 +123,9 @@ impl Store {
             let record = self.read(*id, false)?;
             bytes += record.encoded_len();
             let fits = bytes <= GROUP_BYTES && record.error.is_none();
-            if group.first().is_some_and(|first| !fits || epoch(first) != epoch(&record)) {
+            if group.first().is_some_and(|first| {
+                !fits || epoch(first) != epoch(&record) || first.database != record.database
+            }) {
                 break;
             }
             group.push(record);
@@ -163,7 +172,7 @@ impl Store {
             let message = "the file of this write is damaged, so its statements are lost";
             let error = Error::new(ErrorKind::Corruption, "CORRUPTION_OUTBOX", message);
             let position = Some(OutboxPosition { sequence: id, ..OutboxPosition::default() });
-            OutboxRecord { position, statements: Vec::new(), error: Some((&error).into()) }
+            OutboxRecord { position, error: Some((&error).into()), ..OutboxRecord::default() }
         }))
     }
 
@@ -172,9 +181,11 @@ impl Store {
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         let temporary = self.folder().join(TEMPORARY_FILE);
         let write = || {
-            let mut file = files::File::create(&temporary)?;
+            let mut file = files::create(&temporary)?;
             file.write_all(&bytes)?;
-            file.on_disk().map_or(Ok(()), std::fs::File::sync_all)?;
+            if !TemporaryFolder::contains(path) {
+                file.sync_all()?;
+            }
             drop(file);
             files::rename(&temporary, path)?;
             files::sync_dir(&self.folder())
@@ -200,7 +211,7 @@ impl OutboxRecord {
 
 /// Returns `None` if the file is missing or damaged.
 fn load<M: Message + Default>(path: &Path) -> Result<Option<M>> {
-    let bytes = match files::read(path) {
+    let bytes = match std::fs::read(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         bytes => bytes.map_err(failed)?,
     };
@@ -210,10 +221,7 @@ fn load<M: Message + Default>(path: &Path) -> Result<Option<M>> {
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match files::remove_file(path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(failed),
-    }
+    files::remove_if_exists(path).map_err(failed)
 }
 
 fn failed(error: io::Error) -> Error {

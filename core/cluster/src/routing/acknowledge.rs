@@ -1,38 +1,40 @@
-//! The last step of a write: waiting until no read lease allows a read that misses it.
+//! [`Acknowledger`]: the last step of a write, which waits until no read lease allows a read that
+//! misses it.
 //!
-//! Normally the leader waits before it sends the result. Two kinds of writer know their result
-//! earlier, and then ask the leader with [`Writes::acknowledge`]:
-//!
-//! - A holder of the write lock, so that the lock passes on meanwhile. Its request reaches the
-//!   leader at the same time as the reports of the other nodes, so this adds no latency.
-//! - A writer that finds on its own replica that its work is already done.
+//! Normally the leader waits before it sends the result. A writer that finds on its own replica that its
+//! work is done asks the leader instead.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
-use quorumlite_sqlite::CommandResult;
+use quorumlite_system::CommandResult;
 
 use super::deadline::{deadline, remaining_ms};
-use super::leader::{MAX_ATTEMPT, replaced};
-use super::writes::Writes;
-use crate::consensus::{Commit, READ_LEASE_WAIT, codec};
-use crate::proto;
-use crate::proto::Method;
+use super::leader::{MAX_ATTEMPT, Router, replaced};
+use super::read_lease::ReadLeaseKeeper;
+use crate::consensus::{Commit, codec};
+use crate::proto::{self, Method};
 
-impl Writes {
+pub(crate) struct Acknowledger {
+    pub(crate) router: Arc<Router>,
+    pub(crate) read_lease: Arc<ReadLeaseKeeper>,
+}
+
+impl Acknowledger {
     /// Waits until every read at `acknowledged`, on any node, includes the committed entry `index`.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`) if no leader answers before `deadline`.
-    pub async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
-        // An older leader does not know the request. Every lease covers what it has committed.
-        if !self.read_lease.is_supported() {
-            return Ok(());
-        }
-        self.ask_leader(index, deadline).await.map_err(|cause| {
+    pub(crate) async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
+        self.router.replica.read_lease().require(index);
+        let (read_lease, timeout_ms) = (self.read_lease.id(), remaining_ms(deadline));
+        let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
+        let (body, local) = (codec::encode(&request), || self.handle(request, deadline));
+        let asked = self.router.index_from_leader(deadline, Method::Acknowledge, body, local).await;
+        asked.map(drop).map_err(|cause| {
             let message = format!(
                 "the write has committed, but other nodes may not see it yet; retry with the same \
                  idempotency key: {}",
@@ -43,79 +45,33 @@ impl Writes {
         })
     }
 
-    async fn ask_leader(&self, index: u64, deadline: Instant) -> Result<()> {
-        self.replica.read_lease().require(index);
-        let (read_lease, timeout_ms) = (self.read_lease.id(), remaining_ms(deadline));
-        let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
-        let local = || self.handle_acknowledge(request, deadline);
-        let body = codec::encode(&request);
-        self.router.index_from_leader(deadline, Method::Acknowledge, body, local).await.map(drop)
-    }
-
     /// Answers a dial-out replica. Only an index that this member has applied reaches the leader, so
     /// that a device cannot fill the connection to it with requests that wait.
-    pub(crate) async fn relay_acknowledge(&self, body: Bytes) -> Result<Bytes> {
+    pub(crate) async fn relay(&self, body: Bytes) -> Result<Bytes> {
         let proto::AcknowledgeRequest { index, timeout_ms, .. } = codec::decode(body, "a write")?;
         let deadline = deadline(timeout_ms).min(env::now() + MAX_ATTEMPT);
-        self.replica.wait_applied(index, deadline).await?;
+        self.router.replica.wait_applied(index, deadline).await?;
         self.acknowledge(index, deadline).await?;
         Ok(codec::encode(&proto::BarrierResponse { index }))
     }
 
-    /// As [`Writes::acknowledge`], for an entry that a leader has applied. This cannot fail, because
-    /// any lease that is granted from now on covers the entry.
-    pub(super) async fn acknowledge_applied(&self, index: u64) {
-        let deadline = env::now() + READ_LEASE_WAIT;
-        if self.ask_leader(index, deadline).await.is_err() {
-            env::sleep_until(deadline).await;
-        }
-    }
-
-    /// The leader's part of [`Writes::acknowledge`]. Returns the index.
-    pub(crate) async fn handle_acknowledge(
+    /// The leader's part of [`Acknowledger::acknowledge`]. Returns the index.
+    pub(crate) async fn handle(
         &self,
         proto::AcknowledgeRequest { index, read_lease, .. }: proto::AcknowledgeRequest,
         deadline: Instant,
     ) -> Result<u64> {
+        let (replica, consensus) = (&self.router.replica, &self.router.replica.consensus);
         // Reads without a lease include only what the leader has applied.
-        self.replica.wait_applied(index, deadline).await?;
-        let applied_term = self.consensus.database().applied_term().unwrap_or(0);
-        let term = self.consensus.leadership.leading_term()?;
+        replica.wait_applied(index, deadline).await?;
+        let applied_term = consensus.database().applied_term().unwrap_or(0);
+        let term = consensus.leadership.leading_term()?;
         if term < applied_term {
             return Err(replaced());
         }
-        self.consensus.read_leases.wait(Commit { term, index, took: None }, read_lease).await;
+        consensus.read_leases.wait(Commit { term, index, took: None }, read_lease).await;
         Ok(index)
     }
-
-    /// On the leader, waits until `results` may be sent to the node that holds `read_lease` (or 0).
-    pub(super) async fn wait_for_holders(
-        &self,
-        results: &[CommandResult],
-        commit: Commit,
-        read_lease: u64,
-    ) {
-        let is_repeat = || results.iter().all(|result| log_index(result) < commit.index);
-        if InjectedBug::IgnoreReadLeases.is_active()
-            || InjectedBug::RepeatIgnoresReadLeases.is_active() && is_repeat()
-        {
-            return;
-        }
-        self.consensus.read_leases.wait(commit, exempt(results, read_lease)).await;
-    }
-
-    /// On the writing node, makes reads under its lease include `results`.
-    pub(super) fn require(&self, results: &[CommandResult]) {
-        let index = results.iter().map(log_index).max();
-        self.replica.read_lease().require(index.unwrap_or(0));
-    }
-}
-
-/// The lease for which the leader need not wait: the writer's own, if every result tells it the
-/// index of a successful write.
-pub(super) fn exempt(results: &[CommandResult], read_lease: u64) -> u64 {
-    let has_index = |result: &CommandResult| result.is_ok() && log_index(result) > 0;
-    if results.iter().all(has_index) { read_lease } else { 0 }
 }
 
 /// The index that later reads must see, or 0. After an error they may look for the conflicting row.

@@ -30,7 +30,7 @@ const PING_TIMEOUT: Duration = Duration::from_millis(200);
 /// ...and a write within this time. If it is partitioned, it may never learn the outcome.
 const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 /// The timeout of one attempt. Retrying is safe because the request ID stays the same.
-pub(super) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
+pub(crate) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
 
 /// The timeout for cancelling a read on the leader.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,8 +57,6 @@ impl Request {
             // A retry would restart the read, so allow it the whole deadline.
             Method::Query => (Lane::Data, left),
             method if is_write(method) => (Lane::Data, left.min(self.timeout)),
-            // The last step of a load rewrites the whole database on every replica.
-            Method::Load => (Lane::Bulk, left),
             _ => (Lane::Control, left.min(MAX_ATTEMPT)),
         }
     }
@@ -77,7 +75,7 @@ pub(super) enum Attempt<T> {
 pub(crate) struct Router {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
-    pub(super) replica: Arc<Replica>,
+    pub(crate) replica: Arc<Replica>,
 }
 
 impl Router {
@@ -94,7 +92,7 @@ impl Router {
     ///
     /// Transient failures are retried until `deadline`, so the request must be idempotent.
     /// `unknown` means that an earlier attempt may have taken effect.
-    pub(super) async fn on_leader<T, Fut>(
+    pub(crate) async fn on_leader<T, Fut>(
         &self,
         mut unknown: bool,
         deadline: Instant,
@@ -177,9 +175,7 @@ impl Router {
                 // Nor does a rejection before proposal (it has no index). A retry may find the
                 // earlier result.
                 Attempt::Done(Err(e))
-                    if *unknown
-                        && (is_write(request.method) || request.method == Method::Load)
-                        && e.index().is_none() =>
+                    if *unknown && is_write(request.method) && e.index().is_none() =>
                 {
                     last = e;
                 }
@@ -264,7 +260,7 @@ impl Router {
 
     /// Waits for `answer` until `deadline`. Returns `None` if the request should go to a new
     /// leader.
-    pub(super) async fn unless_replaced<T>(
+    pub(crate) async fn unless_replaced<T>(
         &self,
         (leader, address): (&str, &str),
         method: Method,
@@ -328,15 +324,13 @@ pub(super) fn outcome<T>(
         Ok(body) => Attempt::Done(decode(body)),
         Err(CallError::NotSent(e)) => Attempt::NotSent(e),
         Err(CallError::Lost(e) | CallError::TimedOut(e)) => Attempt::Unknown(e),
-        // The leader has not stopped: it waits for a decision.
-        Err(CallError::Remote(e)) if e.code() == "APPLY_HALTED" => Attempt::Done(Err(e)),
         // If the leader has closed or failed, retry with the next one.
         Err(CallError::Remote(e)) => classify(Err(other_node_ended(node, e))),
     }
 }
 
 pub(super) fn is_write(method: Method) -> bool {
-    matches!(method, Method::Execute | Method::ExecuteGroup | Method::CommitPages)
+    matches!(method, Method::Execute | Method::Command | Method::CommitPages)
 }
 
 /// Whether the same request may succeed if it is tried again now.

@@ -13,14 +13,12 @@ use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Result;
 use quorumlite_base::read_lease::ReadLease;
-use quorumlite_sqlite::READ_LEASES_FEATURE_VERSION;
 use quorumlite_transport::{CallError, Lane};
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use super::lock_queue::Waiter;
 use crate::consensus::codec::{directory_from_proto, directory_to_proto};
 use crate::consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT, codec};
 use crate::proto::{Method, ReadLeaseAction, ReadLeaseRequest, ReadLeaseResponse};
@@ -94,9 +92,7 @@ impl ReadLeaseKeeper {
             let index = *wanted.borrow();
             _ = self.consensus.apply.applied().wait_for(|applied| *applied >= index).await;
             let holding = self.holding.lock().await;
-            if self.is_supported()
-                && let Ok(id) = random_u64().map(|id| id.max(1))
-            {
+            if let Ok(id) = random_u64().map(|id| id.max(1)) {
                 self.id.store(id, Ordering::Relaxed);
                 tokio::select! {
                     biased;
@@ -113,11 +109,6 @@ impl ReadLeaseKeeper {
             env::sleep(RENEW_INTERVAL).await;
             wanted.mark_unchanged();
         }
-    }
-
-    /// A leader with an older build would not wait for leases.
-    pub(super) fn is_supported(&self) -> bool {
-        self.consensus.membership.feature_version() >= READ_LEASES_FEATURE_VERSION
     }
 
     /// Returns when the leader refuses a renewal, or this node no longer reads.
@@ -251,5 +242,21 @@ impl ReadLeaseKeeper {
         // The holder is not registered in a later term.
         let term = if confirmed.term == term { term } else { 0 };
         Ok(ReadLeaseResponse { term, index: confirmed.acknowledged })
+    }
+}
+
+/// Counts one waiting caller until it is dropped.
+struct Waiter<'a>(&'a watch::Sender<usize>);
+
+impl<'a> Waiter<'a> {
+    fn new(count: &'a watch::Sender<usize>) -> Self {
+        count.send_modify(|count| *count += 1);
+        Waiter(count)
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
     }
 }

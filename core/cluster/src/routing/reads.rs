@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::{Either, ready, select};
-use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::{InjectedBug, blocking};
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::{Permit, ReadKind, Readers, limit_results};
+use quorumlite_sqlite::{Origin, Pool, Read};
 
 use super::deadline::{deadline, remaining_ms, within};
 use super::forwarded_reads::ForwardedReads;
@@ -29,9 +28,6 @@ use crate::replica::Replica;
 /// How long one round of the read barrier may take before its readers try again.
 const BARRIER_ROUND: Duration = Duration::from_secs(4);
 
-/// How long after its deadline a read may take to react to the interrupt.
-const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
-
 /// Executes reads locally or on the leader, and obtains their read indexes.
 pub struct Reads {
     consensus: Arc<Consensus>,
@@ -40,6 +36,8 @@ pub struct Reads {
     barrier: ReadBarrier<ReadIndexes>,
     read_lease: Arc<ReadLeaseKeeper>,
     pub(crate) forwarded_reads: Arc<ForwardedReads>,
+    /// The connections of this process. The node closes it.
+    pub pool: Arc<Pool>,
 }
 
 impl Reads {
@@ -47,6 +45,7 @@ impl Reads {
         replica: &Arc<Replica>,
         router: &Arc<Router>,
         read_lease: &Arc<ReadLeaseKeeper>,
+        pool: Arc<Pool>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|weak: &Weak<Self>| {
             let weak = weak.clone();
@@ -64,123 +63,69 @@ impl Reads {
                 barrier,
                 read_lease: read_lease.clone(),
                 forwarded_reads: Arc::default(),
+                pool,
             }
         })
     }
 
-    /// Reads on the leader once it has applied `after`. Dropping this cancels the read.
+    /// As [`Reads::query_local`], on the leader and once that has applied `after`.
     pub async fn query_leader(
         &self,
+        database: &str,
         statement: &Arc<Statement>,
-        max_bytes: Option<usize>,
         after: u64,
-        deadline: Instant,
-        cancel: &Cancel,
-        guard: impl Clone + Send + 'static,
+        read: &Read,
     ) -> Result<(Rows, u64)> {
-        let read = env::random::u64().unwrap_or_default();
+        let id = env::random::u64().unwrap_or_default();
         let body = codec::encode(&proto::QueryRequest {
             statement: Some(codec::statement_to_proto(statement)),
-            timeout_ms: remaining_ms(deadline),
-            read,
+            timeout_ms: remaining_ms(read.deadline),
+            read: id,
             after,
-            max_bytes: max_bytes.map(|max| max as u64),
+            max_bytes: read.max_bytes.map(|max| max as u64),
+            database: database.to_owned(),
+            is_http: matches!(read.origin, Origin::Http),
         });
-        let request = Request { read, ..Request::new(Method::Query, body) };
-        let local = || {
-            self.query_as_leader(
-                statement.clone(),
-                max_bytes,
-                after,
-                deadline,
-                cancel,
-                guard.clone(),
-            )
+        let request = Request { read: id, ..Request::new(Method::Query, body) };
+        let local = || self.query_as_leader(database, statement, after, read);
+        let decode = |body| {
+            let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
+            Ok((codec::rows_from_proto(response.rows)?, response.index))
         };
         self.router
-            .on_leader(false, deadline, request, local, |body| {
-                let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
-                Ok((codec::rows_from_proto(response.rows)?, response.index))
-            })
+            .on_leader(false, read.deadline, request, local, decode)
             .await
             .map_err(read_error)
     }
 
-    /// Reads on the leader once its startup replay and `after` are applied. A new leader may not
-    /// yet have applied what its predecessor acknowledged.
-    pub(super) async fn query_as_leader(
+    /// A new leader may not yet have applied `after`, or its own log.
+    async fn query_as_leader(
         &self,
-        statement: Arc<Statement>,
-        max_bytes: Option<usize>,
+        database: &str,
+        statement: &Arc<Statement>,
         after: u64,
-        deadline: Instant,
-        cancel: &Cancel,
-        guard: impl Send + 'static,
+        read: &Read,
     ) -> Result<(Rows, u64)> {
-        self.replica
-            .wait_applied(after.max(self.replica.replay_target.load(Ordering::Acquire)), deadline)
-            .await?;
-        self.query_local(statement, max_bytes, deadline, cancel, guard).await
+        let index = after.max(self.replica.replay_target.load(Ordering::Acquire));
+        self.replica.wait_applied(index, read.deadline).await?;
+        self.query_local(database, statement, read).await
     }
 
-    /// Reads locally, on a blocking thread unless the query is quick. Dropping this cancels the
-    /// read. `guard` is dropped when the read has finished.
+    /// Reads the local file as it is, on a blocking thread unless the query is quick. Also returns a log
+    /// index that covers what it has seen. Dropping this cancels the read.
     pub async fn query_local(
         &self,
-        statement: Arc<Statement>,
-        max_bytes: Option<usize>,
-        deadline: Instant,
-        cancel: &Cancel,
-        guard: impl Send + 'static,
+        database: &str,
+        statement: &Arc<Statement>,
+        read: &Read,
     ) -> Result<(Rows, u64)> {
         // A task that does nothing but read must let others run.
         tokio::task::coop::consume_budget().await;
-        let readers = self.consensus.database().readers();
-        let left = deadline.saturating_duration_since(env::now());
-        let inline = {
-            let _limit = limit_results(max_bytes);
-            readers.try_read_inline(&statement, statement.settings, left, cancel)
+        let rows = match self.pool.try_query(database, statement, statement.settings, read, false) {
+            Some(rows) => rows?,
+            None => self.pool.query(database, statement.clone(), read.clone()).await?,
         };
-        if let Some(answer) = inline {
-            return Ok(answer);
-        }
-        let work = move |readers: &Readers, cancel: &Cancel, permit| {
-            let _limit = limit_results(max_bytes);
-            readers.read(&statement, deadline, cancel, permit)
-        };
-        self.on_reader(deadline, cancel, guard, work).await
-    }
-
-    /// Calls `work` with the reader pool on a blocking thread. Dropping this cancels its reads.
-    /// `guard` is dropped when `work` has finished.
-    pub async fn on_reader<T: Send + 'static>(
-        &self,
-        deadline: Instant,
-        cancel: &Cancel,
-        guard: impl Send + 'static,
-        work: impl FnOnce(&Readers, &Cancel, Permit) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let readers = self.consensus.database().readers().clone();
-        let cancel = Cancel::child([cancel]);
-        cancel
-            .clone()
-            .unless(async move {
-                // Wait for the permit before occupying a thread.
-                let permit = readers.admit(ReadKind::Query, deadline).await?;
-                let _on_drop = cancel.on_drop();
-                let read = blocking::run(move || {
-                    let result = work(&readers, &cancel, permit);
-                    drop(guard);
-                    result
-                });
-                let at = deadline + INTERRUPT_GRACE;
-                match env::timeout_at(at, read).await {
-                    Ok(done) => done.unwrap_or_else(|e| Err(Error::closed().with_source(e))),
-                    // One of SQLite's instructions takes long: the interrupt reaches it after that.
-                    Err(_) => Err(read_too_long()),
-                }
-            })
-            .await
+        Ok((rows, self.consensus.store().memory().visible_index.load(Ordering::SeqCst)))
     }
 
     /// Gets the read index for `level`. If the barrier is uncontended, runs `read` concurrently
@@ -228,8 +173,11 @@ impl Reads {
         self.router
             .on_leader(false, deadline, request, local, |body| {
                 let response: proto::ReadIndexResponse = codec::decode(body, "a read index")?;
-                let acknowledged = response.acknowledged.unwrap_or(response.index);
-                Ok(ReadIndexes { committed: response.index, acknowledged, term: 0 })
+                Ok(ReadIndexes {
+                    committed: response.index,
+                    acknowledged: response.acknowledged,
+                    term: 0,
+                })
             })
             .await
             .map_err(read_error)
@@ -238,7 +186,7 @@ impl Reads {
     /// The index of an entry that was committed for this call.
     pub async fn log_barrier(&self, deadline: Instant) -> Result<u64> {
         let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
-        let local = || self.consensus.control.log_barrier();
+        let local = || self.consensus.log_barrier();
         self.router
             .index_from_leader(deadline, Method::LogBarrier, codec::encode(&request), local)
             .await
@@ -247,7 +195,7 @@ impl Reads {
 
     /// The index that a read at `level`, `Acknowledged` or `Linearizable`, must wait for.
     pub async fn shared_read_index(&self, level: Consistency, deadline: Instant) -> Result<u64> {
-        let session = self.replica.session_index.load(Ordering::Acquire);
+        let session = self.replica.session_index().load(Ordering::Acquire);
         if level != Consistency::Acknowledged {
             return Ok(self.shared_round(deadline).await?.committed);
         }
@@ -348,17 +296,14 @@ impl Reads {
             .map(|directory| FollowerAck { term: request.term, directory });
         let confirmed = within(request.timeout_ms, self.consensus.reads.confirm(follower_ack));
         let ReadIndexes { committed, acknowledged, .. } = confirmed.await?;
-        Ok(codec::encode(&proto::ReadIndexResponse {
-            index: committed,
-            acknowledged: Some(acknowledged),
-        }))
+        Ok(codec::encode(&proto::ReadIndexResponse { index: committed, acknowledged }))
     }
 
     /// Answers a dial-out replica from this member's own round. Its acknowledgement never counts.
     pub(crate) async fn relay_read_index(&self, body: Bytes) -> Result<Bytes> {
         let request: proto::BarrierRequest = codec::decode(body, "a read")?;
         let indexes = self.shared_round(deadline(request.timeout_ms)).await?;
-        let (index, acknowledged) = (indexes.committed, Some(indexes.acknowledged));
+        let (index, acknowledged) = (indexes.committed, indexes.acknowledged);
         Ok(codec::encode(&proto::ReadIndexResponse { index, acknowledged }))
     }
 
@@ -378,18 +323,12 @@ impl Reads {
         let (cancel, _registered) = self.forwarded_reads.begin(request.read);
         let deadline = deadline(request.timeout_ms);
         let max_bytes = request.max_bytes.and_then(|max| max.try_into().ok());
-        let read = self.query_as_leader(
-            Arc::new(statement),
-            max_bytes,
-            request.after,
-            deadline,
-            &cancel,
-            (),
-        );
-        let (rows, applied) = read.await?;
+        let origin = if request.is_http { Origin::Http } else { Origin::Application };
+        let (read, statement) = (Read { origin, deadline, cancel, max_bytes }, Arc::new(statement));
+        let (rows, seen) =
+            self.query_as_leader(&request.database, &statement, request.after, &read).await?;
         // The caller's session must wait for this index before it next reads locally.
-        let visible = self.consensus.database().visible_index();
-        let index = if InjectedBug::StaleForwardedIndex.is_active() { applied } else { visible };
+        let index = if InjectedBug::StaleForwardedIndex.is_active() { request.after } else { seen };
         let rows = Some(codec::rows_to_proto(&rows));
         Ok(codec::encode(&proto::QueryResponse { rows, index }))
     }
@@ -409,12 +348,4 @@ pub(super) fn read_error(e: Error) -> Error {
             cause.cloned().unwrap_or(e)
         }
     }
-}
-
-fn read_too_long() -> Error {
-    Error::new(
-        ErrorKind::Timeout,
-        "TIMEOUT",
-        "the read timed out: read less data, or increase the timeout",
-    )
 }

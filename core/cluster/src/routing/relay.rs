@@ -98,12 +98,12 @@ fn not_relayed(cause: &Error) -> Error {
 fn index_of(method: Method, answer: &Result<Bytes, CallError>) -> Option<u64> {
     let body = match answer {
         Ok(body) => body.clone(),
-        Err(e) => return e.error().index().filter(|_| e.error().code() != "APPLY_HALTED"),
+        Err(e) => return e.error().index(),
     };
     let last = |done: proto::ExecuteResponse| Some(done.results.last()?.index);
     match method {
-        Method::Execute => last(codec::decode(body, "results").ok()?),
-        Method::ExecuteGroup => {
+        Method::Command => last(codec::decode(body, "results").ok()?),
+        Method::Execute => {
             let group: proto::GroupResponse = codec::decode(body, "results").ok()?;
             let index = |r: proto::GroupResult| r.done.map_or_else(|| r.error?.index, last);
             group.results.into_iter().filter_map(index).max()

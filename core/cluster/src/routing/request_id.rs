@@ -5,12 +5,9 @@ use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Result;
-use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::{Fence, Key, Step};
+use quorumlite_system::{Fence, proto};
 
-use crate::consensus::{Proposed, codec};
-use crate::proto;
 use crate::random::random_id;
 
 /// Assigns request IDs and tracks which have completed (the client side of RIFL, Lee et al., SOSP
@@ -43,13 +40,13 @@ pub struct RequestId {
 }
 
 /// A request ID that another process created, so that it outlives this run of the node. It must
-/// identify at most one command.
+/// identify at most one write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExternalId {
     pub client: u128,
     pub sequence: u64,
     pub acked_below: u64,
-    /// An earlier run of this node may have proposed the command.
+    /// An earlier run of this node may have sent the write.
     pub resent: bool,
 }
 
@@ -59,6 +56,13 @@ pub struct Caller {
     /// Without it, the node assigns one.
     pub id: Option<ExternalId>,
     pub fence: Option<Fence>,
+}
+
+impl Caller {
+    /// Whether the write may be in the log already.
+    pub(crate) fn is_resent(&self) -> bool {
+        self.id.is_some_and(|id| id.resent)
+    }
 }
 
 impl RequestIds {
@@ -74,7 +78,7 @@ impl RequestIds {
     }
 
     /// Uses `external` if present, and otherwise a new ID.
-    pub(super) fn begin_with(self: &Arc<Self>, external: Option<ExternalId>) -> RequestId {
+    pub(crate) fn begin_with(self: &Arc<Self>, external: Option<ExternalId>) -> RequestId {
         match external {
             Some(ExternalId { client, sequence, acked_below, .. }) => {
                 RequestId { request_ids: None, client, sequence, acked_below }
@@ -105,34 +109,8 @@ impl RequestId {
         ExternalId { client, sequence, acked_below, resent: false }
     }
 
-    /// Adds this ID to `command`.
-    pub(crate) fn identify(&self, command: proto::Command) -> proto::Command {
-        let (sequence, acked_below) = (self.sequence, self.acked_below);
-        proto::Command {
-            client: self.client.to_be_bytes().to_vec(),
-            sequence,
-            acked_below,
-            ..command
-        }
-    }
-
-    /// The command with this ID, where this node leads.
-    pub(crate) fn proposed(
-        &self,
-        statements: Arc<[Statement]>,
-        steps: &[Step],
-        key: Option<&Key>,
-        fence: Option<Fence>,
-    ) -> Result<Proposed> {
-        let rest = proto::Command {
-            sequence: self.sequence,
-            acked_below: self.acked_below,
-            steps: steps.iter().map(codec::step_to_proto).collect(),
-            key: key.map(codec::key_to_proto),
-            fence,
-            ..Default::default()
-        };
-        Proposed::new(self.client, statements, rest)
+    pub(crate) fn to_proto(&self) -> proto::RequestId {
+        proto::RequestId::new(self.client, self.sequence, self.acked_below)
     }
 }
 

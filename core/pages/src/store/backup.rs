@@ -3,6 +3,13 @@
 //! The databases are read one after the other while commits continue. The log entries of that time
 //! follow them in the stream, so that a restore reaches one log index for all.
 
+use crate::files::with_suffix;
+use crate::page::{Pages, Shape, set_shows_wal};
+use crate::places::MAIN;
+use crate::proto::State;
+use crate::writer::Writer;
+use quorumlite_base::env;
+use quorumlite_base::host::files;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -85,7 +92,7 @@ impl Restoration {
             let changes = Changes::decode(&fs::read(&path).map_err(at(&path))?[..]);
             Ok(changes.map_err(|_| crate::Error::Malformed)?.changes)
         };
-        let (places, range) = (Places::load(dir)?, (applied, applied));
+        let (places, range) = (Places::load(dir)?, (applied, applied, applied));
         Store::open(places, Vec::new(), range, Box::new(read_chunk)).map(Restoration)
     }
 
@@ -117,6 +124,32 @@ impl Restoration {
         }
     }
 
+    /// Makes `file`, which is in WAL mode and in the data directory, the database `name` at the log index
+    /// at which this has started. `had_wal` is its own choice of journal mode.
+    ///
+    /// # Errors
+    /// Those of [`Writer::open`].
+    pub fn adopt(&self, name: &str, file: &Path, had_wal: bool) -> Result<State> {
+        let (store, paths) = (&self.0, self.0.places.paths(name));
+        store.note_use();
+        if !had_wal {
+            let (mut header, opened) = ([0; 100], crate::file::File::open_existing(file, true)?);
+            opened.read(0, &mut header)?;
+            set_shows_wal(&mut header, false);
+            opened.write(0, &header)?;
+        }
+        files::sync(file).and_then(|()| files::rename(file, &paths.database)).map_err(at(file))?;
+        let mut writer = Writer::open(&paths, None)?;
+        let version = env::random::u64().map_err(io::Error::other).map_err(at(file))?.max(1);
+        let (Shape { page_size, page_count }, checksum) = (writer.shape(), writer.checksum());
+        let state =
+            State { id: version, version, checksum, index: store.applied(), page_size, page_count };
+        writer.identify(state.position())?;
+        writer.sync()?;
+        writer.close()?;
+        Ok(paths.sync_folders().map(|()| state)?)
+    }
+
     /// As [`Store::apply`].
     pub fn apply(&self, entries: &[Entry], last: u64) -> Result<()> {
         let store = &self.0;
@@ -141,13 +174,19 @@ impl Restoration {
         self.remove_chunks(self.0.sync())
     }
 
-    /// Closes the files.
+    /// Closes the files, which are then all in the folder for databases.
     ///
     /// # Errors
     /// The problem of a database that has not reached its last commit.
     pub fn finish(self) -> Result<()> {
         self.0.close();
         self.remove_chunks(u64::MAX)?;
+        let (from, to) =
+            (self.0.places.unplaced_path(MAIN), self.0.places.private_path(MAIN, "db"));
+        for suffix in ["-wal", ""].into_iter().filter(|it| with_suffix(&from, it).exists()) {
+            files::rename(with_suffix(&from, suffix), with_suffix(&to, suffix)).map_err(at(&to))?;
+            files::sync_dir(&self.folder()).map_err(at(&to))?;
+        }
         self.0.problems().pop().map_or(Ok::<_, Error>(()), |(_, error)| Err(error))
     }
 

@@ -2,6 +2,7 @@
 //! deletes it. That of a dropped database stays in the data directory for a while, because one mistaken
 //! `rm` reaches every replica.
 
+use quorumlite_base::host::files::sync_foreign_dir;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
@@ -91,7 +92,7 @@ impl Store {
 /// Removes the checksums. Without them, a file that returned after a power cut would be adopted.
 fn forget(paths: &Paths) -> Result<()> {
     if let Some(folder) = paths.database.parent().filter(|folder| folder.exists()) {
-        system::sync_foreign_dir(folder).map_err(at(folder))?;
+        sync_foreign_dir(folder).map_err(at(folder))?;
     }
     Ok(remove(&paths.checksums)?)
 }

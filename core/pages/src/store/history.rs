@@ -53,8 +53,9 @@ struct Upload {
 }
 
 impl History {
-    /// Adds the next change. Returns whether it replaces or drops an existing database.
-    pub(super) fn record(&mut self, part: Part, change: &Change) -> bool {
+    /// Adds the next change, which a file that has survived a restart `may_have` already. Returns whether
+    /// it replaces or drops an existing database.
+    pub(super) fn record(&mut self, part: Part, change: &Change, may_have: bool) -> bool {
         let state = State { index: part.0, ..change.result() };
         let upload = self.upload.take().filter(|upload| upload.version == state.version);
         let mut parts = upload.map(|upload| upload.parts).unwrap_or_default();
@@ -71,7 +72,7 @@ impl History {
         }
         let (version, checksum) = (change.base_version, change.base_checksum);
         let mut base = Position { index: part.0 - 1, version, checksum };
-        let is_missed = self.problem.is_some() && !state.is_independent();
+        let is_missed = self.problem.is_some() && !state.is_independent() && !may_have;
         self.missed_entries =
             if is_missed { self.missed_entries + u32::from(part.1 == 0) } else { 0 };
         if self.missed_entries > MAX_MISSED_ENTRIES && !self.is_fetching {
@@ -107,6 +108,15 @@ impl History {
     pub(super) fn chunks(&self, version: u64, max_age: Duration) -> u32 {
         let is_wanted = |it: &&Upload| it.version == version && env::since(it.extended) < max_age;
         self.upload.as_ref().filter(is_wanted).map_or(0, |upload| upload.parts.len() as u32)
+    }
+
+    /// Where the log has the chunks of the commit `version`.
+    pub(super) fn chunk_parts(&self, version: u64) -> Vec<Part> {
+        self.upload
+            .iter()
+            .filter(|it| it.version == version)
+            .flat_map(|it| it.parts.clone())
+            .collect()
     }
 
     /// Forgets the chunks of a commit that has made no progress while the log, now at `applied`, has. A

@@ -53,6 +53,20 @@ impl Store {
         self.store_synced(&mut stored)
     }
 
+    /// Whether [`Store::sync`] has something to do, now or after a while. This does not block.
+    pub fn has_work(&self) -> bool {
+        let is_unsettled = |database: &Arc<Database>| {
+            let is_unused = database.users.load(SeqCst) == 0;
+            let is_due = |writer: &Writer| is_unused || writer.has_unmerged_frames();
+            database.file.try_lock().is_none_or(|file| file.writer.as_deref().is_some_and(is_due))
+        };
+        let open = self.open.lock().clone();
+        open.iter().any(is_unsettled)
+            || self.all().iter().any(|it| !it.history.lock().unsynced.is_empty())
+            || !self.served.lock().is_empty()
+            || !self.problems().is_empty()
+    }
+
     /// Syncs and closes all databases. Later calls fail or do nothing.
     pub fn close(&self) {
         let mut stored = self.synced.lock();
@@ -199,8 +213,7 @@ impl Store {
 
     /// Returns the stored index, which is at most `applied`.
     pub(super) fn load_synced(&self, applied: u64, has_databases: bool) -> Result<u64> {
-        if self.places.is_in_memory() || !has_databases && !self.places.dir().join(FOLDER).exists()
-        {
+        if !has_databases && !self.places.dir().join(FOLDER).exists() {
             return Ok(applied);
         }
         self.note_use();

@@ -9,10 +9,12 @@
 //! A database that is not in use has no open file. Unless stated otherwise, the methods block.
 
 mod backup;
+mod check;
 mod discard;
 mod external;
 mod history;
 mod maintenance;
+mod preview;
 mod replay;
 mod transfer;
 
@@ -30,6 +32,7 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
 pub use self::backup::{BACKUP_MAGIC, Restoration};
+pub use self::check::check_file;
 pub use self::external::Found;
 use self::history::History;
 use self::transfer::Served;
@@ -54,6 +57,8 @@ pub struct Store {
     open: Mutex<VecDeque<Arc<Database>>>,
     /// The last log index that the histories include.
     applied: AtomicU64,
+    /// The end of the log at the start. A file may be anywhere up to there.
+    logged: u64,
     /// The value in the file `synced`. It is locked during a sync.
     synced: Mutex<u64>,
     /// The log indexes after which backups need the log.
@@ -117,20 +122,17 @@ struct Loan<'a> {
 
 impl Store {
     /// Starts with the `catalog` of all databases at the log index `applied`. The log must have the
-    /// entries after `purged`. This opens no database.
+    /// entries after `purged`, and ends at `logged`. This opens no database.
     ///
     /// # Errors
     /// Disk errors in the data directory.
     pub fn open(
         places: Places,
         catalog: Vec<(String, State)>,
-        (purged, applied): (u64, u64),
+        (purged, applied, logged): (u64, u64, u64),
         read_entry: ReadEntry,
     ) -> Result<Store> {
-        let memory = match places.is_empty() {
-            true => SharedMemory::private(),
-            false => SharedMemory::create(places.dir())?,
-        };
+        let memory = SharedMemory::create(places.dir())?;
         let store = Store {
             places,
             memory: memory.into(),
@@ -138,6 +140,7 @@ impl Store {
             databases: Mutex::default(),
             open: Mutex::default(),
             applied: AtomicU64::new(applied),
+            logged,
             synced: Mutex::default(),
             holds: Mutex::default(),
             served: Mutex::default(),
@@ -156,6 +159,7 @@ impl Store {
             let state = states.get(&database.name).copied().unwrap_or_default();
             database.history.lock().skip_to(state, synced);
         }
+        store.memory.visible_index.store(applied, SeqCst);
         store.memory.set_applied(applied);
         Ok(store)
     }
@@ -184,7 +188,7 @@ impl Store {
             let mut file = database.file.lock();
             if file.is_lent {
                 self.memory.next_epoch();
-            } else if database.history.lock().may_be_updated() {
+            } else if applied < self.logged || database.history.lock().may_be_updated() {
                 _ = self.update(database, &mut file, entries);
             }
         }
@@ -247,13 +251,6 @@ impl Store {
         self.all().into_iter().find(is_found).map(|database| database.name.clone())
     }
 
-    /// Whether any database is open, unsynced or has a problem. This does not block.
-    pub fn has_work(&self) -> bool {
-        !self.open.lock().is_empty()
-            || self.synced_index() < self.applied()
-            || !self.problems().is_empty()
-    }
-
     /// Whether the store knows of no database. This does not block.
     pub fn is_empty(&self) -> bool {
         self.databases.lock().is_empty()
@@ -290,7 +287,7 @@ impl Store {
         let database = self.database(&changes.first()?.database);
         let mut history = database.history.lock();
         for (slot, change) in changes.iter().enumerate() {
-            if history.record((index, slot), change) {
+            if history.record((index, slot), change, index <= self.logged) {
                 self.memory.next_epoch();
             }
         }

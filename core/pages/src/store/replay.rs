@@ -3,6 +3,7 @@
 //! The checksum of the file says which commits it already has. A file whose content matches no state
 //! that the log has had may hold another program's data, so it is never overwritten or deleted.
 
+use quorumlite_base::host::files::sync_foreign_dir;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -62,6 +63,7 @@ impl Store {
             self.open_writer(database, file)?;
         }
         let position = file.writer.as_ref().and_then(|writer| writer.position());
+        self.memory.visible_index.fetch_max(position.map_or(0, |at| at.index), SeqCst);
         let (state, commits) = {
             let history = database.history.lock();
             let is_present = |it: &Commit| position.is_some_and(|at| it.state.index <= at.index);
@@ -123,6 +125,7 @@ impl Store {
             file.is_damaged = false;
         }
         let Some(writer) = &mut file.writer else { return Err(Error::NotOpen.into()) };
+        self.memory.visible_index.fetch_max(state.index, SeqCst);
         let written = self.write(writer, commits, state, recent);
         match &written {
             Err(error) if error.code() == "CORRUPTION_PAGES" => file.is_damaged = true,
@@ -242,10 +245,11 @@ impl Store {
 
     /// Moves a database out of the data directory, where it was restored or kept before it had a place.
     fn move_to_place(&self, name: &str, paths: &Paths) -> Result<()> {
-        let from = self.places.private_path(name, "db");
-        if from == paths.database || !from.exists() {
+        let sources = [self.places.private_path(name, "db"), self.places.unplaced_path(name)];
+        let Some(from) = sources.into_iter().find(|from| *from != paths.database && from.exists())
+        else {
             return Ok(());
-        }
+        };
         self.prepare_folders(paths)?;
         if stamp_at(&paths.database).is_some() {
             self.keep_aside(paths)?;
@@ -301,7 +305,7 @@ impl Store {
 pub(super) fn create_folder(folder: &Path) -> Result<()> {
     let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
     create_folder(parent)?;
-    let created = private::create_dir_all(folder).and_then(|()| system::sync_foreign_dir(parent));
+    let created = private::create_dir_all(folder).and_then(|()| sync_foreign_dir(parent));
     Ok(created.map_err(at(folder))?)
 }
 

@@ -91,6 +91,16 @@ impl Store {
     }
 
     fn take_snapshot(&self, name: &str) -> Result<Option<Served>> {
+        let served =
+            |(reader, state)| Served { reader, state, used: env::now(), name: name.to_owned() };
+        Ok(self.snapshot(name)?.map(served))
+    }
+
+    /// A snapshot of the file of `name`, and its state. `None` if the database does not exist.
+    ///
+    /// # Errors
+    /// As [`Store::inspect`].
+    pub fn snapshot(&self, name: &str) -> Result<Option<(Reader, State)>> {
         if !self.state(name).exists() {
             return Ok(None);
         }
@@ -103,7 +113,7 @@ impl Store {
         let (Position { index, version, checksum }, shape) = (reader.begin()?, reader.shape());
         let (page_size, page_count) = (shape.page_size, shape.page_count);
         let state = State { id, version, checksum, index, page_size, page_count };
-        Ok(Some(Served { reader, state, used: env::now(), name: name.to_owned() }))
+        Ok(Some((reader, state)))
     }
 
     pub(super) fn expire_served(&self) {
@@ -148,6 +158,7 @@ impl Store {
         };
         let mut response = call(request(&checksums, 0, 1))?;
         let Some(state) = response.state else { return Ok(()) };
+        self.memory.visible_index.fetch_max(state.index, SeqCst);
         let is_newer = position.is_some_and(|at| at.index > state.index);
         if let Some(writer) = loan.writer.as_mut().filter(|_| !is_damaged)
             && (is_newer || writer.identify(state.position())?)

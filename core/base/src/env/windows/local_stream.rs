@@ -14,6 +14,11 @@ pub enum Stream {
 }
 
 impl Stream {
+    /// The ID of the peer's process, which is not known here.
+    pub fn peer_process(&self) -> Option<u32> {
+        None
+    }
+
     /// Always true: Windows lets no other user open the pipe.
     pub fn is_trusted(&self) -> bool {
         true

@@ -1,11 +1,8 @@
-//! The apply thread, which executes committed entries on SQLite.
+//! The apply thread, which writes committed entries to the files and to the system database.
 
-pub(super) mod batch_cache;
 pub(super) mod deferred;
 pub(super) mod fast_path;
 pub(super) mod handle;
 pub(super) mod pages;
-pub(super) mod pause;
 pub(super) mod queue;
-pub(super) mod replica_hashes;
 pub(super) mod worker;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use openraft::storage::ApplyResponder;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::Applied;
+use quorumlite_system::Applied;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
 use crate::consensus::types;
@@ -15,8 +15,6 @@ pub(crate) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
 
 pub(crate) enum Work {
     Apply(Vec<ToApply>),
-    /// An entry that is being synced; see [`FastPath`].
-    ApplyAhead(types::Entry),
     /// An entry waits to be written to the log; see `FastPath`.
     WriteLog,
     /// Reports the applied state once everything queued before is applied.
@@ -27,8 +25,6 @@ pub(crate) enum Work {
     TakePages(ReadyImage, oneshot::Sender<Result<Applied>>),
     /// Applies deferred entries if the pause has ended.
     Resume,
-    /// Retries the halted entry and applies those after it.
-    Retry(oneshot::Sender<Result<Applied>>),
     #[cfg(any(test, feature = "testing"))]
     Panic,
 }
@@ -55,16 +51,6 @@ impl ApplyFailure {
 pub(crate) struct ApplyQueue(pub(crate) mpsc::WeakSender<Work>);
 
 impl ApplyQueue {
-    /// Retries the halted entry, and returns when all deferred entries are applied.
-    pub(crate) async fn retry(&self) -> Result<()> {
-        self.request(Work::Retry).await
-    }
-
-    /// Returns when all previously queued entries are applied.
-    pub(crate) async fn applied(&self) -> Result<()> {
-        self.request(Work::State).await
-    }
-
     /// Makes the apply thread panic.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) async fn panic(&self) {

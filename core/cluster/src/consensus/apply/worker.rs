@@ -1,356 +1,253 @@
-//! [`ApplyLoop`]: the apply thread, which owns SQLite's only writer.
+//! [`ApplyLoop`]: the apply thread. It gives each entry to the files first, and then to the system
+//! database, so the applied index of the latter holds for both.
 
-use std::time::Instant;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use quorumlite_base::env;
-use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::env::{InjectedBug, simulation};
+use quorumlite_base::env::simulation::{self, Observed, observe};
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::proto::State;
-use quorumlite_sqlite::{
-    Applied, CommandResult, Condition, Database, EntryKind, Position, Writer, is_disk_full,
-};
-use tokio::sync::watch;
+use quorumlite_system::{Applied, CommandResult, Database, Writer, is_disk_full};
+use tokio::sync::{mpsc, watch};
 
-use super::batch_cache::BatchCache;
-use super::deferred;
-use super::deferred::{Caller, Deferred};
-use super::fast_path::Inbox;
+use super::deferred::Deferred;
 use super::pages::PageApplier;
-use super::pause::{POLL_INTERVAL, Pause};
 use super::queue::{ApplyFailure, ReadyImage, ToApply, Work};
-use super::replica_hashes::ReplicaHashes;
-use crate::consensus::codec::Decoded;
+use crate::consensus::codec;
 use crate::consensus::integrity::startup_check;
-use crate::consensus::types::{Entry, Payload};
-use crate::consensus::{codec, types};
+use crate::consensus::types::{self, Entry, Payload};
 
-/// No further entries join a transaction of this many bytes, which bounds its memory.
-const TRANSACTION_BYTES: usize = 8 << 20;
+/// No further entries join a batch of this many, or of this many bytes.
+const BATCH_ENTRIES: usize = 512;
+const BATCH_BYTES: usize = 8 << 20;
+/// How often work that has run out of disk space is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// While space is plentiful, it is measured after this many bytes of entries or this much time.
+const MEASURE_BYTES: usize = 256 << 10;
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the apply thread.
 pub(crate) struct ApplyLoop {
     pub(crate) writer: Writer,
-    pub(crate) inbox: Inbox,
+    pub(crate) database: Database,
+    pub(crate) pages: PageApplier,
+    pub(crate) queue: mpsc::Receiver<Work>,
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) failure: ApplyFailure,
-    pub(crate) database: Database,
-    pub(crate) hashes: ReplicaHashes,
-    pub(crate) batch_cache: BatchCache,
-    pub(crate) transaction_entries: usize,
+    pub(crate) is_closing: Arc<AtomicBool>,
     pub(crate) deferred: Deferred,
-    pub(crate) pause: Pause,
-    pub(crate) pages: PageApplier,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// When to apply again after the disk was full.
+    retry_at: Option<Instant>,
+    /// The index of the last installed image. Raft may still deliver the entries up to it.
+    image_index: Option<u64>,
+    measured_at: Option<Instant>,
+    unmeasured_bytes: usize,
 }
 
 impl ApplyLoop {
     pub(crate) fn run(mut self) {
-        self.writer.measure_space();
-        while let Some(work) = self.next_work() {
+        self.measure_space();
+        let mut next = None;
+        while let Some(work) = next.take().or_else(|| self.next_work()) {
             match work {
-                Work::Apply(mut entries) => {
-                    // Whatever else is queued joins the same transaction.
-                    let mut bytes = size_of_all(&entries);
-                    while entries.len() < self.transaction_entries
-                        && bytes < TRANSACTION_BYTES
-                        && let Some(more) = self.inbox.more_entries()
-                    {
-                        bytes += size_of_all(&more);
-                        entries.extend(more);
-                    }
-                    for (entry, _) in &entries {
-                        observe(|| Observed::Applying(observed(entry)));
-                    }
-                    while !entries.is_empty() {
-                        let later = entries.split_off(entries.len().min(self.transaction_entries));
-                        self.apply_or_defer(entries);
-                        entries = later;
-                    }
-                }
-                Work::ApplyAhead(entry) => self.apply_ahead(entry),
-                Work::WriteLog => self.deferred.log().write_queued(),
+                Work::Apply(entries) => next = self.apply_queued(entries),
+                Work::WriteLog => self.deferred.log.write_queued(),
                 Work::State(reply) => {
-                    let _ = reply.send(self.guarded(|writer| Ok(writer.applied())));
+                    _ = reply.send(self.guarded(Ok(self.writer.applied().clone())))
                 }
                 Work::Install(image, reply) => {
-                    let result = self.install_snapshot(image);
-                    let _ = reply.send(self.guarded(|_| result));
+                    let installed = self.install_for_raft(image);
+                    _ = reply.send(self.guarded(installed));
                 }
                 Work::TakePages(image, reply) => {
-                    let result = self.install(&image);
+                    let installed = self.install(&image);
                     drop(image);
-                    let _ = reply.send(result);
+                    _ = reply.send(installed);
                 }
                 Work::Resume => {}
-                Work::Retry(reply) => {
-                    self.writer.retry();
-                    self.pause.retry_now();
-                    self.catch_up();
-                    let _ = reply.send(self.guarded(|writer| Ok(writer.applied())));
-                }
                 #[cfg(any(test, feature = "testing"))]
                 Work::Panic => panic!("injected by a test"),
             }
             self.catch_up();
         }
-        if self.failure.get().is_none() {
-            self.writer.finish();
-        }
         self.pages.store.close();
     }
 
+    /// Returns `None` when the queue is closed.
     fn next_work(&mut self) -> Option<Work> {
-        match self.deferred.is_empty() || self.failure.get().is_some() {
-            true => self.inbox.next(),
-            false => self.inbox.next_within(POLL_INTERVAL),
+        match self.progress.retry_at.filter(|_| !self.deferred.is_empty()) {
+            Some(at) => {
+                let at = at.max(env::now() + RETRY_INTERVAL / 10);
+                env::park_until(self.queue.recv(), Some(at), || false).unwrap_or(Some(Work::Resume))
+            }
+            None => self.queue.blocking_recv(),
         }
     }
 
-    /// The first entry that the database lacks.
-    fn next_index(&self) -> u64 {
-        self.writer.applied.position.map_or(0, |position| position.index + 1)
-    }
-
-    /// Installs a snapshot for Raft, which cannot continue without it, so this waits for space.
-    fn install_snapshot(&mut self, image: ReadyImage) -> Result<Applied> {
-        loop {
-            match self.install(&image) {
-                Err(e)
-                    if is_disk_full(&e)
-                        && self.is_recoverable()
-                        && !self.database.watchdog().is_closed() =>
-                {
-                    self.database.reclaim_space();
-                    env::block_for(10 * POLL_INTERVAL);
+    /// Applies `entries` together with those that follow in the queue. Returns any other work that it
+    /// has taken from there.
+    fn apply_queued(&mut self, mut entries: Vec<ToApply>) -> Option<Work> {
+        let (mut bytes, mut other) = (size_of_all(&entries), None);
+        while other.is_none() && entries.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
+            match self.queue.try_recv() {
+                Ok(Work::Apply(more)) => {
+                    bytes += size_of_all(&more);
+                    entries.extend(more);
                 }
-                result => return result,
+                Ok(work) => other = Some(work),
+                Err(_) => break,
             }
         }
-    }
-
-    fn install(&mut self, image: &ReadyImage) -> Result<Applied> {
-        self.guarded(|_| Ok(()))?;
-        let before = self.next_index();
-        let applied = match self.writer.install_with_retries(image.path()) {
-            // The old database is still in use.
-            Err(e) if self.is_recoverable() && self.next_index() == before => return Err(e),
-            installed => self.guarded(|_| installed)?,
-        };
-        let closed = startup_check::close_gap(self.deferred.log(), &applied);
-        self.guarded(|_| closed)?;
-        let reset = self.pages.reset(&self.writer);
-        self.guarded(|_| reset)?;
-        self.pause.image_index = applied.position.map(|position| position.index);
-        self.database.health().update(|condition| *condition = Condition::default());
-        self.advanced();
-        Ok(applied)
-    }
-
-    /// Applies entries up to a halted one and defers the rest. A void entry may end a halt or pause.
-    fn apply_or_defer(&mut self, mut entries: Vec<ToApply>) {
-        let decided = entries.iter().filter_map(|(entry, _)| deferred::voided_by(entry));
-        for index in self.database.take_void_hints().into_iter().chain(decided) {
-            self.writer.void(index);
-            if index == self.next_index() {
-                self.pause.retry_now();
+        for (entry, _) in &entries {
+            observe(|| Observed::Applying(observed(entry)));
+            if InjectedBug::LeakEntries.is_active() {
+                std::mem::forget(entry.clone());
             }
         }
-        let caller = |(entry, responder): ToApply| Caller::of(&entry, responder);
-        let skipped =
-            entries.partition_point(|(e, _)| Some(e.log_id.index) <= self.pause.image_index);
-        entries.drain(..skipped).for_each(|entry| caller(entry).answer(Vec::new()));
-        self.catch_up();
-        let end = match self.deferred.is_empty() {
-            true => self.database.halted().map_or(u64::MAX, |halted| halted.index),
-            false => 0,
-        };
-        let later = entries.split_off(entries.partition_point(|(e, _)| e.log_id.index < end));
-        self.apply(entries);
-        self.deferred.add(later.into_iter().map(caller));
-        if self.database.halted().is_some() {
-            // A halt lasts until an operator acts, so callers should not wait for it.
-            self.deferred.release_before(u64::MAX);
+        let installed = self.progress.image_index;
+        let skipped = entries.partition_point(|(entry, _)| Some(entry.log_id.index) <= installed);
+        answer(entries.drain(..skipped), []);
+        match entries.last().filter(|_| !self.deferred.is_empty() || self.is_paused()) {
+            Some((last, _)) => {
+                self.deferred.extend(last.log_id.index);
+                answer(entries, []);
+            }
+            None => self.apply(entries),
         }
+        other
     }
 
-    /// Applies an entry speculatively, and commits when Raft delivers it. Otherwise rolls back.
-    fn apply_ahead(&mut self, entry: types::Entry) {
-        let id = entry.log_id;
-        if id.index != self.database.applied_index() + 1
-            || self.database.halted().is_some()
-            || self.database.health().get().is_paused()
-            || self.failure.get().is_some()
-        {
-            return;
-        }
-        let Ok((entry, false)) = self.decode(entry) else { return };
-        let _span = tracing::info_span!("apply", index = id.index).entered();
-        let mut committed = None;
-        let result = self.writer.apply_ahead(entry, &mut || {
-            committed = committed.take().or_else(|| {
-                let queued = self.inbox.committed(&id)?;
-                observe(|| Observed::Applying(observed(&queued.0)));
-                Some(queued)
-            });
-            committed.is_some()
-        });
-        if result.is_err() && self.is_recoverable() {
-            return self.apply_or_defer(committed.into_iter().collect());
-        }
-        if let (Ok(Some(results)), Some((entry, responder))) = (self.guarded(|_| result), committed)
-        {
-            self.advanced();
-            self.answer(Caller::of(&entry, responder), results);
-        }
+    fn is_paused(&self) -> bool {
+        let waits = |at| env::now() < at || InjectedBug::NeverResume.is_active();
+        self.progress.retry_at.is_some_and(waits) || self.database.health().check_sound().is_err()
     }
 
-    /// Applies the deferred entries from the log, as far as a halt or pause allows.
+    /// Applies the deferred entries from the log, unless applying is still paused.
     fn catch_up(&mut self) {
-        while !self.deferred.is_empty()
-            && self.failure.get().is_none()
-            && !self.pause.is_active(&self.database)
-        {
-            let from = self.next_index();
-            let count = if from <= self.pause.alone_upto { 1 } else { self.transaction_entries };
-            let end = self.database.halted().map_or(u64::MAX, |halted| halted.index);
-            let entries = self.deferred.next(from, end.saturating_sub(from).min(count as u64));
-            match self.guarded(|_| entries) {
+        while !self.deferred.is_empty() && self.failure.get().is_none() && !self.is_paused() {
+            let entries =
+                self.deferred.next(self.writer.applied().position.map_or(0, |at| at.index + 1));
+            match self.guarded(entries) {
                 Ok(entries) if !entries.is_empty() => self.apply(entries),
                 _ => return,
             }
         }
     }
 
-    /// Whether the writer can be used again after its last error.
-    fn is_recoverable(&self) -> bool {
-        self.failure.get().is_none() && self.database.failure().is_none()
-    }
-
-    /// Runs `f` unless applying has failed, and records its error as the failure.
-    fn guarded<T>(&mut self, f: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
-        if let Some(e) = self.failure.get() {
-            return Err(e);
-        }
-        let result = f(&mut self.writer);
-        if let Err(e) = &result {
-            tracing::error!(error = %e, "this node has stopped applying the log");
-            self.failure.set(e.clone());
-        }
-        result
-    }
-
-    /// Publishes a commit. Space is measured first, so that a caller's next write is checked
-    /// against the effect of its last one.
-    fn advanced(&mut self) {
-        self.pause.end(&self.database);
-        self.writer.measure_space();
-        self.pages.store.apply(&[], self.writer.applied.index());
-        self.applied.send_replace(self.writer.applied.index());
-    }
-
-    fn answer(&self, caller: Caller, mut results: Vec<CommandResult>) {
-        self.pause.explain(&mut results);
-        caller.answer(results);
-    }
-
+    /// After a failure the responders are dropped, and so learn that the node has stopped.
     fn apply(&mut self, entries: Vec<ToApply>) {
-        let changed = self
-            .guarded(|_| Ok(()))
-            .and_then(|()| self.pages.apply(entries.iter().map(|it| &it.0)));
-        let Ok(changed) = self.guarded(|_| changed) else { return };
-        let mut responders = Vec::with_capacity(entries.len());
-        let mut decoded = Vec::with_capacity(entries.len());
-        for (entry, responder) in entries {
-            let index = entry.log_id.index;
-            let responder = Caller::of(&entry, responder);
-            if InjectedBug::LeakEntries.is_active() {
-                std::mem::forget(entry.clone());
-            }
-            let (entry, check) = match self.decode(entry) {
-                Ok(decoded) => decoded,
-                Err(_) => return,
-            };
-            if entry.is_long() {
-                // Reads that wait for earlier entries must not wait for this one too.
-                self.commit(std::mem::take(&mut decoded), std::mem::take(&mut responders));
-            }
-            responders.push(responder);
-            decoded.push(entry);
-            if check {
-                // Commit first, so that the hash covers exactly this index.
-                self.commit(std::mem::take(&mut decoded), std::mem::take(&mut responders));
-                if self.database.applied_index() == index {
-                    self.hashes.make(&self.database, index);
-                }
-            }
+        let decoded = entries.iter().map(|(entry, _)| codec::decode_entry(entry));
+        let Ok(decoded) = self.guarded(decoded.collect::<Result<Vec<_>>>()) else { return };
+        let Some(last) = decoded.last().map(|last| last.position.index) else { return };
+        let changed = self.pages.apply(&decoded);
+        let mut results = Vec::with_capacity(decoded.len());
+        let applied = (decoded.into_iter())
+            .try_for_each(|entry| self.writer.apply(entry).map(|result| results.push(result)));
+        match applied {
+            Ok(()) if self.progress.retry_at.take().is_none() => {}
+            Ok(()) => self.database.health().update(|condition| condition.full_at = None),
+            Err(error) if self.is_recoverable(&error) => self.pause(&error, last),
+            failed => return drop(self.guarded(failed)),
         }
-        self.commit(decoded, responders);
-        for change in changed.iter().filter_map(|(_, changes)| changes.first()) {
-            self.pages.store.limit_wal(&change.database);
-        }
+        self.progress.unmeasured_bytes += size_of_all(&entries);
+        self.publish();
+        answer(entries, results);
+        let names = changed.iter().filter_map(|(_, changes)| Some(&changes.first()?.database));
+        names
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .for_each(|name| self.pages.store.limit_wal(name));
     }
 
-    /// Decodes the entry for the writer, and returns whether a replica check follows it.
-    fn decode(&mut self, entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, bool)> {
-        if let Payload::Normal(data) = &entry.payload
-            && codec::is_commands(data)
-            && let Some(batch) = self.batch_cache.take(data)
-        {
-            let check = batch.check_replicas;
-            return Ok((
-                quorumlite_sqlite::Entry { position: position(&entry), kind: commands(batch) },
-                check,
-            ));
-        }
-        self.guarded(|_| decode(entry))
+    fn is_recoverable(&self, error: &Error) -> bool {
+        let is_pause = is_disk_full(error) || error.code() == "REPLICA_DAMAGED";
+        is_pause && self.database.failure().is_none()
     }
 
-    /// Commits `entries` and answers their callers, or defers them during a pause.
-    fn commit(&mut self, entries: Vec<quorumlite_sqlite::Entry>, callers: Vec<Caller>) {
-        // After a failure the callers are dropped, and so learn that the node has stopped.
-        let Some(first) = entries.first().filter(|_| self.failure.get().is_none()) else { return };
-        let is_next = self.deferred.is_empty() || first.position.index == self.next_index();
-        if !is_next || self.pause.is_active(&self.database) {
-            return self.deferred.add(callers);
-        }
-        let _span = tracing::info_span!("apply", index = first.position.index).entered();
-        let begun = env::now();
-        match self.writer.apply(entries) {
-            Ok(results) => {
-                self.advanced();
-                for (caller, results) in callers.into_iter().zip(results) {
-                    self.answer(caller, results);
-                }
+    /// Defers the entries up to `last` after `error`.
+    fn pause(&mut self, error: &Error, last: u64) {
+        self.deferred.extend(last);
+        if is_disk_full(error) {
+            if self.progress.retry_at.replace(env::now() + RETRY_INTERVAL).is_none() {
+                tracing::warn!("the disk is full, so this node has paused: free disk space");
             }
-            Err(e) if self.is_recoverable() => self.defer_after(&e, callers, begun),
-            failed => _ = self.guarded(|_| failed),
-        }
-    }
-
-    /// Answers the callers whose entries were committed before `error`, and defers the others.
-    fn defer_after(&mut self, error: &Error, mut callers: Vec<Caller>, begun: Instant) {
-        let (next, took) = (self.next_index(), env::since(begun));
-        let later = callers.split_off(callers.partition_point(|caller| caller.index < next));
-        if !callers.is_empty() {
-            self.advanced();
-        }
-        for caller in callers {
-            let results = self.writer.take_committed(caller.index);
-            self.answer(caller, results);
-        }
-        let Some(last) = later.last().map(|caller| caller.index) else { return };
-        self.deferred.add(later);
-        if !is_disk_full(error) {
-            return self.pause.retry_soon();
-        }
-        if InjectedBug::FullDiskIsResult.is_active() {
-            self.writer.void(next);
-        }
-        if self.pause.ran_out(&self.database, (next, last), took)
-            && self.guarded(|writer| writer.mark.seal(next.saturating_sub(1))).is_ok()
-        {
+            let next = self.writer.applied().index() + 1;
             self.database.health().update(|condition| condition.full_at = Some(next));
         }
+    }
+
+    /// Space is measured first, so that a caller's next write is checked against the effect of its last.
+    fn publish(&mut self) {
+        let Progress { measured_at, unmeasured_bytes, .. } = self.progress;
+        if unmeasured_bytes >= MEASURE_BYTES
+            || measured_at.is_none_or(|at| env::since(at) >= MEASURE_INTERVAL)
+            || self.database.usage().is_low()
+        {
+            self.measure_space();
+        }
+        self.applied.send_replace(self.writer.applied().index());
+    }
+
+    fn measure_space(&mut self) {
+        (self.progress.measured_at, self.progress.unmeasured_bytes) = (Some(env::now()), 0);
+        self.database.set_size(self.pages.store.bytes());
+        if self.database.measure_disk().needs_ballast() {
+            self.database.space_task().notify_one();
+        }
+    }
+
+    /// Raft cannot continue without the snapshot, so this waits for space.
+    fn install_for_raft(&mut self, image: ReadyImage) -> Result<Applied> {
+        loop {
+            match self.install(&image) {
+                Err(e) if self.is_recoverable(&e) && !self.is_closing.load(Ordering::Relaxed) => {
+                    env::block_for(RETRY_INTERVAL);
+                }
+                installed => return installed,
+            }
+        }
+    }
+
+    fn install(&mut self, image: &ReadyImage) -> Result<Applied> {
+        self.guarded(Ok(()))?;
+        let reset = |catalog, index| self.pages.reset(catalog, index);
+        let applied = match self.writer.install(image.path(), reset) {
+            // The old database is still in use.
+            Err(error) if self.database.failure().is_none() => return Err(error),
+            installed => self.guarded(installed)?,
+        };
+        self.guarded(startup_check::close_gap(&self.deferred.log, &applied))?;
+        self.progress = Progress { image_index: Some(applied.index()), ..Progress::default() };
+        self.publish();
+        Ok(applied)
+    }
+
+    /// Passes `result` on unless applying has failed, and records its error as the failure.
+    fn guarded<T>(&self, result: Result<T>) -> Result<T> {
+        self.failure.get().map_or(Ok(()), Err)?;
+        result.inspect_err(|error| {
+            tracing::error!(%error, "this node has stopped applying the log");
+            self.failure.set(error.clone());
+        })
+    }
+}
+
+/// Answers the proposers of `entries`. The later ones may get no result.
+fn answer(
+    entries: impl IntoIterator<Item = ToApply>,
+    results: impl IntoIterator<Item = Option<CommandResult>>,
+) {
+    let mut results = results.into_iter();
+    for (_, responder) in entries {
+        let result = results.next().flatten();
+        responder.into_iter().zip([result]).for_each(|(responder, result)| responder.send(result));
     }
 }
 
@@ -360,57 +257,6 @@ fn size_of_all(entries: &[ToApply]) -> usize {
         _ => 0,
     };
     entries.iter().map(size).sum()
-}
-
-fn position(entry: &types::Entry) -> Position {
-    Position { term: types::term_of(&entry.log_id), index: entry.log_id.index }
-}
-
-fn commands(mut batch: codec::Batch) -> EntryKind {
-    if InjectedBug::OwnClock.is_active() {
-        batch.timestamp_us = crate::consensus::clock::Clock::default().now_us();
-    }
-    if InjectedBug::OwnRandomness.is_active() {
-        batch
-            .commands
-            .iter_mut()
-            .for_each(|command| command.seed = env::random::u64().unwrap_or(0));
-    }
-    EntryKind::Commands { timestamp_us: batch.timestamp_us, commands: batch.commands }
-}
-
-/// Like [`ApplyLoop::decode`], from the bytes of the entry.
-pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, bool)> {
-    let position = position(&entry);
-    let mut check = false;
-    let kind = match entry.payload {
-        Payload::Blank => EntryKind::Blank,
-        Payload::Membership(m) => {
-            EntryKind::Membership(codec::encode(&codec::membership_to_proto(&m)))
-        }
-        Payload::Normal(data) => match codec::decode_entry(data)? {
-            Decoded::Void(void) => {
-                EntryKind::Void { index: void.index, lacked_space: void.lacked_space }
-            }
-            Decoded::Clock(time) => EntryKind::ResetClock(time),
-            Decoded::FeatureVersion(feature_version) => EntryKind::FeatureVersion(feature_version),
-            Decoded::Engine(feature_version, engine) => {
-                EntryKind::Engine { feature_version, engine }
-            }
-            Decoded::Load(step) => EntryKind::Load(step),
-            Decoded::Pages(change) if change.is_chunk => EntryKind::Blank,
-            Decoded::Pages(change) => {
-                let state = State { index: position.index, ..change.result() };
-                let state = state.exists().then(|| codec::encode(&state));
-                EntryKind::Catalog { name: change.database, state }
-            }
-            Decoded::Commands(batch) => {
-                check = batch.check_replicas;
-                commands(batch)
-            }
-        },
-    };
-    Ok((quorumlite_sqlite::Entry { position, kind }, check))
 }
 
 /// The entry as reported to the simulator.

@@ -1,18 +1,16 @@
 //! Conversions between openraft's types, the public types and the protobuf messages. Whatever comes
 //! in is checked here, so that nothing malformed reaches Raft or SQLite.
 
-mod batch;
-mod command;
 mod entry;
 mod member;
 mod message;
 mod raft;
 mod value;
+mod write;
 
-pub use batch::*;
-pub use command::*;
 pub use entry::*;
 pub use member::*;
 pub use message::*;
 pub(crate) use raft::*;
 pub use value::*;
+pub use write::*;

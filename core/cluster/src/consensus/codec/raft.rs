@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
-use quorumlite_sqlite::{Applied, Position};
+use quorumlite_system::{Applied, Position};
 
 use super::member::{policy_from_proto, policy_to_proto};
 use super::message::{decode, malformed, present};

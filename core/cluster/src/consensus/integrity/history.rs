@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 
 use openraft::raft::AppendEntriesRequest;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::files;
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 
 use super::startup_check::read_error;
 use crate::consensus::types::{Entry, LogId, Payload, TypeConfig, Vote};
@@ -242,7 +241,7 @@ fn mark(dir: &Path, what: &str) -> std::io::Result<()> {
 /// `Corruption` (`CORRUPTION_HISTORY`) if the node in `dir` was stopped because its history is not
 /// that of its cluster; `Unavailable` if the disk fails.
 pub(crate) fn check_divergence_marker(dir: &Path) -> Result<()> {
-    match files::read(&dir.join(MARKER_FILE)) {
+    match std::fs::read(dir.join(MARKER_FILE)) {
         Ok(what) => Err(diverged(&String::from_utf8_lossy(&what))),
         Err(e) if e.kind() == IoKind::NotFound => Ok(()),
         Err(e) => Err(read_error(&e)),

@@ -1,11 +1,12 @@
 //! Offline access to the Raft log, for `check` and `recover_lost_quorum`.
 
+use quorumlite_pages::proto::Change;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_log::{Log, LogPosition, Record};
-use quorumlite_sqlite::Applied;
+use quorumlite_system::{Applied, EntryKind};
 
 use super::startup_check;
 use super::startup_check::{durable, mismatch, read_error};
@@ -30,6 +31,10 @@ pub(crate) struct LogSummary {
     pub term: u64,
     /// The latest membership in the log or the database.
     pub members: Vec<MemberEntry>,
+    /// The checksums that its commits give their databases.
+    pub checksums: BTreeSet<u64>,
+    /// The databases that it drops.
+    pub dropped: BTreeSet<String>,
     /// The problems found.
     pub problems: Vec<Error>,
 }
@@ -99,11 +104,20 @@ fn read_all(
                         *membership = Some((record.index, found));
                     }
                 }
-                Ok(Payload::Normal(data)) => {
-                    if let Err(e) = codec::decode_entry(data) {
-                        summary.problems.push(unreadable(&format!("record {}", record.index), e));
+                Ok(Payload::Normal(data)) => match codec::decode_data(&data) {
+                    Ok(EntryKind::Commits(commits)) => {
+                        let states =
+                            commits.changes.iter().filter(|it| !it.is_chunk).map(Change::result);
+                        summary.checksums.extend(states.clone().map(|state| state.checksum));
+                        summary.dropped.extend(
+                            states.filter(|it| !it.exists()).map(|_| commits.database.clone()),
+                        );
                     }
-                }
+                    Ok(_) => {}
+                    Err(e) => {
+                        summary.problems.push(unreadable(&format!("record {}", record.index), e))
+                    }
+                },
                 Ok(Payload::Blank) => {}
                 // All that comes after it may be unknown too.
                 Err(e) if e.code() == "FORMAT_TOO_NEW" => return Err(e),

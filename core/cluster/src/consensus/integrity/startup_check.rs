@@ -10,7 +10,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::host::disk::Cause;
 use quorumlite_log::{Done, Log, LogPosition};
-use quorumlite_sqlite::{Applied, Database, Writer};
+use quorumlite_system::{Applied, Database, Writer};
 
 use crate::consensus::member::DirectoryId;
 use crate::random::random_id;
@@ -26,7 +26,7 @@ pub(crate) fn establish(
     database: &Database,
     writer: &mut Writer,
 ) -> Result<DirectoryId> {
-    let applied = writer.applied();
+    let applied = writer.applied().clone();
     check_owners(directory, log, writer.owner(), &applied)?;
     check_positions(log, &applied)?;
     let id = match directory.or(log.owner()).or(writer.owner()) {
@@ -34,11 +34,11 @@ pub(crate) fn establish(
         None => random_id()?,
     };
     if writer.owner() != Some(id) {
-        writer.set_owner(id)?;
+        writer.set_owner(id);
     }
     if directory.is_none() || gap(log, &applied).is_some() {
         // The database must be durable before the ID is stored or the log is purged.
-        database.barrier()?;
+        database.flush()?;
     }
     close_gap(log, &applied)?;
     // This also clears the log's clean-shutdown mark.
@@ -196,7 +196,7 @@ pub(crate) fn durable(start: impl FnOnce(Done) -> io::Result<()>) -> Result<()> 
 #[cfg(test)]
 mod tests {
     use quorumlite_log::{LogOptions, Record};
-    use quorumlite_sqlite::{Entry, EntryKind, Position};
+    use quorumlite_system::{Entry, EntryKind, Position};
 
     use super::*;
 

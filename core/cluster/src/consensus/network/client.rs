@@ -18,7 +18,7 @@ use openraft::raft::{
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::addresses::Addresses;
@@ -268,7 +268,6 @@ where
                 term: crate::consensus::types::term_of(id),
             });
         }
-        let voided = self.network.database.voided();
         // Only heartbeats carry the checksum: they are rare and name the last shared entry.
         let named = prev.as_ref().filter(|_| rpc.entries.is_empty());
         let prev_checksum = named.and_then(|prev| self.network.history.checksum(prev));
@@ -283,7 +282,6 @@ where
                     term: crate::consensus::types::term_of(&e.log_id),
                     index: e.log_id.index,
                     body: codec::payload_to_bytes(&e.payload),
-                    voided: voided.contains(&e.log_id.index),
                 })
                 .collect(),
             quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),

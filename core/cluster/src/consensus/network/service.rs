@@ -16,7 +16,7 @@ use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_pages::store::Store;
-use quorumlite_sqlite::{Database, FeatureVersions};
+use quorumlite_system::{Database, FeatureVersions};
 use quorumlite_transport::Client;
 use tokio::sync::watch;
 
@@ -27,12 +27,12 @@ use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
 use crate::consensus::member::MemberEntry;
 use crate::consensus::network::addresses::Addresses;
-use crate::consensus::propose::space::check_append;
 use crate::consensus::read::freshness::Freshness;
 use crate::consensus::read_leases::ReadLeases;
 use crate::consensus::snapshot::databases::MemberSource;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
+use crate::consensus::space::check_append;
 use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};
 use crate::consensus::types::{Entry, NodeId, TypeConfig, Vote};
 use crate::consensus::{codec, types};
@@ -221,9 +221,6 @@ impl RaftService {
         // Before Raft answers, because the leader may grant a lease on that answer.
         self.read_leases
             .extend_horizon(Duration::from_millis(request.read_lease_horizon_ms.into()));
-        // Record these before the entries can be applied.
-        let voided = request.entries.iter().filter(|e| e.voided).map(|e| e.index);
-        self.database.hint_voided(voided);
         let entries = request
             .entries
             .into_iter()
@@ -368,10 +365,6 @@ impl RaftService {
             let leader = codec::vote_from_proto(begin.vote.clone())?;
             if let Err(what) = self.history.check_snapshot(&last, &leader) {
                 return Err(self.stop(leader, what).await);
-            }
-            // Without a sound majority, the damaged replica may be the best copy of some data.
-            if !self.database.health().is_repairable() {
-                self.database.health().check_sound()?;
             }
         }
         let bytes = begin.length;

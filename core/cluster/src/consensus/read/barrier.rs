@@ -3,13 +3,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::consensus::propose::pacing::yield_while_growing;
+/// Bounds the yielding, because on a busy runtime more callers always arrive.
+const MAX_YIELD: Duration = Duration::from_micros(500);
 
 type Waiter<T> = oneshot::Sender<Result<T>>;
 type Round<T> = dyn Fn() -> BoxFuture<'static, Result<T>> + Send + Sync;
@@ -85,6 +87,20 @@ impl<T: Clone + Send + 'static> ReadBarrier<T> {
             return Err(Error::closed());
         }
         rx.await.unwrap_or_else(|_| Err(Error::closed()))
+    }
+}
+
+/// Yields while the queue keeps growing, up to `enough`. Callers answered together resubmit
+/// together, but the runtime may poll this task before all of them.
+async fn yield_while_growing(enough: usize, waiting: impl Fn() -> usize) {
+    let begun = env::now();
+    while let before = waiting()
+        && before < enough
+    {
+        tokio::task::yield_now().await;
+        if waiting() == before || env::since(begun) >= MAX_YIELD {
+            break;
+        }
     }
 }
 

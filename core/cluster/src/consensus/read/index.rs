@@ -15,7 +15,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_log::Log;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 
 use super::freshness::Freshness;
 use crate::consensus::handle::{RaftHandle, not_leader};

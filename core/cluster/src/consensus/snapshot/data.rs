@@ -1,13 +1,12 @@
 //! [`SnapshotData`]: the content of a snapshot, as openraft holds it.
 
+use quorumlite_base::cancel::Cancel;
 use std::path::Path;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::files;
-use quorumlite_base::host::private::{self, Existing};
-use quorumlite_sqlite::Image;
 
-use super::io::{CHUNK_BYTES, blocking, storage_failed};
+use super::io::{blocking, storage_failed};
 use super::live_database::LiveDatabase;
 use crate::consensus::apply::queue::ReadyImage;
 use crate::consensus::types::{CommittedLeaderId, Membership};
@@ -32,7 +31,7 @@ impl SnapshotData {
                 let path = incoming.join("local.image");
                 let target = path.clone();
                 let image = live.image().await?;
-                blocking(move || copy_image(&image, &target)).await?;
+                blocking(move || image.copy_to(&target, &Cancel::new())).await?;
                 Ok(ReadyImage::new(path, None))
             }
             SnapshotData::Recorded => Err(Error::new(
@@ -42,19 +41,6 @@ impl SnapshotData {
             )),
         }
     }
-}
-
-fn copy_image(image: &Image, path: &Path) -> Result<()> {
-    use std::io::Write;
-    let io = |e: std::io::Error| storage_failed(path, e);
-    let mut file = private::create_file(path, Existing::Truncate).map_err(io)?;
-    let mut offset = 0;
-    while offset < image.len() {
-        let chunk = image.read(offset, CHUNK_BYTES)?;
-        offset += chunk.len() as u64;
-        file.write_all(&chunk).map_err(io)?;
-    }
-    file.sync_all().map_err(io)
 }
 
 pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotData>;

@@ -1,4 +1,4 @@
-//! Copies the databases that are replicated as pages.
+//! Copies the application's databases.
 //!
 //! A snapshot has only their catalog. Its receiver fetches their files before it installs it, so a
 //! node never claims a log index whose commits it does not have on disk.
@@ -51,13 +51,14 @@ impl Source for MemberSource {
 
 /// Runs `work` on a blocking thread, and answers its requests with `answer`. If this is dropped, they fail.
 pub(crate) async fn with_callback<
+    T: Send + 'static,
     Q: Send + 'static,
     A: Send + 'static,
     F: Future<Output = Result<A>>,
 >(
-    work: impl FnOnce(&dyn Fn(Q) -> Result<A>) -> Result<()> + Send + 'static,
+    work: impl FnOnce(&dyn Fn(Q) -> Result<A>) -> Result<T> + Send + 'static,
     mut answer: impl FnMut(Q) -> F,
-) -> Result<()> {
+) -> Result<T> {
     let (sender, mut requests) = mpsc::unbounded_channel();
     let ask = move |request| {
         let (reply, answered) = oneshot::channel();
@@ -115,8 +116,7 @@ impl SnapshotReceiver {
     ) -> Result<()> {
         let SnapshotData::Received(image) = &snapshot.snapshot else { return Ok(()) };
         let path = image.path().to_owned();
-        let mut catalog =
-            codec::catalog(blocking(move || quorumlite_sqlite::catalog_of(&path)).await?)?;
+        let mut catalog = blocking(move || quorumlite_system::catalog_of(&path)).await?;
         if catalog.is_empty() {
             return Ok(());
         }

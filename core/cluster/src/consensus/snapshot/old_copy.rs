@@ -8,7 +8,6 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
 use quorumlite_base::host::descriptors::above_standard;
-use quorumlite_sqlite::{Database, Image};
 use sha2::{Digest, Sha256};
 
 /// The former database of a node that rejoins, in the folder for incoming snapshots.
@@ -28,62 +27,37 @@ pub(crate) fn page_hash(page: &[u8]) -> PageHash {
     hash
 }
 
-enum Source {
-    Live(Image),
-    Seed(File),
-}
-
-impl Source {
-    /// Up to `len` bytes from `offset` on; `None` if they cannot be read.
-    fn read(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
-        match self {
-            Source::Live(image) => image.read_unverified(offset, len).ok(),
-            Source::Seed(file) => {
-                let (mut file, mut bytes) = (file, Vec::with_capacity(len));
-                file.seek(SeekFrom::Start(offset)).ok()?;
-                file.take(len as u64).read_to_end(&mut bytes).ok()?;
-                Some(bytes)
-            }
-        }
-    }
-}
-
 /// A file and the offset of each of its pages.
 pub(super) struct OldCopy {
-    source: Source,
+    file: File,
     offsets: HashMap<PageHash, u64>,
 }
 
 impl OldCopy {
-    /// Indexes the live database and the file `seed`, as far as they can be read. Blocks.
-    pub(super) fn all(database: &Database, seed: &Path, page_size: usize) -> Vec<OldCopy> {
-        let mut sources = Vec::new();
-        match database.image().or_else(|e| database.damaged_image().unwrap_or(Err(e))) {
-            Ok(image) if image.page_size() as usize != page_size => {}
-            Ok(image) => sources.push((image.len(), Source::Live(image))),
-            Err(error) => {
-                tracing::info!(%error, "receiving the snapshot without reusing local pages")
-            }
+    /// Indexes the file at `path`, as far as it can be read. Blocks.
+    pub(super) fn open(path: &Path, page_size: usize) -> Option<OldCopy> {
+        let file = File::open(path).and_then(above_standard).ok()?;
+        let len = Some(file.metadata().ok()?.len()).filter(|len| *len >= MIN_DIFF_BYTES)?;
+        let mut copy = OldCopy { file, offsets: HashMap::new() };
+        for start in (0..len).step_by(HASH_BUFFER) {
+            let bytes = copy.read(start, HASH_BUFFER).unwrap_or_default();
+            copy.offsets
+                .extend(bytes.chunks(page_size).map(page_hash).zip((start..).step_by(page_size)));
         }
-        if let Ok(file) = File::open(seed).and_then(above_standard) {
-            sources.push((file.metadata().map_or(0, |found| found.len()), Source::Seed(file)));
-        }
-        let index = |(len, source): (u64, Source)| {
-            let mut offsets = HashMap::new();
-            for start in (0..len).step_by(HASH_BUFFER) {
-                let bytes = source.read(start, HASH_BUFFER).unwrap_or_default();
-                offsets.extend(
-                    bytes.chunks(page_size).map(page_hash).zip((start..).step_by(page_size)),
-                );
-            }
-            OldCopy { source, offsets }
-        };
-        sources.into_iter().filter(|(len, _)| *len >= MIN_DIFF_BYTES).map(index).collect()
+        Some(copy)
+    }
+
+    /// Up to `len` bytes from `offset` on; `None` if they cannot be read.
+    fn read(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
+        let (mut file, mut bytes) = (&self.file, Vec::with_capacity(len));
+        file.seek(SeekFrom::Start(offset)).ok()?;
+        file.take(len as u64).read_to_end(&mut bytes).ok()?;
+        Some(bytes)
     }
 
     /// The page with this `hash`, if the file has it.
     pub(super) fn page(&self, hash: &[u8], page_size: usize) -> Option<Vec<u8>> {
-        let page = self.source.read(*self.offsets.get(hash)?, page_size)?;
+        let page = self.read(*self.offsets.get(hash)?, page_size)?;
         (page_hash(&page) == hash).then_some(page)
     }
 }

@@ -20,7 +20,7 @@ use quorumlite_base::host::disk::require_free_bytes;
 use quorumlite_base::host::files;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::status::SnapshotProgress;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 use tokio::sync::{Mutex, oneshot};
 
 use super::data::{Snapshot, SnapshotData};
@@ -43,7 +43,6 @@ const MAX_CHUNK: usize = 1 << 20;
 /// The receiving side: at most one transfer at a time, a newer one replaces it.
 pub(crate) struct SnapshotReceiver {
     dir: PathBuf,
-    database: Database,
     current: Arc<Mutex<Option<Transfer>>>,
     file_lock: Arc<Mutex<()>>,
     progress: Arc<quorumlite_base::sync::Mutex<Option<SnapshotProgress>>>,
@@ -88,9 +87,9 @@ pub(crate) struct Received {
 impl SnapshotReceiver {
     /// Images are collected in `dir`. Each transfer creates it, because applications such as
     /// diskcache remove the empty directories beside their database.
-    pub(crate) fn new(dir: PathBuf, database: Database) -> Result<SnapshotReceiver> {
+    pub(crate) fn new(dir: PathBuf) -> Result<SnapshotReceiver> {
         let io = |e| storage_failed(&dir, e);
-        let found = if files::exists(&dir) { files::list(&dir).map_err(io)? } else { Vec::new() };
+        let found = if dir.exists() { files::list(&dir).map_err(io)? } else { Vec::new() };
         for path in found {
             let changed = std::fs::symlink_metadata(&path).and_then(|found| found.modified());
             let age = changed.ok().and_then(|at| env::wall_clock().duration_since(at).ok());
@@ -101,7 +100,6 @@ impl SnapshotReceiver {
         }
         Ok(SnapshotReceiver {
             dir,
-            database,
             current: Arc::default(),
             file_lock: Arc::default(),
             progress: Arc::default(),
@@ -113,7 +111,7 @@ impl SnapshotReceiver {
     /// Deletes the seed after an installation.
     pub(crate) fn remove_seed(&self) {
         // There is usually none.
-        _ = files::remove_file(&self.dir.join(SEED_FILE));
+        _ = files::remove_file(self.dir.join(SEED_FILE));
     }
 
     /// Where images are collected.
@@ -198,17 +196,17 @@ impl SnapshotReceiver {
         drop(current.take());
         let file_lock = self.file_lock.clone().try_lock_owned().map_err(|_| installing())?;
         let name = if InjectedBug::TransferIntoLiveFile.is_active() {
-            "../state/quorumlite.replica"
+            "../state/quorumlite.system"
         } else {
             FILE
         };
-        let (path, database) = (self.dir.join(name), self.database.clone());
+        let path = self.dir.join(name);
         let length = begin.length;
         let opened = blocking({
             let (dir, path) = (self.dir.clone(), path.clone());
             move || {
                 files::create_dir_all(&dir).map_err(|e| storage_failed(&dir, e))?;
-                let (file, local) = open_partial(&path, length, page_size, &database)?;
+                let (file, local) = open_partial(&dir, &path, length, page_size)?;
                 Ok((file, local, file_lock))
             }
         });
@@ -234,7 +232,7 @@ impl SnapshotReceiver {
         Ok(compare)
     }
 
-    /// Aborts the transfer if its sender disappears, because it blocks checkpoints.
+    /// Aborts the transfer if its sender disappears, because it keeps files open.
     fn watch(&self, id: u64) {
         let current = Arc::downgrade(&self.current);
         env::spawn(async move {
@@ -352,10 +350,10 @@ fn installing() -> Error {
 
 /// Opens the file for an image of `length` bytes, and hashes the pages available locally.
 fn open_partial(
+    dir: &Path,
     path: &Path,
     length: u64,
     page_size: usize,
-    database: &Database,
 ) -> Result<(File, LocalPages)> {
     let io = |e| storage_failed(path, e);
     let mut file = private::create_file(path, Existing::Keep).map_err(io)?;
@@ -374,7 +372,8 @@ fn open_partial(
         local.partial.extend(part.chunks(page_size).map(page_hash));
         left -= part.len() as u64;
     }
-    local.copies = OldCopy::all(database, &path.with_file_name(SEED_FILE), page_size);
+    let copies = dir.parent().map(Database::path_in).into_iter().chain([dir.join(SEED_FILE)]);
+    local.copies = copies.filter_map(|copy| OldCopy::open(&copy, page_size)).collect();
     let compared = !local.partial.is_empty() || !local.copies.is_empty();
     file.set_len(if compared { length } else { 0 }).map_err(io)?;
     Ok((file, local))
@@ -462,7 +461,7 @@ impl Transfer {
         if self.present != self.length {
             return Err(damaged("is incomplete"));
         }
-        let applied = quorumlite_sqlite::verify_image(&self.path)?;
+        let applied = quorumlite_system::verify_image(&self.path)?;
         let last = applied.position.map(|p| types::log_id(p.term, p.index));
         let stored = codec::stored_membership(
             applied.membership.map(|(p, bytes)| (p.map(|p| types::log_id(p.term, p.index)), bytes)),

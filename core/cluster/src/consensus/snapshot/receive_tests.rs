@@ -1,7 +1,7 @@
 use openraft::storage::RaftStateMachine;
 use quorumlite_base::statement::Statement;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::{Command, Entry, EntryKind, Image, Position, Writer};
+use quorumlite_system::{Command, Entry, EntryKind, Image, Position, Writer};
 
 use super::*;
 use crate::consensus::codec::encode;

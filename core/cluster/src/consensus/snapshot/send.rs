@@ -6,18 +6,16 @@
 mod tests;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::Image;
+use quorumlite_system::Image;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::data::{Snapshot, SnapshotData};
 use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, blocking, not_ready};
-use super::live_database::LiveDatabase;
 use super::old_copy::page_hash;
 use super::progress::{Transfer, Transfers};
 use crate::consensus::codec;
@@ -37,8 +35,6 @@ const DIFF_WINDOW: usize = 4;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a chunk, excluding transfer time.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval of checks on the growth of the write-ahead log.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The slowest supported disk, in bytes per second.
 const MIN_DISK_RATE: u64 = 10_000_000;
 
@@ -66,9 +62,7 @@ pub(crate) async fn send(
     client.call(address, Some(target), Lane::Bulk, ping, Bytes::new(), ANSWER_TIMEOUT).await?;
     // The log may have been purged during the ping. The receiver would then need a second snapshot.
     let _retained = live.retain_log().ok_or_else(not_ready)?;
-    let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
-    // A shared image may already be too old, and retries must not keep it pinned.
-    image.check_wal_limit().map_err(CallError::NotSent)?;
+    let image = live.image().await.map_err(CallError::NotSent)?;
     let _retained_for_image = live.retain_log_for(&image);
     let requested = live.request.as_ref().map(|request| request.transfer);
     let transfer = requested.map_or_else(random_u64, Ok).map_err(CallError::NotSent)?;
@@ -80,13 +74,15 @@ pub(crate) async fn send(
         ..describe(&image).map_err(CallError::NotSent)?
     };
     let progress = transfers.begin(target, image.len());
-    let sender = SnapshotSender { client, address, target, transfer, live, image, progress };
-    let reply = tokio::select! {
-        biased;
-        reply = sender.send(&begin) => reply?,
-        e = wal_limit_reached(&sender.image) => return Err(CallError::NotSent(e)),
-    };
-    sender.progress.complete();
+    let sender = SnapshotSender { client, address, target, transfer, image, progress };
+    sender.send(&begin).await?;
+    let SnapshotSender { image, progress, .. } = sender;
+    // The receiver now fetches the files of the catalog, with a timeout for each request.
+    drop(image);
+    let (method, end) =
+        (Method::SnapshotEnd as u32, codec::encode(&proto::SnapshotEnd { transfer }));
+    let reply = client.call(address, Some(target), Lane::Bulk, method, end, env::FOREVER).await?;
+    progress.complete();
     let response: proto::SnapshotResponse =
         codec::decode(reply, "a snapshot response").map_err(CallError::Remote)?;
     codec::vote_from_proto(response.vote).map_err(CallError::Remote)
@@ -112,25 +108,13 @@ pub(crate) fn encode_chunk(transfer: u64, runs: Vec<u64>, bytes: &[u8]) -> Bytes
     codec::encode(&proto::SnapshotChunk { transfer, runs, data, crc: crc32c::crc32c(bytes) })
 }
 
-/// Returns when `image` must be released. Reads detect that too, but none happen while the receiver
-/// is stalled.
-async fn wal_limit_reached(image: &Image) -> Error {
-    loop {
-        env::sleep(POLL_INTERVAL).await;
-        if let Err(e) = image.check_wal_limit() {
-            return e;
-        }
-    }
-}
-
 /// One transfer, on the sender's side.
 struct SnapshotSender<'a> {
     client: &'a Client,
     address: &'a str,
     target: &'a str,
     transfer: u64,
-    live: LiveDatabase,
-    image: Arc<Image>,
+    image: Image,
     progress: Transfer,
 }
 
@@ -139,8 +123,6 @@ struct SnapshotSender<'a> {
 struct InFlight {
     /// The oldest first, with the bytes of each.
     chunks: VecDeque<(usize, PendingCall)>,
-    /// The applied index when the last one was sent.
-    applied: u64,
 }
 
 impl InFlight {
@@ -176,8 +158,8 @@ struct PendingDiff {
 }
 
 impl SnapshotSender<'_> {
-    /// Runs the transfer and returns the receiver's final response.
-    async fn send(&self, begin: &proto::SnapshotBegin) -> Result<Bytes, CallError> {
+    /// Sends the pages of the image.
+    async fn send(&self, begin: &proto::SnapshotBegin) -> Result<(), CallError> {
         let read = time_to_read(self.image.len());
         let answer = self.post(Method::SnapshotBegin, codec::encode(begin), read).await?;
         let answer: proto::SnapshotBeginResponse =
@@ -188,11 +170,7 @@ impl SnapshotSender<'_> {
         } else {
             self.send_all().await?;
         }
-        self.live.database.health().check_sound().map_err(CallError::NotSent)?;
-        let end = proto::SnapshotEnd { transfer: self.transfer };
-        // Each of the receiver's requests for pages has a timeout of its own.
-        let timeout = if self.live.has_databases { env::FOREVER } else { read };
-        self.post(Method::SnapshotEnd, codec::encode(&end), timeout).await?.wait().await
+        Ok(())
     }
 
     async fn post(
@@ -311,7 +289,6 @@ impl SnapshotSender<'_> {
         self.progress.advance(0, length as u64);
         let call = self.post(Method::SnapshotChunk, body, in_flight.timeout(length)).await?;
         in_flight.chunks.push_back((length, call));
-        self.live.throttle(&self.image, &mut in_flight.applied).await;
         Ok(())
     }
 }

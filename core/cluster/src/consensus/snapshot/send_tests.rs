@@ -1,7 +1,7 @@
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use quorumlite_base::events::Events;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::{Database, Entry, EntryKind, Position};
+use quorumlite_system::{Database, Entry, EntryKind, Position};
 use quorumlite_transport::{ClusterId, Local};
 use tokio::net::TcpListener;
 

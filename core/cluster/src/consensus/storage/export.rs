@@ -6,45 +6,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorumlite_base::error::Result;
 use quorumlite_log::Log;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 
-use crate::consensus::apply::worker;
 use crate::consensus::integrity::startup_check::read_error;
-use crate::consensus::types::EntryData;
 use crate::consensus::{codec, types};
 use crate::proto::ArchivedEntry;
 
 impl ArchivedEntry {
     /// The proposal time in microseconds since 1970. Every entry that changes data has one.
     pub fn time(&self) -> Option<u64> {
-        let time = codec::time_of(&self.payload).filter(|time| *time != 0 || !self.is_scrub())?;
-        Some(time.max(0).cast_unsigned())
+        Some(codec::time_of(&self.payload)?.max(0).cast_unsigned())
     }
 
-    /// Whether it only makes the replicas hash their content.
-    pub(crate) fn is_scrub(&self) -> bool {
-        codec::batch_from_entry(EntryData(self.payload.clone()))
-            .is_ok_and(|batch| batch.check_replicas && batch.commands.is_empty())
-    }
-
-    /// Whether it sets the engine or the feature version.
+    /// Whether it sets the feature version.
     pub(crate) fn sets_version(&self) -> bool {
-        codec::raised_by(&EntryData(self.payload.clone())).is_some()
+        codec::raised_by(&self.payload).is_some()
     }
 
-    /// The index of the entry that it voids.
-    pub(crate) fn voids(&self) -> Option<u64> {
-        codec::voided_by(&EntryData(self.payload.clone())).ok()?.filter(|index| *index != 0)
-    }
-
-    /// Decodes the entry for the SQLite writer.
+    /// Decodes the entry for the system database.
     ///
     /// # Errors
     /// `FORMAT_TOO_NEW`, `MALFORMED_MESSAGE`.
-    pub(crate) fn to_apply(&self) -> Result<quorumlite_sqlite::Entry> {
+    pub(crate) fn to_apply(&self) -> Result<quorumlite_system::Entry> {
         let payload = codec::payload_from_bytes(self.payload.clone())?;
         let entry = types::Entry { log_id: types::log_id(self.term, self.index), payload };
-        worker::decode(entry).map(|(entry, _)| entry)
+        codec::decode_entry(&entry)
     }
 }
 
@@ -70,15 +56,11 @@ impl LogExport {
         bytes: usize,
     ) -> Result<Vec<ArchivedEntry>> {
         let records = self.log.read(first..last + 1, bytes).map_err(|e| read_error(&e))?;
-        let voided = self.database.voided();
         let in_order = records.into_iter().zip(first..).take_while(|(r, index)| r.index == *index);
         let shipped = in_order.map(|(record, index)| ArchivedEntry {
             term: record.term,
             index,
             payload: record.payload,
-            voided: voided.contains(&index),
-            digest: self.database.digest_at(index).unwrap_or(0),
-            content_hash: String::new(),
         });
         Ok(shipped.collect())
     }

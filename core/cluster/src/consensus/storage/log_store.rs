@@ -13,11 +13,9 @@ use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::env::{InjectedBug, TaskGroup, blocking};
 use quorumlite_base::error::Result;
 use quorumlite_log::{Log, LogPosition, Record};
-use quorumlite_sqlite::{Database, Position};
+use quorumlite_system::Database;
 
-use crate::consensus::apply::deferred::voided_by;
-use crate::consensus::apply::fast_path::{FastPath, FastPathAction};
-use crate::consensus::apply::queue::Work;
+use crate::consensus::apply::fast_path::FastPath;
 use crate::consensus::apply::worker::observed;
 use crate::consensus::types::{Entry, LogId, TypeConfig, Vote};
 use crate::consensus::{codec, types};
@@ -189,21 +187,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let Some(committed) = committed else { return Ok(()) };
-        // Deliver void decisions at commit time: the voided entry may be blocking the apply thread.
-        let upto = Position { term: types::term_of(&committed), index: committed.index };
-        observe(|| Observed::Committed { index: upto.index, term: upto.term });
-        let mut newly_committed = self.database.watchdog().commit(upto);
-        while !newly_committed.is_empty() {
-            let entries = self.read(newly_committed.clone(), MAX_REPLICATION_BYTES);
-            let entries = entries.inspect_err(|e| self.fail_if_damaged(e))?;
-            let Some(last) = entries.last() else { break };
-            newly_committed.start = last.log_id.index + 1;
-            for entry in &entries {
-                let id = &entry.log_id;
-                let at = Position { term: types::term_of(id), index: id.index };
-                self.database.watchdog().observe(at, voided_by(entry));
-            }
-        }
+        observe(|| Observed::Committed {
+            index: committed.index,
+            term: types::term_of(&committed),
+        });
         let bytes = codec::log_id_to_proto(&committed).encode_to_vec().into();
         self.log.save_committed(bytes)
     }
@@ -240,8 +227,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             });
         });
         let entries: Vec<Entry> = entries.collect();
-        let action =
-            self.fast_path.find(&entries, self.database.applied_index(), self.log.last_sync());
+        let delegates = self.fast_path.suits(&entries, self.database.applied_index());
         let records = entries.into_iter().map(entry_to_record).collect();
         if InjectedBug::AcknowledgeBeforeSync.is_active() {
             return self
@@ -259,17 +245,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             callback.io_completed(result);
         };
-        match action {
-            Some(FastPathAction::WriteLog) => {
-                let delegate = || self.fast_path.offer(Work::WriteLog);
-                self.log.append_delegating(records, Box::new(done), delegate)
-            }
-            Some(FastPathAction::ApplyAhead(entry)) => {
-                self.log.append(records, Box::new(done))?;
-                self.fast_path.offer(Work::ApplyAhead(entry));
-                Ok(())
-            }
-            None => self.log.append(records, Box::new(done)),
+        match delegates {
+            true => self.log.append_delegating(records, Box::new(done), || self.fast_path.offer()),
+            false => self.log.append(records, Box::new(done)),
         }
     }
 

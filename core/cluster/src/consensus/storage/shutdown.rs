@@ -1,19 +1,12 @@
-//! Closes the log and the database in bounded time.
+//! Closes the log and the databases.
 
-use std::time::Duration;
-
-use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::ErrorKind;
 use quorumlite_log::Log;
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 
 use super::state_machine::ApplyThread;
 use crate::consensus::failure::Failure;
-
-/// How long closing waits for a transaction that is being applied.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Drains the apply queue and closes all files. Raft must have stopped.
 pub(crate) async fn release(
@@ -22,7 +15,6 @@ pub(crate) async fn release(
     database: Database,
     failure: Failure,
 ) {
-    let _timer = ShutdownTimer::begin(database.clone());
     let closed = blocking::run(move || {
         if let Some(thread) = thread {
             thread.join();
@@ -39,26 +31,5 @@ pub(crate) async fn release(
     });
     if let Err(e) = closed.await {
         tracing::error!(error = %e, "closing panicked");
-    }
-}
-
-/// Aborts a long transaction during shutdown, unless it is dropped first.
-pub(crate) struct ShutdownTimer(tokio::task::JoinHandle<()>);
-
-impl ShutdownTimer {
-    pub(crate) fn begin(database: Database) -> ShutdownTimer {
-        ShutdownTimer(env::spawn(async move {
-            env::sleep(APPLY_TIMEOUT).await;
-            loop {
-                database.watchdog().abandon();
-                env::sleep(RETRY_INTERVAL).await;
-            }
-        }))
-    }
-}
-
-impl Drop for ShutdownTimer {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }

@@ -3,7 +3,7 @@
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::Database;
+use quorumlite_system::Database;
 
 use super::log_store::LogStore;
 use super::state_machine::{ApplyThread, StateMachine, TRANSACTION_ENTRIES};

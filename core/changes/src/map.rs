@@ -1,0 +1,243 @@
+//! [`TableMap`], which follows the commits of one database, and the [`Difference`] that each makes.
+
+use std::collections::BTreeSet;
+
+use quorumlite_base::changes::Change;
+use quorumlite_base::error::Result;
+use quorumlite_pages::{EmptyDatabase, Pages};
+
+use crate::btree::{File, Format, HEADER};
+use crate::diff::{Table, Versions};
+use crate::forest::Forest;
+use crate::migration::{Migration, event};
+use crate::schema::{Kind, Schema};
+use crate::{order, passes};
+
+/// About the most bytes that ordering a commit takes, apart from its largest row.
+pub const MEMORY: usize = 64 << 20;
+/// The counter in the header that schema changes and `VACUUM` increase.
+const SCHEMA_COOKIE: std::ops::Range<usize> = 40..44;
+
+/// The table that each page of a database belongs to. It takes 14 bytes a page.
+///
+/// It must see every commit. After an error, drop it and scan again.
+#[derive(Default)]
+pub struct TableMap {
+    forest: Forest,
+    schema: Schema,
+    format: Format,
+    /// Most commits change only the header of this page, and not the schema that follows it.
+    first_page: Vec<u8>,
+}
+
+/// What commits may have changed. It can name too much, but never too little.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Written {
+    /// Names in ASCII lower case, including SQLite's own tables, and tables that were created,
+    /// altered or dropped. A shadow table brings its virtual table.
+    pub tables: BTreeSet<String>,
+    /// Whether any table, index, view or trigger was created, altered or dropped.
+    pub schema: bool,
+}
+
+impl TableMap {
+    /// Reads every page of every table once.
+    ///
+    /// # Errors
+    /// `CORRUPTION_PAGES`, and those of [`Pages::read`].
+    pub fn scan(pages: &mut dyn Pages) -> Result<TableMap> {
+        let mut map = TableMap::default();
+        map.advance(pages, &BTreeSet::new())?;
+        Ok(map)
+    }
+
+    /// Whether a feed may list `name`, in any case: an ordinary or virtual table of the application.
+    pub fn has_table(&self, name: &str) -> bool {
+        let found = self.schema.find(Kind::Table, &name.to_ascii_lowercase());
+        found.is_some_and(|table| self.schema.objects[table].is_public)
+    }
+
+    /// [`advance`](Self::advance), and then [`Difference::written`].
+    pub fn update(&mut self, new: &mut dyn Pages, written: &BTreeSet<u32>) -> Result<Written> {
+        Ok(self.advance(new, written)?.written())
+    }
+
+    /// [`advance`](Self::advance), and then [`Difference::changes`].
+    pub fn changes(
+        &mut self,
+        old: &mut dyn Pages,
+        new: &mut dyn Pages,
+        written: &BTreeSet<u32>,
+        wanted: &dyn Fn(&str) -> bool,
+        emit: &mut dyn FnMut(Change) -> Result<()>,
+    ) -> Result<()> {
+        self.advance(new, written)?.changes(old, new, wanted, emit)
+    }
+
+    /// Makes the map describe `new`, which may be several commits later. It runs no SQL.
+    ///
+    /// `written` must have every page whose bytes any of these commits changed, counting pages
+    /// beyond the end as zeros, and those that one cut off and a later one added again. It may
+    /// have others.
+    ///
+    /// # Errors
+    /// `CORRUPTION_PAGES`, and those of [`Pages::read`].
+    pub fn advance(
+        &mut self,
+        new: &mut dyn Pages,
+        written: &BTreeSet<u32>,
+    ) -> Result<Difference<'_>> {
+        let shape = new.shape();
+        let mut first_page = vec![0; shape.page_size as usize];
+        new.read(1, &mut first_page)?;
+        let format = Format::of(&first_page)?;
+        let old_format = std::mem::replace(&mut self.format, format);
+        if format != old_format {
+            self.forest = Forest::default();
+        }
+        let differs = |range: std::ops::Range<usize>| {
+            self.first_page.get(range.clone()) != first_page.get(range)
+        };
+        let has_new_cookie = differs(SCHEMA_COOKIE);
+        let first = differs(HEADER..first_page.len()).then_some(1);
+        self.first_page = first_page;
+        let roots = self.forest.detach(written.range(2..).copied().chain(first), shape.page_count);
+
+        let (mut tables, mut old_schema) = (Vec::new(), None);
+        if format != old_format || roots.iter().any(|(root, _)| *root == 1) {
+            self.schema.by_root.keys().for_each(|root| self.forest.loosen(*root));
+            self.forest.walk(&mut File::new(new, format), 1, 1)?;
+            let schema = Schema::read(File::new(new, format), &self.schema)?;
+            let old = &*old_schema.insert(std::mem::replace(&mut self.schema, schema));
+            let root =
+                |table| self.schema.predecessor(table, old).map_or(0, |o| old.objects[o].root);
+            tables.extend(self.schema.by_root.values().map(|table| (*table, root(*table))));
+            let mut file = File::new(new, format);
+            for (table, old_root) in &tables {
+                self.forest.walk(&mut file, self.schema.objects[*table].root, *old_root)?;
+            }
+            tables.retain(|(table, old_root)| {
+                self.schema.objects[*table].root != *old_root || !self.forest.is_kept(*old_root)
+            });
+        } else {
+            let mut file = File::new(new, format);
+            for (root, top) in roots {
+                self.forest.refill(&mut file, top, top)?;
+                tables.extend(self.schema.by_root.get(&root).map(|table| (*table, top)));
+            }
+        }
+        self.forest.finish();
+        Ok(Difference { map: self, old_schema, old_format, tables, has_new_cookie, memory: MEMORY })
+    }
+}
+
+/// The step that a [`TableMap`] has just taken. Each feed can ask it for its own changes.
+pub struct Difference<'a> {
+    map: &'a TableMap,
+    /// `None` if no page of the schema changed.
+    old_schema: Option<Schema>,
+    old_format: Format,
+    /// The tables whose pages changed, each with its old root or 0. Without an old schema, it is
+    /// instead the top of the subtree that holds the changes, in both versions.
+    tables: Vec<(usize, u32)>,
+    has_new_cookie: bool,
+    memory: usize,
+}
+
+impl Difference<'_> {
+    /// Replaces [`MEMORY`] with another number of bytes.
+    pub fn with_memory(self, memory: usize) -> Self {
+        Difference { memory, ..self }
+    }
+
+    /// The tables that were written.
+    pub fn written(&self) -> Written {
+        let (mut written, new) = (Written::default(), &self.map.schema);
+        for (table, _) in &self.tables {
+            let table = &new.objects[*table];
+            written.tables.extend([table.key.clone(), new.objects[table.owner].key.clone()]);
+        }
+        for (schema, other) in self.old_schema.iter().flat_map(|old| [(old, new), (new, old)]) {
+            for object in &schema.objects {
+                let same = other.find(object.kind, &object.key);
+                if same.is_none_or(|same| other.objects[same].sql != object.sql) {
+                    written.schema = true;
+                    written.tables.extend((object.kind == Kind::Table).then(|| object.key.clone()));
+                }
+            }
+        }
+        written
+    }
+
+    /// Emits the net changes from `old` to `new`, in the [order](crate#order) in which they can be
+    /// replayed. `wanted` chooses tables and views by their names, spelled as in the schema.
+    ///
+    /// # Errors
+    /// `CORRUPTION_PAGES`, and those of [`Pages::read`] and `emit`. Some changes may precede them.
+    pub fn changes(
+        &self,
+        old: &mut dyn Pages,
+        new: &mut dyn Pages,
+        wanted: &dyn Fn(&str) -> bool,
+        emit: &mut dyn FnMut(Change) -> Result<()>,
+    ) -> Result<()> {
+        let (schema, mut migration) = (&self.map.schema, Migration::default());
+        for &(table, old_root) in &self.tables {
+            let owner = schema.objects[table].owner;
+            if !schema.is_wanted(owner, wanted) {
+                continue;
+            } else if owner == table {
+                migration.compared.insert(table, old_root);
+            } else {
+                migration.resets.insert(owner);
+            }
+        }
+        if let Some(old_schema) = &self.old_schema {
+            migration.plan(old_schema, schema, wanted);
+        }
+        let is_kept = &|page| self.map.forest.is_kept(page);
+        let mut versions =
+            Versions { old: (old, self.old_format), new: (new, self.map.format), is_kept };
+        let mut tables = Vec::new();
+        for (index, old_root) in migration.compared {
+            let object = &schema.objects[index];
+            let Some(layout) = object.layout() else {
+                migration.resets.insert(index);
+                continue;
+            };
+            let (unique, relations) = (schema.unique_keys(index, layout), schema.relations(index));
+            let new_root = if self.old_schema.is_some() { object.root } else { old_root };
+            let table = Table { name: &object.name, layout, unique, relations, old_root, new_root };
+            // After VACUUM, comparing by rowid would pair unrelated rows.
+            let may_be_renumbered =
+                self.has_new_cookie && layout.has_rowid && layout.alias.is_none();
+            if may_be_renumbered && versions.diff(&table, false)?.is_renumbered()? {
+                migration.resets.insert(index);
+            } else {
+                tables.push(table);
+            }
+        }
+        tables.sort_by_key(|table| table.relations.rank);
+
+        migration.before_rows.into_iter().try_for_each(&mut *emit)?;
+        match order::in_memory(&mut versions, &tables, self.memory)? {
+            Some(rows) => {
+                rows.into_iter().try_for_each(|(at, row)| emit(tables[at].change(row)))?
+            }
+            None => passes::stream(&mut versions, &tables, self.memory, emit)?,
+        }
+        let resets = migration.resets.iter().map(|table| event(&schema.objects[*table].name, None));
+        migration.after_rows.into_iter().chain(resets).try_for_each(emit)
+    }
+}
+
+/// Emits the schema and the rows of the `wanted` tables and views, as the
+/// [changes](Difference::changes) from an empty database. It scans all tables first.
+pub fn snapshot(
+    pages: &mut dyn Pages,
+    wanted: &dyn Fn(&str) -> bool,
+    emit: &mut dyn FnMut(Change) -> Result<()>,
+) -> Result<()> {
+    let mut empty = EmptyDatabase(pages.shape().page_size);
+    TableMap::default().changes(&mut empty, pages, &BTreeSet::new(), wanted, emit)
+}

@@ -1,0 +1,98 @@
+//! Appends the commands that change locks, tokens and feeds. The replicas decide their results.
+
+use std::sync::Arc;
+
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::error::{Effect, Result};
+use quorumlite_system::leases::LONGEST_NAME;
+use quorumlite_system::proto::{Command, RequestId};
+use quorumlite_system::{Action, CommandResult};
+
+use super::decider::Decider;
+use super::gates::{Entered, Subject};
+use crate::consensus::{Commit, codec, not_ready};
+use crate::proto::CommandRequest;
+use crate::routing::deadline::within;
+
+impl Decider {
+    /// Appends a command, and waits until its result may be sent.
+    ///
+    /// # Errors
+    /// The command's own, which have a log index; otherwise as [`Decider::handle`].
+    pub(crate) async fn handle_command(self: &Arc<Self>, request: CommandRequest) -> CommandResult {
+        let CommandRequest { command, timeout_ms, read_lease } = request;
+        let Some(Command { id: Some(id), action: Some(action), fence, .. }) = command else {
+            return Err(codec::malformed("a command"));
+        };
+        let consensus = &self.replica.consensus;
+        within(timeout_ms, async {
+            consensus.leadership.check_leader()?;
+            let gates = self.gates.enter(changed_by(&action, id)?.into_iter().map(|it| (it, true)));
+            let (gates, term) = (gates.await, self.current_term().await?);
+            let command =
+                Command { id: Some(id), action: Some(action), fence, ..Command::default() };
+            let (commit, result) = self.detach(self.clone().append(command, term, gates)).await?;
+            // A retry finds the stored result.
+            let paused =
+                || not_ready("the leader paused during the write").with_effect(Effect::Unknown);
+            let result = result.ok_or_else(paused)?;
+            if !InjectedBug::IgnoreReadLeases.is_active() {
+                // Only a success tells the sender the index that its own reads must include.
+                consensus
+                    .read_leases
+                    .wait(commit, if result.is_ok() { read_lease } else { 0 })
+                    .await;
+            }
+            result
+        })
+        .await
+    }
+
+    async fn append(
+        self: Arc<Self>,
+        mut command: Command,
+        term: u64,
+        _gates: Entered,
+    ) -> Result<(Commit, Option<CommandResult>)> {
+        let consensus = &self.replica.consensus;
+        match &command.action {
+            Some(Action::TakeLock(claim)) => {
+                command.age = consensus.database().leases().age(&claim.name)
+            }
+            Some(Action::CreateFeed(feed)) => match self.first_records(term, feed).await? {
+                Ok(records) => command.records = records,
+                Err(refusal) => command.action = Some(Action::Refuse((&refusal).into())),
+            },
+            _ => {}
+        }
+        command.timestamp_us = consensus.log_time_us();
+        consensus.append(term, codec::command_to_entry(&command), 0).await
+    }
+}
+
+/// What `action` may change, as far as decisions about commits depend on it.
+///
+/// # Errors
+/// `MALFORMED_MESSAGE`.
+fn changed_by(action: &Action, id: RequestId) -> Result<Vec<Subject>> {
+    Ok(match action {
+        Action::TakeLock(claim) | Action::RenewLock(claim)
+            if claim.ttl_us <= 0 || claim.name.len().max(claim.node_id.len()) > LONGEST_NAME =>
+        {
+            return Err(codec::malformed("a request for a lock"));
+        }
+        Action::TakeLock(claim) | Action::ReleaseLock(claim) => {
+            vec![Subject::Lock(claim.name.clone())]
+        }
+        Action::RenewLock(_) | Action::ResumeFeed(_) => Vec::new(),
+        Action::IssueToken(token) => vec![Subject::Token(token.name.clone())],
+        Action::RevokeToken(name) => vec![Subject::Token(name.clone())],
+        Action::CreateFeed(feed) => {
+            let definition = codec::present(feed.definition.as_ref(), "a feed")?;
+            vec![Subject::Database(definition.database.clone()), Subject::Feed(feed.name.clone())]
+        }
+        Action::DropFeed(name) => vec![Subject::Feed(name.clone())],
+        Action::Acknowledge(acknowledgement) => vec![Subject::Feed(acknowledgement.name.clone())],
+        Action::Refuse(_) => vec![Subject::Client(id.client())],
+    })
+}

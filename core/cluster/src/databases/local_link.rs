@@ -1,0 +1,89 @@
+//! [`LocalLink`]: the link of a connection in the node's own process.
+//!
+//! The connection's thread runs its session for as long as that need not wait for a timer, which spares a
+//! transaction most switches between threads. It takes no timer itself, because the runtime may be gone.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::thread;
+
+use quorumlite_base::env;
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Reply, Request};
+use quorumlite_vfs::Link;
+
+use super::Databases;
+use super::session::Session;
+
+struct LocalLink {
+    databases: Weak<Databases>,
+    /// `None` once the node has stopped.
+    session: Option<Session>,
+    reply: Option<Reply>,
+}
+
+impl Databases {
+    /// Makes the VFS of this process use this node, until it stops.
+    pub(super) fn connect_mount(self: &Arc<Self>) {
+        let databases = Arc::downgrade(self);
+        self.mount.set_local(Box::new(move || {
+            running(&databases)?;
+            let (databases, session) = (databases.clone(), Some(Session::default()));
+            Ok(Box::new(LocalLink { databases, session, reply: None }))
+        }));
+    }
+}
+
+fn running(databases: &Weak<Databases>) -> io::Result<Arc<Databases>> {
+    let databases = databases.upgrade().filter(|databases| !databases.sessions.1.is_cancelled());
+    Ok(databases.ok_or(io::ErrorKind::NotConnected)?)
+}
+
+impl Link for LocalLink {
+    /// Also waits for the reply.
+    fn send(&mut self, request: Request) -> io::Result<()> {
+        let databases = running(&self.databases)?;
+        // The node answers this request before it closes.
+        let _token = databases.sessions.0.token();
+        let mut session = self.session.take().ok_or(io::ErrorKind::NotConnected)?;
+        session.thread = Some(thread::current().id());
+        let answered = async {
+            self.reply = match &request.call {
+                Some(Call::Lock(lock)) => session.try_lock(&databases, lock),
+                _ => None,
+            };
+            match &request.call {
+                _ if self.reply.is_some() => {}
+                Some(
+                    Call::Commit(_)
+                    | Call::Unlock(_)
+                    | Call::IsLockWanted(_)
+                    | Call::AwaitPending(_),
+                ) => {
+                    self.reply = session.handle(&databases, request).await;
+                }
+                _ => {
+                    let node = databases.clone();
+                    let task = async move { (session.handle(&node, request).await, session) };
+                    (self.reply, session) = databases.replica.runtime.spawn(task).await.ok()?;
+                }
+            }
+            Some(session)
+        };
+        let answered = tokio::task::unconstrained(databases.ended.run_until_cancelled(answered));
+        self.session = env::park_until(answered, None, || false).ok().flatten().flatten();
+        Ok(())
+    }
+
+    fn receive(&mut self) -> io::Result<Reply> {
+        Ok(self.reply.take().ok_or(io::ErrorKind::UnexpectedEof)?)
+    }
+}
+
+impl Drop for LocalLink {
+    fn drop(&mut self) {
+        if let (Some(session), Ok(databases)) = (self.session.take(), running(&self.databases)) {
+            databases.end_session(session);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! [`Identified`]: a write on its way to the leader, and the encoding of such writes and their results.
+
+use std::sync::Arc;
+
+use prost::Message;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{Origin, Step};
+use quorumlite_system::proto::Receipt;
+use quorumlite_system::{CommandResult, Key, result_dropped};
+use quorumlite_transport::WireError;
+
+use crate::consensus::codec;
+use crate::proto;
+
+/// The largest write, in bytes of SQL and parameters.
+pub const MAX_COMMAND_BYTES: usize = 16 << 20;
+/// The most statements in one write.
+pub const MAX_STATEMENTS: usize = 100_000;
+/// The most writes in a group, and in one commit of the leader.
+pub const MAX_GROUP_WRITES: usize = 512;
+/// No further write joins a commit of this many bytes of SQL and parameters.
+pub const MAX_GROUP_BYTES: usize = 1 << 20;
+/// The size limit of a group's results. One write may return 16 MiB of values.
+const MAX_RESULT_BYTES: usize = 24 << 20;
+/// Error messages are truncated to this many characters, because a group may have many.
+const MAX_MESSAGE: usize = 4000;
+
+/// A write with its request ID.
+pub(crate) struct Identified {
+    pub(crate) receipt: Receipt,
+    pub(crate) statements: Arc<[Statement]>,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) is_http: bool,
+    /// The size that counts towards limits.
+    pub(crate) bytes: usize,
+}
+
+impl Identified {
+    pub(crate) fn new(
+        receipt: Receipt,
+        statements: Arc<[Statement]>,
+        steps: Vec<Step>,
+        is_http: bool,
+    ) -> Identified {
+        let bytes =
+            statements.iter().map(Statement::size).chain(steps.iter().map(Step::size)).sum();
+        Identified { receipt, statements, steps, is_http, bytes }
+    }
+
+    /// Only the member that has authenticated a device sets [`Receipt::device`].
+    pub(super) fn origin(&self) -> Origin {
+        match (&self.receipt.device, self.is_http) {
+            (Some(_), _) => Origin::Device,
+            (None, true) => Origin::Http,
+            (None, false) => Origin::Application,
+        }
+    }
+
+    pub(super) fn to_proto(&self) -> proto::Write {
+        proto::Write {
+            receipt: Some(self.receipt.clone()),
+            statements: self.statements.iter().map(codec::statement_to_proto).collect(),
+            steps: self.steps.iter().map(codec::step_to_proto).collect(),
+            is_http: self.is_http,
+        }
+    }
+
+    pub(super) fn from_proto(write: proto::Write) -> Result<Identified> {
+        let proto::Write { receipt, statements, steps, is_http } = write;
+        let is_valid = |receipt: &Receipt| {
+            receipt.id.is_some()
+                && (receipt.key.is_empty() || Key::from_bytes(&receipt.key).is_some())
+                && (steps.is_empty() || steps.len() == statements.len())
+        };
+        let receipt = codec::present(receipt.filter(is_valid), "a write")?;
+        let steps = steps.into_iter().map(codec::step_from_proto).collect::<Result<_>>()?;
+        Ok(Identified::new(receipt, codec::statements_from_proto(statements)?, steps, is_http))
+    }
+}
+
+/// Rejects a write that exceeds the size limits.
+pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
+    if bytes <= MAX_COMMAND_BYTES && statements <= MAX_STATEMENTS {
+        return Ok(());
+    }
+    let message = format!(
+        "a write is limited to {MAX_COMMAND_BYTES} bytes and {MAX_STATEMENTS} statements, but this \
+         one has {bytes} bytes and {statements} statements; split it into several"
+    );
+    Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message).with_retryable(false))
+}
+
+/// Encodes the results of a group. Those beyond the size limit become `RESULT_DROPPED`.
+pub fn group_to_proto(results: impl IntoIterator<Item = CommandResult>) -> proto::GroupResponse {
+    let mut left = MAX_RESULT_BYTES;
+    let results = results.into_iter().map(|result| result_to_proto(result, &mut left));
+    proto::GroupResponse { results: results.collect() }
+}
+
+pub fn group_from_proto(response: proto::GroupResponse) -> Result<Vec<CommandResult>> {
+    let result = |result: proto::GroupResult| match (result.done, result.error) {
+        (Some(done), None) => codec::results_from_proto(done).map(Ok),
+        (None, Some(error)) => Ok(Err(error.into())),
+        _ => Err(codec::malformed("the result of a write")),
+    };
+    response.results.into_iter().map(result).collect()
+}
+
+/// `left` is the space remaining in the response, in bytes.
+fn result_to_proto(result: CommandResult, left: &mut usize) -> proto::GroupResult {
+    let error = match result {
+        Ok(results) => {
+            let done = codec::results_to_proto(&results);
+            if let Some(rest) = left.checked_sub(done.encoded_len()) {
+                *left = rest;
+                return proto::GroupResult { done: Some(done), error: None };
+            }
+            result_dropped(results.last().map_or(0, |result| result.index))
+        }
+        Err(error) if error.message().len() > MAX_MESSAGE => {
+            let message = error.message().chars().take(MAX_MESSAGE).collect();
+            error.with_message(message)
+        }
+        Err(error) => error,
+    };
+    proto::GroupResult { done: None, error: Some(WireError::from(&error)) }
+}

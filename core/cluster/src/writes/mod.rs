@@ -1,0 +1,279 @@
+//! [`Writes`]: takes SQL and commands to the leader, and applies each exactly once.
+//!
+//! On the leader, the [`executor`] puts the writes of each database into a [`queue`], whose [`worker`]
+//! runs many in one transaction. An error with a log index is final. One without says that this attempt
+//! had no effect, which is not enough after an attempt whose outcome is unknown.
+
+mod executor;
+mod messages;
+mod queue;
+mod worker;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{Origin, Step};
+use quorumlite_system::proto::{Command, Receipt};
+use quorumlite_system::{Action, CommandResult, Key};
+
+use self::executor::Executor;
+pub(crate) use self::messages::Identified;
+pub use self::messages::{
+    MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, check_size,
+    group_from_proto, group_to_proto,
+};
+use crate::consensus::{codec, transfer_time};
+use crate::databases::Databases;
+use crate::proto::{self, Method};
+use crate::replica::Replica;
+use crate::routing::acknowledge::{Acknowledger, log_index};
+use crate::routing::deadline::{deadline, deadline_exceeded, remaining_ms};
+use crate::routing::leader::{MAX_ATTEMPT, Request, is_transient, maybe_applied, replaced};
+use crate::routing::request_id::{Caller, ExternalId, RequestId, RequestIds};
+
+/// The statements get all but a tenth of the time, or all but this, so that the caller learns of their
+/// timeout.
+const MAX_REPLY_TIME: Duration = Duration::from_millis(250);
+
+/// Statements that are applied atomically.
+pub struct Write {
+    pub statements: Arc<[Statement]>,
+    /// For an optimistic transaction, one for each statement. Otherwise empty.
+    pub steps: Vec<Step>,
+    pub key: Option<Key>,
+    /// `Device` is decided by the member that authenticates, so here it means `Application`.
+    pub origin: Origin,
+    pub caller: Caller,
+}
+
+impl From<Arc<[Statement]>> for Write {
+    fn from(statements: Arc<[Statement]>) -> Write {
+        Write {
+            statements,
+            steps: Vec::new(),
+            key: None,
+            origin: Origin::Application,
+            caller: Caller::default(),
+        }
+    }
+}
+
+pub struct Writes {
+    replica: Arc<Replica>,
+    databases: Arc<Databases>,
+    acknowledger: Arc<Acknowledger>,
+    pub(crate) executor: Arc<Executor>,
+    pub(crate) request_ids: Arc<RequestIds>,
+}
+
+impl Writes {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        databases: &Arc<Databases>,
+        acknowledger: &Arc<Acknowledger>,
+        request_ids: Arc<RequestIds>,
+    ) -> Arc<Self> {
+        let (replica, databases) = (replica.clone(), databases.clone());
+        let (executor, acknowledger) = (Executor::new(&replica, &databases), acknowledger.clone());
+        Arc::new(Writes { replica, databases, acknowledger, executor, request_ids })
+    }
+
+    /// Executes a write on `database` exactly once; with a key, also if another client has begun it. One
+    /// with a request ID and no statements is a [`Writes::resolve`].
+    ///
+    /// # Errors
+    /// The statements' own; `Busy` (`SQLITE_BUSY`) if the write lock does not become free; `Unavailable`
+    /// or `Timeout`, whose [`Effect`] says whether the write may have been applied.
+    pub async fn execute(&self, database: &str, write: Write, deadline: Instant) -> CommandResult {
+        if let Some(id) = write.caller.id.filter(|_| write.statements.is_empty()) {
+            return boxed(self.resolve(id, deadline)).await;
+        }
+        let (has_key, is_resent) = (write.key.is_some(), write.caller.is_resent());
+        let (_id, write) = self.identify(write)?;
+        let result = self.send(database, Arc::new([write]), is_resent, deadline).await.pop();
+        result.unwrap_or_else(|| Err(Error::closed())).map_err(|error| match error.effect() {
+            Effect::Unknown if has_key => error.with_advice(
+                "retry with the same idempotency key, which returns the outcome and never writes twice",
+            ),
+            _ => error,
+        })
+    }
+
+    /// Executes independent writes in their order, and returns a result for each. There may be up to
+    /// [`MAX_GROUP_WRITES`], which together must stay within [`MAX_COMMAND_BYTES`].
+    pub async fn execute_group(
+        &self,
+        database: &str,
+        writes: Vec<Write>,
+        deadline: Instant,
+    ) -> Vec<CommandResult> {
+        let is_resent = writes.iter().any(|write| write.caller.is_resent());
+        let (mut ids, mut accepted) = (Vec::new(), Vec::new());
+        for write in writes {
+            ids.push(self.identify(write).map(|(id, write)| (id, accepted.push(write))));
+        }
+        let mut results =
+            self.send(database, accepted.into(), is_resent, deadline).await.into_iter();
+        let mut next = || results.next().unwrap_or_else(|| Err(Error::closed()));
+        ids.into_iter().map(|id| id.and_then(|_| next())).collect()
+    }
+
+    /// Changes a lock, token or feed exactly once. The only result has the log index.
+    ///
+    /// # Errors
+    /// The action's own; otherwise as [`Writes::execute`].
+    pub async fn command(
+        &self,
+        action: Action,
+        caller: Caller,
+        deadline: Instant,
+    ) -> CommandResult {
+        self.replica.check_not_claimed()?;
+        let (id, fence) = (self.request_ids.begin_with(caller.id), caller.fence);
+        let command =
+            Command { id: Some(id.to_proto()), action: Some(action), fence, ..Command::default() };
+        let request = || proto::CommandRequest {
+            command: Some(command.clone()),
+            timeout_ms: remaining_ms(deadline),
+            read_lease: self.acknowledger.read_lease.id(),
+        };
+        let remote = Request::new(Method::Command, codec::encode(&request()));
+        let local = || boxed(self.databases.decider.handle_command(request()));
+        let decode =
+            |body| codec::results_from_proto(codec::decode(body, "the result of a write")?);
+        let router = &self.acknowledger.router;
+        let result = router.on_leader(caller.is_resent(), deadline, remote, local, decode).await;
+        self.replica.read_lease().require(log_index(&result));
+        result
+    }
+
+    /// Returns the outcome of the write or transaction `id`. If it has none, it will never commit.
+    ///
+    /// # Errors
+    /// Its own; `Conflict` (`NOT_APPLIED`) if it had no outcome; otherwise as [`Writes::execute`].
+    pub async fn resolve(&self, id: ExternalId, deadline: Instant) -> CommandResult {
+        let caller = Caller { id: Some(ExternalId { resent: true, ..id }), fence: None };
+        self.command(not_applied(), caller, deadline).await
+    }
+
+    /// Waits until every read at `acknowledged`, on any node, includes the committed entry `index`.
+    pub async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
+        self.acknowledger.acknowledge(index, deadline).await
+    }
+
+    fn identify(&self, write: Write) -> Result<(RequestId, Identified)> {
+        let Write { statements, steps, key, origin, caller: Caller { id, fence } } = write;
+        let (id, key) =
+            (self.request_ids.begin_with(id), key.map(Key::to_bytes).unwrap_or_default());
+        let receipt = Receipt { id: Some(id.to_proto()), key, fence, ..Receipt::default() };
+        let write = Identified::new(receipt, statements, steps, matches!(origin, Origin::Http));
+        check_size(write.bytes, write.statements.len()).map(|()| (id, write))
+    }
+
+    /// Returns one result for each of `writes`. `unknown`: they may already be in the log.
+    pub(crate) async fn send(
+        &self,
+        database: &str,
+        writes: Arc<[Identified]>,
+        mut unknown: bool,
+        deadline: Instant,
+    ) -> Vec<CommandResult> {
+        let attempts = self.attempt(database, &writes, &mut unknown, deadline).await;
+        let mut results = match attempts {
+            Ok(results) if results.len() == writes.len() => results,
+            Ok(_) => vec![Err(codec::malformed("the results of writes")); writes.len()],
+            Err(error) => return vec![Err(error); writes.len()],
+        };
+        self.replica.read_lease().require(results.iter().map(log_index).max().unwrap_or(0));
+        for error in results.iter_mut().filter_map(|result| result.as_mut().err()) {
+            if unknown && error.index().is_none() {
+                *error = maybe_applied(error.message());
+            }
+        }
+        results
+    }
+
+    async fn attempt(
+        &self,
+        database: &str,
+        writes: &Arc<[Identified]>,
+        unknown: &mut bool,
+        deadline: Instant,
+    ) -> Result<Vec<CommandResult>> {
+        self.replica.check_not_claimed()?;
+        let run_until =
+            deadline - (deadline.saturating_duration_since(env::now()) / 10).min(MAX_REPLY_TIME);
+        // On the leader, the writes need not be encoded.
+        if self.replica.consensus.leadership.is_leader() {
+            let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
+            let executed = pin!(self.executor.execute(database, writes.clone(), run_until));
+            match router.unless_replaced(me, Method::Execute, deadline, executed).await {
+                Some(Ok(Ok(results))) => return Ok(results),
+                Some(Ok(Err(error))) if error.effect() == Effect::Unknown => *unknown = true,
+                Some(Ok(Err(error))) if !*unknown && !is_transient(&error) => return Err(error),
+                Some(Ok(Err(_))) => {}
+                Some(Err(_)) => return Err(maybe_applied("the write was not committed in time")),
+                None => *unknown = true,
+            }
+        }
+        boxed(self.forward(database, writes, unknown, (run_until, deadline))).await
+    }
+
+    async fn forward(
+        &self,
+        database: &str,
+        writes: &Arc<[Identified]>,
+        unknown: &mut bool,
+        (run_until, deadline): (Instant, Instant),
+    ) -> Result<Vec<CommandResult>> {
+        let (all, name) = (writes.iter().map(Identified::to_proto).collect(), database.to_owned());
+        let mut request =
+            proto::ExecuteRequest { writes: all, database: name, ..Default::default() };
+        // The data travels twice: to the leader, then to the followers.
+        let timeout =
+            MAX_ATTEMPT + transfer_time(2 * writes.iter().map(|it| it.bytes).sum::<usize>());
+        let local = || self.executor.execute(database, writes.clone(), run_until);
+        let decode = |body| group_from_proto(codec::decode(body, "the results of writes")?);
+        // Each round tells the leader again how much time is left.
+        loop {
+            let end = deadline.min(env::now() + timeout);
+            (request.timeout_ms, request.run_ms) = (remaining_ms(end), remaining_ms(run_until));
+            let remote =
+                Request { timeout, ..Request::new(Method::Execute, codec::encode(&request)) };
+            match self.acknowledger.router.track_attempts(unknown, end, remote, local, decode).await
+            {
+                Err(_) if (end..deadline).contains(&env::now()) => {}
+                answered => return answered,
+            }
+        }
+    }
+
+    /// Executes the writes of another node.
+    pub(crate) async fn handle_execute(&self, body: Bytes) -> Result<Bytes> {
+        let proto::ExecuteRequest { writes, database, timeout_ms, run_ms } =
+            codec::decode(body, "writes")?;
+        if writes.len() > MAX_GROUP_WRITES {
+            return Err(codec::malformed("writes"));
+        }
+        let writes = writes.into_iter().map(Identified::from_proto).collect::<Result<_>>()?;
+        let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
+        let executed = pin!(self.executor.execute(&database, writes, deadline(run_ms)));
+        let executed =
+            router.unless_replaced(me, Method::Execute, deadline(timeout_ms), executed).await;
+        let results = executed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;
+        Ok(codec::encode(&group_to_proto(results)))
+    }
+}
+
+/// The action of [`Writes::resolve`].
+pub(crate) fn not_applied() -> Action {
+    let message =
+        "the write was not applied before its connection was lost, and never will be: run it again";
+    Action::Refuse((&Error::new(ErrorKind::Conflict, "NOT_APPLIED", message)).into())
+}

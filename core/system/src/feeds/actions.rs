@@ -1,0 +1,105 @@
+//! The commands that change feeds, and their errors.
+
+use prost::Message;
+use quorumlite_base::changes::FeedOptions;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::{Error, Result};
+
+use crate::proto::command::Action;
+use crate::proto::{Acknowledgement, CreateFeed, FeedDefinition, ResumeFeed};
+
+const DEFAULT_MAX_BYTES: u64 = 1 << 30;
+const MAX_NAME_BYTES: usize = 128;
+const MAX_DEFINITION_BYTES: usize = 1 << 20;
+
+/// The named lock that the active consumer of the feed `name` holds.
+pub fn lock_name(name: &str) -> String {
+    format!("quorumlite:feed:{name}")
+}
+
+/// Creates a feed of `database`, whose webhook is sent by the cluster `cluster_id`. Names are unique
+/// among all databases.
+///
+/// # Errors
+/// `CONFIG_FEED` for an invalid name, table list or size.
+pub fn create(
+    name: &str,
+    database: &str,
+    options: &FeedOptions,
+    cluster_id: &str,
+) -> Result<Action> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+    if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        return Err(invalid(format!(
+            "a feed name must have 1 to {MAX_NAME_BYTES} ASCII letters, digits, '_', '-' or '.'"
+        )));
+    }
+    if options.tables.as_ref().is_some_and(Vec::is_empty) {
+        return Err(invalid("the list of tables is empty: omit it to include all tables"));
+    }
+    if options.max_bytes == Some(0) {
+        return Err(invalid("max_bytes must be positive"));
+    }
+    let mut tables = options.tables.clone().unwrap_or_default();
+    tables.sort_by_key(|table| table.to_ascii_lowercase());
+    tables.dedup_by(|a, b| a.eq_ignore_ascii_case(b));
+    let webhook = options.webhook.as_ref();
+    let definition = FeedDefinition {
+        database: database.to_owned(),
+        tables,
+        snapshot: options.snapshot,
+        max_bytes: options.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
+        url: webhook.map(|webhook| webhook.url.clone()),
+        credential: webhook.and_then(|webhook| webhook.credential.clone()),
+        format: webhook.map_or("", |webhook| webhook.format.as_str()).to_owned(),
+    };
+    if definition.encoded_len() > MAX_DEFINITION_BYTES {
+        return Err(invalid("the definition of the feed is larger than 1 MiB: list fewer tables"));
+    }
+    let (name, cluster_id) = (name.to_owned(), cluster_id.to_owned());
+    Ok(Action::CreateFeed(CreateFeed { name, definition: Some(definition), cluster_id }))
+}
+
+/// Drops a feed and its records.
+pub fn drop(name: &str) -> Action {
+    Action::DropFeed(name.to_owned())
+}
+
+/// Lets the cluster `cluster_id` send the feed's webhook.
+pub fn resume(name: &str, cluster_id: &str) -> Action {
+    Action::ResumeFeed(ResumeFeed { name: name.to_owned(), cluster_id: cluster_id.to_owned() })
+}
+
+/// Deletes the records up to `position`, and does nothing if they are already acknowledged. `token` is
+/// that of the consumer's lock; a webhook has none. Even a repeated acknowledgement can advance a
+/// webhook's `FeedState::sealed`.
+pub fn acknowledge(name: &str, position: u64, token: Option<u64>) -> Action {
+    Action::Acknowledge(Acknowledgement { name: name.to_owned(), position, token })
+}
+
+/// The error for a feed that does not exist.
+pub fn unknown(name: &str) -> Error {
+    let message = format!("there is no feed {name:?}: create it with create_feed()");
+    Error::config("CONFIG_FEED_UNKNOWN", message)
+}
+
+/// The error for a feed that has a gap.
+pub fn lost(name: &str) -> Error {
+    let message = format!(
+        "the feed {name:?} is lost because its unacknowledged changes exceeded max_bytes, or those \
+         of a commit could not be read. To start again, call drop_feed(), and then create_feed() \
+         with a snapshot"
+    );
+    Error::config("CONFIG_FEED_LOST", message)
+}
+
+/// The error for wrong options or positions.
+pub fn invalid(message: impl Into<String>) -> Error {
+    Error::config("CONFIG_FEED", message)
+}
+
+/// The error for an acknowledgement that must not take effect.
+pub fn conflict(name: &str, position: u64, reason: &str) -> Error {
+    let message = format!("cannot acknowledge position {position} of the feed {name:?}: {reason}");
+    Error::new(ErrorKind::Conflict, "CONFLICT_FEED", message).with_retryable(false)
+}

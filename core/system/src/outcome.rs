@@ -1,0 +1,132 @@
+//! Converts the result of a request to the [`Outcome`] that its retries get, and back.
+
+use prost::Message;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Rows};
+use quorumlite_base::value::Value;
+
+use crate::proto::stored_value::Kind;
+use crate::proto::{Outcome, Receipt, StatementResult, StoredError, StoredValue};
+
+/// The most bytes of rows in an outcome, including the names of their columns.
+const MAX_ROW_BYTES: usize = 4096;
+const MAX_MESSAGE_BYTES: usize = 4096;
+
+/// One result for each statement, or the reason why nothing was applied.
+pub type CommandResult = Result<Vec<ExecuteResult>>;
+
+impl Receipt {
+    /// Sets the outcome. Results that need more than `max_bytes` are dropped.
+    pub fn set_result(&mut self, result: &CommandResult, max_bytes: usize) {
+        (self.outcome, self.is_error) = (encode(result, max_bytes), result.is_err());
+    }
+}
+
+pub(crate) fn encode(result: &CommandResult, max_bytes: usize) -> Vec<u8> {
+    let mut outcome = Outcome::default();
+    match result {
+        Ok(results) if row_bytes(results) > MAX_ROW_BYTES => outcome.is_dropped = true,
+        Ok(results) => outcome.results = results.iter().map(StatementResult::new).collect(),
+        Err(error) => outcome.error = Some(error.into()),
+    }
+    match outcome.encode_to_vec() {
+        encoded if encoded.len() > max_bytes => shrink(&encoded),
+        encoded => encoded,
+    }
+}
+
+/// Keeps only whether the request has succeeded, and the code of its error.
+pub(crate) fn shrink(outcome: &[u8]) -> Vec<u8> {
+    let message = "the write has failed, and the details are no longer stored".to_owned();
+    let error = Outcome::decode(outcome).ok().and_then(|outcome| outcome.error);
+    let error = error.map(|error| StoredError { message, ..error });
+    Outcome { results: Vec::new(), is_dropped: error.is_none(), error }.encode_to_vec()
+}
+
+/// The result of the request at the log index `index`.
+pub(crate) fn decode(outcome: &[u8], index: u64) -> CommandResult {
+    match Outcome::decode(outcome) {
+        Ok(Outcome { error: Some(error), .. }) => Err(Error::from(error).with_index(index)),
+        Ok(Outcome { is_dropped: true, .. }) | Err(_) => Err(result_dropped(index)),
+        Ok(Outcome { results, .. }) if results.is_empty() => Ok(done(index, Rows::default())),
+        Ok(Outcome { results, .. }) => Ok(results.into_iter().map(|it| it.at(index)).collect()),
+    }
+}
+
+/// The results of a request without statements.
+pub(crate) fn done(index: u64, rows: Rows) -> Vec<ExecuteResult> {
+    vec![ExecuteResult { index, rows, ..ExecuteResult::default() }]
+}
+
+/// The error for a write that was applied at `index` but whose results were dropped.
+pub fn result_dropped(index: u64) -> Error {
+    let message = format!(
+        "the write was applied at index {index}, but its result was too large to keep: query the rows"
+    );
+    Error::new(ErrorKind::Timeout, "RESULT_DROPPED", message).with_index(index)
+}
+
+fn row_bytes(results: &[ExecuteResult]) -> usize {
+    let names = results.iter().flat_map(|it| it.rows.columns().iter()).map(String::len);
+    let values = results.iter().flat_map(|it| it.rows.values()).flatten().map(Value::size);
+    names.sum::<usize>() + values.sum::<usize>()
+}
+
+impl StatementResult {
+    fn new(result: &ExecuteResult) -> StatementResult {
+        let stored = |value: &Value| StoredValue {
+            kind: match value {
+                Value::Null => None,
+                Value::Integer(it) => Some(Kind::Integer(*it)),
+                Value::Real(it) => Some(Kind::Real(*it)),
+                Value::Text(it) => Some(Kind::Text(it.clone())),
+                Value::Blob(it) => Some(Kind::Blob(it.clone())),
+            },
+        };
+        StatementResult {
+            rows_affected: result.rows_affected,
+            last_insert_rowid: result.last_insert_rowid,
+            indirect_changes: result.indirect_changes,
+            columns: result.rows.columns().to_vec(),
+            values: result.rows.values().iter().flatten().map(stored).collect(),
+        }
+    }
+
+    fn at(self, index: u64) -> ExecuteResult {
+        let value = |stored: &StoredValue| match stored.kind.clone() {
+            None => Value::Null,
+            Some(Kind::Integer(it)) => Value::Integer(it),
+            Some(Kind::Real(it)) => Value::Real(it),
+            Some(Kind::Text(it)) => Value::Text(it),
+            Some(Kind::Blob(it)) => Value::Blob(it),
+        };
+        let StatementResult { rows_affected, last_insert_rowid, indirect_changes, columns, values } =
+            self;
+        let rows = values.chunks(columns.len().max(1)).map(|row| row.iter().map(value).collect());
+        let rows = Rows::new(columns, rows.collect());
+        ExecuteResult { rows_affected, indirect_changes, last_insert_rowid, index, rows }
+    }
+}
+
+impl From<&Error> for StoredError {
+    fn from(error: &Error) -> StoredError {
+        let text = error.message();
+        let end = (0..=text.len().min(MAX_MESSAGE_BYTES)).rfind(|at| text.is_char_boundary(*at));
+        StoredError {
+            kind: error.kind().as_str().to_owned(),
+            code: error.code().to_owned(),
+            message: text[..end.unwrap_or(0)].to_owned(),
+            sqlite_code: error.sqlite_code(),
+            is_retryable: error.retryable(),
+        }
+    }
+}
+
+impl From<StoredError> for Error {
+    fn from(stored: StoredError) -> Error {
+        let kind = ErrorKind::from_name(&stored.kind).unwrap_or(ErrorKind::Sql);
+        let error = Error::new(kind, stored.code, stored.message);
+        let error = error.with_retryable(stored.is_retryable);
+        stored.sqlite_code.into_iter().fold(error, Error::with_sqlite_code)
+    }
+}

@@ -1,0 +1,76 @@
+//! The hashes and the rights of device tokens.
+
+use std::collections::BTreeMap;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::token::{Rights, TokenInfo};
+
+use super::outboxes;
+use crate::proto::IssueToken;
+pub use crate::proto::StoredToken;
+use crate::storage::rows::{Rows, Table};
+
+/// All tokens, by name.
+pub type StoredTokens = BTreeMap<String, StoredToken>;
+
+impl StoredToken {
+    pub fn rights(&self) -> Rights {
+        if self.may_write { Rights::Write } else { Rights::Read }
+    }
+
+    pub fn info(&self, name: &str) -> TokenInfo {
+        let ms = |us: i64| (us / 1000).max(0).cast_unsigned();
+        TokenInfo {
+            name: name.to_owned(),
+            rights: self.rights(),
+            issued_at_ms: ms(self.issued_us),
+            expires_at_ms: self.expires_us.map(ms),
+        }
+    }
+}
+
+/// Returns `stored` if it has this hash and is valid at `now_us`. Hashes are public, so the comparison
+/// need not take constant time.
+///
+/// # Errors
+/// `FORBIDDEN_TOKEN`.
+pub fn valid<'a>(
+    stored: Option<&'a StoredToken>,
+    key_hash: &[u8],
+    now_us: i64,
+) -> Result<&'a StoredToken> {
+    let problem = match stored.filter(|token| token.key_hash == key_hash) {
+        None => "was revoked or replaced",
+        Some(token) if token.expires_us.is_some_and(|end| end <= now_us) => "has expired",
+        Some(token) => return Ok(token),
+    };
+    let message = format!("the token {problem}: open the device with a new one from issue_token()");
+    Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TOKEN", message))
+}
+
+/// Stores a token at the log `index` and time, and returns the ID of its device.
+pub(crate) fn issue(
+    rows: &Rows,
+    all: &mut StoredTokens,
+    IssueToken { name, key_hash, may_write, lifetime_us }: IssueToken,
+    (index, issued_us): (u64, i64),
+) -> u64 {
+    let device_id = all.get(&name).map_or(index, |earlier| earlier.device_id);
+    let expires_us = lifetime_us.map(|us| issued_us.saturating_add(us));
+    let token = StoredToken { device_id, key_hash, may_write, issued_us, expires_us };
+    rows.put(Table::Tokens.named(&name), &token);
+    all.insert(name, token);
+    device_id
+}
+
+/// # Errors
+/// `CONFIG_TOKEN_UNKNOWN`.
+pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<()> {
+    let token = all.remove(name).ok_or_else(|| {
+        let message = format!("there is no token {name:?}: tokens() lists them");
+        Error::config("CONFIG_TOKEN_UNKNOWN", message)
+    })?;
+    rows.delete(Table::Tokens.named(name));
+    outboxes::forget(rows, token.device_id);
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! The errors of the system database's file. None of them may become the result of a request.
+
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::host::disk::{self, Cause};
+use rusqlite::ffi;
+
+/// Whether the same call may succeed once the disk has more space.
+pub fn is_disk_full(error: &Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|it| it.downcast_ref::<io::Error>());
+    error.code() == "SQLITE_FULL" || cause.is_some_and(|it| Cause::of(it) == Cause::Full)
+}
+
+pub(crate) fn damaged(reason: impl Display) -> Error {
+    let message = format!(
+        "the system database in this node's directory is damaged: {reason}. A member of a cluster \
+         repairs it from the others; otherwise restore a backup"
+    );
+    Error::new(ErrorKind::Corruption, "CORRUPTION_DATABASE", message)
+}
+
+pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
+    // Any other error of rusqlite is about the type of a value.
+    let code = error.sqlite_error().map_or(ffi::SQLITE_CORRUPT, |it| it.extended_code.get());
+    let failed = |code, advice: &str| {
+        let message = format!("the system database cannot be used: {error}; {advice}");
+        Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
+    };
+    match code & 0xff {
+        _ if code == ffi::SQLITE_IOERR_DATA => damaged("a page fails its checksum"),
+        ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB | ffi::SQLITE_ERROR => damaged(&error),
+        ffi::SQLITE_FULL => failed("SQLITE_FULL", Cause::Full.advice()),
+        ffi::SQLITE_BUSY => {
+            let message = "another program has the system database of this node open: close it";
+            Error::config("CONFIG_DATABASE_IN_USE", message)
+        }
+        _ => failed("DISK_ERROR", Cause::Other.advice()),
+    }
+    .with_sqlite_code(code)
+}
+
+pub(crate) fn disk_error(verb: &str, path: &Path, error: io::Error) -> Error {
+    let (text, cause) = (format!("cannot {verb} {}: {error}", path.display()), Cause::of(&error));
+    let advised = format!("{text}; {}", cause.advice());
+    match cause {
+        Cause::TooManyFiles => disk::too_many_files(text),
+        Cause::Permission | Cause::NoDirectory => Error::config("DATA_DIRECTORY", advised),
+        _ => Error::new(ErrorKind::Unavailable, "DISK_ERROR", advised).with_retryable(false),
+    }
+    .with_source(error)
+}

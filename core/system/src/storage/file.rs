@@ -1,0 +1,203 @@
+//! [`File`]: the one connection to the SQLite file that has the rows. It uses a rollback journal, so
+//! the file is complete and durable after each transaction.
+
+use std::collections::BTreeMap;
+use std::ffi::c_int;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::files;
+use quorumlite_base::host::folder::{TrackedPath, as_replaced};
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
+use rusqlite::{Connection, OpenFlags, OptionalExtension, ffi};
+
+use super::checksums::{self, PAGE, RESERVED};
+use super::errors::{damaged, disk_error, from_sqlite};
+
+/// The folder of the file within a node's directory.
+const FOLDER: &str = "state";
+/// Not named `.db`, to discourage opening it with other tools.
+const NAME: &str = "quorumlite.system";
+/// SQLite's `MAX_PATHNAME`, less what it adds for the name of the journal.
+const MAX_PATH_BYTES: usize = 512 - 8;
+
+/// The first byte of the rows that name a range of garbage. The rest is its start, and the value its end.
+pub(super) const GARBAGE: u8 = b'~';
+/// One transaction deletes about this many bytes of garbage, since its journal needs as many.
+const SWEEP_BYTES: i64 = 2 << 20;
+
+/// New values by key. `None` deletes a row.
+pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Bytes>>;
+
+pub(crate) struct File {
+    conn: Connection,
+    tracked: TrackedPath,
+}
+
+/// The path of the file in the data directory `dir`.
+pub(crate) fn path_in(dir: &Path) -> PathBuf {
+    dir.join(FOLDER).join(NAME)
+}
+
+/// Creates the folder of the file in the data directory `dir`, and returns the file's path.
+pub(crate) fn prepare_path(dir: &Path) -> Result<PathBuf> {
+    let folder = dir.join(FOLDER);
+    if !folder.is_dir() {
+        let created = files::create_dir_all(&folder).and_then(|()| files::sync_dir(dir));
+        created.map_err(|e| disk_error("create", &folder, e))?;
+    }
+    Ok(path_in(dir))
+}
+
+/// Makes the durable file `new` take the place of the closed one at `path`.
+pub(crate) fn replace(path: &Path, new: &Path) -> Result<()> {
+    let mut journal = path.as_os_str().to_owned();
+    journal.push("-journal");
+    let sync = || files::sync_dir(path.parent().unwrap_or(path));
+    // SQLite would apply the old journal to the new file.
+    let removed = files::remove_if_exists(journal.as_ref()).and_then(|()| sync());
+    let renamed = removed.and_then(|()| files::rename(new, path)).and_then(|()| sync());
+    renamed.map_err(|e| disk_error("replace", path, e))
+}
+
+impl File {
+    /// Opens or creates the file, and rolls back a transaction that a crash has interrupted.
+    pub(crate) fn open(path: &Path) -> Result<File> {
+        // SQLite parses a name that starts with `file:` as a URI.
+        let path = &std::path::absolute(path).map_err(|e| disk_error("find", path, e))?;
+        if path.as_os_str().len() > MAX_PATH_BYTES {
+            let message = format!(
+                "{} is longer than the {MAX_PATH_BYTES} bytes that SQLite can use: choose a data \
+                 directory with a shorter path",
+                path.display()
+            );
+            return Err(Error::config("CONFIG_DIRECTORY", message));
+        }
+        if !path.exists() {
+            // SQLite would make it readable for all users.
+            let folder = path.parent().unwrap_or(path);
+            let created = files::create(path).and_then(|_| files::sync_dir(folder));
+            created.map_err(|e| disk_error("create", path, e))?;
+        }
+        let tracked = TrackedPath::of(path).map_err(|e| disk_error("find", path, e))?;
+        Ok(File { conn: connect(path).map_err(from_sqlite)?, tracked })
+    }
+
+    /// # Errors
+    /// `STORAGE_REPLACED` if the file was removed, moved or replaced.
+    pub(crate) fn check_path(&self) -> Result<()> {
+        self.tracked.check().map_err(|error| {
+            as_replaced(&error).unwrap_or_else(|| disk_error("find", self.tracked.path(), error))
+        })
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let get = || {
+            let mut select =
+                self.conn.prepare_cached("SELECT value FROM entries WHERE key = ?1")?;
+            select.query_row([key], |row| row.get::<_, Vec<u8>>(0)).optional()
+        };
+        Ok(get().map_err(from_sqlite)?.map(Bytes::from))
+    }
+
+    /// The rows whose keys begin with `table`, without that byte.
+    pub(crate) fn list(&self, table: u8) -> Result<Vec<(Vec<u8>, Bytes)>> {
+        let list = || {
+            let sql = "SELECT key, value FROM entries WHERE key >= ?1 AND key < ?2 ORDER BY key";
+            let mut select = self.conn.prepare_cached(sql)?;
+            let rows = select.query_map([[table], [table + 1]], |row| {
+                let (key, value): (Vec<u8>, Vec<u8>) = (row.get(0)?, row.get(1)?);
+                Ok((key.into_iter().skip(1).collect(), value.into()))
+            });
+            rows?.collect::<rusqlite::Result<_>>()
+        };
+        list().map_err(from_sqlite)
+    }
+
+    /// Stores `changes` atomically and durably, and deletes some garbage. Returns whether more is left.
+    pub(crate) fn write(&mut self, changes: &Changes) -> Result<bool> {
+        self.check_path()?;
+        let mut write = || {
+            let transaction = self.conn.transaction()?;
+            let sql = "INSERT INTO entries VALUES (?1, ?2) ON CONFLICT DO UPDATE SET value = ?2";
+            let mut put = transaction.prepare_cached(sql)?;
+            let mut delete = transaction.prepare_cached("DELETE FROM entries WHERE key = ?1")?;
+            for (key, value) in changes {
+                match value {
+                    Some(value) => put.execute([&key[..], value])?,
+                    None => delete.execute([key])?,
+                };
+            }
+            drop((put, delete));
+            let has_garbage = sweep(&transaction)?;
+            transaction.commit().map(|()| has_garbage)
+        };
+        let has_garbage = write().map_err(from_sqlite)?;
+        // SQLite keeps writing to a file that was deleted.
+        self.check_path().map(|()| has_garbage)
+    }
+
+    /// Checks the structure of the whole file.
+    pub(crate) fn check_structure(&self) -> Result<()> {
+        let found = self.conn.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0));
+        match found.map_err(from_sqlite)? {
+            found if found == "ok" => Ok(()),
+            found => Err(damaged(found)),
+        }
+    }
+}
+
+fn connect(path: &Path) -> rusqlite::Result<Connection> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let conn = Connection::open_with_flags_and_vfs(path, flags, checksums::vfs_name())?;
+    let mut reserved = RESERVED as c_int;
+    // SAFETY: the connection is open, and this operation takes a pointer to an `int`.
+    unsafe {
+        let (operation, argument) = (ffi::SQLITE_FCNTL_RESERVE_BYTES, (&raw mut reserved).cast());
+        ffi::sqlite3_file_control(conn.handle(), c"main".as_ptr(), operation, argument);
+    }
+    let synchronous = if TemporaryFolder::contains(path) { "OFF" } else { "FULL" };
+    // With `secure_delete`, SQLite writes every page of the file, so each has a checksum.
+    conn.execute_batch(&format!(
+        "PRAGMA page_size = {PAGE}; PRAGMA locking_mode = EXCLUSIVE; PRAGMA secure_delete = ON;
+         PRAGMA temp_store = MEMORY; PRAGMA synchronous = {synchronous};
+         PRAGMA journal_mode = TRUNCATE"
+    ))?;
+    if !conn.prepare("SELECT 1 FROM sqlite_schema")?.exists([])? {
+        conn.execute_batch(
+            "PRAGMA auto_vacuum = FULL;
+             CREATE TABLE entries(key BLOB NOT NULL UNIQUE, value BLOB NOT NULL)",
+        )?;
+    }
+    Ok(conn)
+}
+
+/// Deletes up to [`SWEEP_BYTES`] of garbage, and returns whether more is left.
+fn sweep(conn: &Connection) -> rusqlite::Result<bool> {
+    let sql = "SELECT key, value FROM entries WHERE key >= ?1 ORDER BY key LIMIT 1";
+    let mut next_range = conn.prepare_cached(sql)?;
+    let sql = "SELECT key, length(value) FROM entries WHERE key >= ?1 AND key < ?2 LIMIT 1";
+    let mut next_row = conn.prepare_cached(sql)?;
+    let mut delete = conn.prepare_cached("DELETE FROM entries WHERE key = ?1")?;
+    let mut left = SWEEP_BYTES;
+    while let Some((range, end)) = next_range
+        .query_row([[GARBAGE]], |row| Ok((row.get::<_, Vec<u8>>(0)?, row.get::<_, Vec<u8>>(1)?)))
+        .optional()?
+    {
+        while let Some((key, bytes)) = next_row
+            .query_row([&range[1..], &end], |row| {
+                Ok((row.get::<_, Vec<u8>>(0)?, row.get::<_, i64>(1)?))
+            })
+            .optional()?
+        {
+            if left < 0 {
+                return Ok(true);
+            }
+            left -= bytes + 2 * key.len() as i64;
+            delete.execute([key])?;
+        }
+        delete.execute([range])?;
+    }
+    Ok(false)
+}

@@ -1,0 +1,171 @@
+//! [`Entry`]: a committed log entry, and its effect on the system database.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use prost::Message;
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Rows;
+use quorumlite_pages::proto::State;
+
+use super::Writer;
+use crate::outcome::{self, CommandResult};
+use crate::proto::command::Action;
+use crate::proto::{Command, Commits, Receipts};
+use crate::state::applied::Position;
+use crate::state::keys::Key;
+use crate::state::leases::ClaimResult;
+use crate::state::{catalog, tokens};
+
+#[derive(Debug, Clone)]
+pub struct Entry {
+    pub position: Position,
+    pub kind: EntryKind,
+}
+
+#[derive(Debug, Clone)]
+pub enum EntryKind {
+    /// A new leader's first entry, or a barrier.
+    Blank,
+    /// A membership, opaque here.
+    Membership(Bytes),
+    Commits(Commits),
+    Command(Box<Command>),
+    /// Sets the log time, even backwards.
+    ResetClock(i64),
+    /// Raises the feature version for later entries.
+    FeatureVersion(u32),
+}
+
+impl Writer {
+    pub(super) fn apply_entry(&mut self, entry: Entry) -> Result<Option<CommandResult>> {
+        let (Entry { position, kind }, mut result) = (entry, None);
+        if self.applied.position.is_some_and(|last| position.index <= last.index) {
+            let (index, last) = (position.index, self.applied.index());
+            return Err(fault("APPLY_OUT_OF_ORDER", format!("entry {index} came after {last}")));
+        }
+        match kind {
+            EntryKind::Blank => {}
+            EntryKind::Membership(bytes) => self.applied.membership = Some((Some(position), bytes)),
+            EntryKind::Commits(commits) => {
+                let at = self.advance_clock(position, commits.timestamp_us)?;
+                self.apply_commits(commits, at)?;
+            }
+            EntryKind::Command(command) => {
+                let at = self.advance_clock(position, command.timestamp_us)?;
+                let decided = self.apply_command(*command, at)?;
+                // The cause of an error is visible once this entry is applied.
+                result =
+                    Some(decided.map_err(|e| e.index().map_or(e.clone().with_index(at.0), |_| e)));
+            }
+            EntryKind::ResetClock(time) => self.applied.timestamp_us = time,
+            EntryKind::FeatureVersion(raised) => {
+                // Two successive leaders may both have raised it.
+                self.feature_versions.check(raised.max(self.applied.feature_version()))?;
+                self.applied.raise(position.index, raised);
+            }
+        }
+        self.applied.position = Some(position);
+        Ok(result)
+    }
+
+    /// Returns the index and the log time of a write.
+    fn advance_clock(&mut self, position: Position, timestamp_us: i64) -> Result<(u64, i64)> {
+        self.feature_versions.check(self.applied.feature_version())?;
+        if timestamp_us > self.applied.timestamp_us {
+            self.applied.timestamp_us = timestamp_us;
+            self.database.0.timestamp_term.store(position.term, Ordering::Relaxed);
+        }
+        Ok((position.index, self.applied.timestamp_us))
+    }
+
+    /// The leader has checked all of it, so nothing is decided here.
+    fn apply_commits(&self, commits: Commits, at @ (index, now_us): (u64, i64)) -> Result<()> {
+        let Commits { changes, database, receipts, acknowledgements, records, .. } = commits;
+        let (shared, rows) = (&self.database.0, &self.database.0.rows);
+        if let Some(change) = changes.last().filter(|change| !change.is_chunk) {
+            catalog::store(rows, &database, State { index, ..change.result() });
+        }
+        let Receipts { receipts } = Receipts::decode(receipts).map_err(|_| unreadable(index))?;
+        for receipt in receipts {
+            if let Some(outbox) = receipt.outbox {
+                outbox.store(rows, &receipt)?;
+            }
+            // A request that has failed leaves its key unused.
+            if let Some(key) = Key::from_bytes(&receipt.key).filter(|_| !receipt.is_error)
+                && !InjectedBug::ForgetKeys.is_active()
+            {
+                let mut totals = *shared.keys.lock();
+                key.store(rows, &mut totals, (&database, index, now_us), &receipt.outcome)?;
+                *shared.keys.lock() = totals;
+            }
+            if let Some(id) = receipt.id {
+                shared.dedup.lock().record(index, &id, receipt.outcome);
+            }
+        }
+        for condition in acknowledgements {
+            shared.feeds.acknowledge(rows, &condition.name, condition.position())?;
+        }
+        shared.feeds.append(rows, &database, records, at);
+        Ok(())
+    }
+
+    /// The outer error is a fault of this node. The inner one is the same on every replica.
+    fn apply_command(
+        &self,
+        command: Command,
+        at @ (index, _): (u64, i64),
+    ) -> Result<CommandResult> {
+        let Command { id: Some(id), action: Some(action), fence, age, records, .. } = command
+        else {
+            return Err(unreadable(index));
+        };
+        let (shared, rows) = (&self.database.0, &self.database.0.rows);
+        if let Some(answer) = shared.dedup.lock().answer(&id) {
+            return Ok(answer);
+        }
+        let (leases, feeds, no_rows) = (&shared.leases, &shared.feeds, |()| Rows::default());
+        let decided = match action {
+            Action::Refuse(error) => Err(error.into()),
+            _ if leases.check_fence(fence).is_err() => leases.check_fence(fence).map(no_rows),
+            Action::TakeLock(claim) => Ok(leases.claim(rows, claim, (true, age), at).rows()),
+            Action::RenewLock(claim) => Ok(leases.claim(rows, claim, (false, None), at).rows()),
+            Action::ReleaseLock(claim) => {
+                leases.release(rows, &claim.name, claim.holder);
+                Ok(ClaimResult::Refused { left_us: 0 }.rows())
+            }
+            Action::IssueToken(token) => {
+                let mut id = 0;
+                shared.tokens.send_modify(|all| id = tokens::issue(rows, all, token, at));
+                Ok(Rows::new(vec!["device_id".to_owned()], vec![vec![id.cast_signed().into()]]))
+            }
+            Action::RevokeToken(name) => {
+                let mut revoked = Ok(());
+                shared.tokens.send_modify(|all| revoked = tokens::revoke(rows, all, &name));
+                revoked.map(no_rows)
+            }
+            Action::CreateFeed(feed) => {
+                feeds.create(rows, feed, records.unwrap_or_default(), at).map(no_rows)
+            }
+            Action::DropFeed(name) => feeds.drop(rows, &name).map(no_rows),
+            Action::ResumeFeed(resume) => feeds.resume(resume).map(no_rows),
+            Action::Acknowledge(it) => match feeds.check(&it, leases) {
+                Ok(()) => Ok(no_rows(feeds.acknowledge(rows, &it.name, it.position)?)),
+                Err(error) => Err(error),
+            },
+        };
+        let result = decided.map(|rows| outcome::done(index, rows));
+        shared.dedup.lock().record(index, &id, outcome::encode(&result, usize::MAX));
+        Ok(result)
+    }
+}
+
+fn unreadable(index: u64) -> Error {
+    let message = format!("log entry {index} cannot be read: if a newer version wrote it, upgrade");
+    fault("MALFORMED_MESSAGE", message)
+}
+
+fn fault(code: &'static str, message: String) -> Error {
+    Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
+}
