@@ -1,16 +1,20 @@
-//! Runs batches, scripts and migrations that may exceed the limits of one command.
+//! Runs the writes that the leader cannot take as one request: large batches, long lists and VACUUM.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_sqlite::first_keyword;
 
-use crate::backend::{Backend, Route};
+use crate::backend::Backend;
+use crate::connection::{TransactionMode, TransactionOptions, TransactionResult};
 use crate::local::WriteOptions;
-use crate::transaction::{Attempts, TransactionMode, TransactionOptions, TransactionResult};
-use crate::write_queue::{GroupSender, group_len, grouped_write, only_result};
+use crate::session::{Session, SessionOptions};
+use crate::transaction::Transaction;
+use crate::write_queue::{group_len, only_result};
 
 /// How long a script's reader or a migration's function may keep other writers waiting between two
 /// statements.
@@ -40,7 +44,7 @@ pub(crate) fn execute_batch(
     boxed(async move {
         let total_timeout = timeout.unwrap_or(Duration::MAX);
         let options = TransactionOptions { key, total_timeout, ..transaction_options(timeout) };
-        let transaction = Attempts::new(node, options).begin()?;
+        let transaction = Transaction::new(node, options, 0)?;
         let results = transaction.execute_batch(statements).await?;
         let index = transaction.commit().await?;
         let committed = |mut result: TransactionResult| ExecuteResult {
@@ -54,32 +58,38 @@ pub(crate) fn execute_batch(
     })
 }
 
+/// Runs one write. VACUUM cannot share the leader's transaction, and needs no idempotency key.
+pub(crate) async fn execute(
+    node: &Backend,
+    statement: Statement,
+    options: WriteOptions,
+) -> Result<ExecuteResult> {
+    if !first_keyword(&statement.sql).eq_ignore_ascii_case("VACUUM") {
+        return only_result(node.write(vec![statement], options).await);
+    }
+    // Like any backup, VACUUM INTO needs no quorum.
+    let (consistency, timeout) = (Some(Consistency::Session), options.timeout);
+    let session =
+        Session::new(node, SessionOptions { consistency, timeout, ..SessionOptions::default() })?;
+    boxed(session.execute(statement.sql, statement.params)).await?;
+    Ok(ExecuteResult { index: node.position(), ..ExecuteResult::default() })
+}
+
 /// See [`Node::execute_each`](crate::Node::execute_each).
 pub(crate) async fn execute_each(
     node: &Backend,
     writes: Vec<(Statement, Option<String>)>,
     timeout: Option<Duration>,
 ) -> Result<Vec<Result<ExecuteResult>>> {
-    let _in_flight = node.writes().token();
     node.check_open()?;
-    let sender: &dyn GroupSender = match node.route() {
-        Route::Local(node) => {
-            let core = node.core()?;
-            core.replica.check_not_claimed()?;
-            core
-        }
-        Route::Remote(node) => node,
-    };
-    let mut grouped = Vec::with_capacity(writes.len());
-    for (statement, key) in writes {
-        grouped.push(grouped_write(statement, key.as_deref())?);
-    }
-    let mut results = Vec::with_capacity(grouped.len());
-    let mut stopped = false;
-    while results.len() < grouped.len() && !stopped {
-        let rest = &grouped[results.len()..];
-        let group = &rest[..group_len(rest.iter())];
-        for result in sender.send_group(group, node.deadline(timeout)).await {
+    let writes =
+        writes.into_iter().map(|(statement, key)| node.single_write(statement, key.as_deref()));
+    let mut rest = writes.collect::<Result<VecDeque<_>>>()?;
+    let (mut results, mut stopped) = (Vec::with_capacity(rest.len()), false);
+    while !rest.is_empty() && !stopped {
+        let group = rest.drain(..group_len(rest.iter())).collect();
+        let Ok(answers) = node.send_group(group, node.deadline(timeout)).await else { break };
+        for result in answers {
             // A later group could be applied before one whose outcome is unknown.
             stopped |= result.as_ref().is_err_and(is_unanswered);
             results.push(only_result(result));

@@ -44,8 +44,8 @@
 //!
 //! # Other SQLite libraries
 //!
-//! While a node is open, its database file is locked against other SQLite libraries, in this
-//! process and others. `docs/embedding.md` describes the node's threads, signals and files.
+//! A node's database is the plain file `main.db` in its directory. Any SQLite may read it while the node
+//! runs, but only one with our VFS can write. `docs/embedding.md` describes the node's threads, signals and files.
 
 #![warn(clippy::missing_errors_doc)]
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
@@ -54,6 +54,7 @@
 mod backend;
 mod backup;
 mod bulk;
+mod connection;
 pub mod driver;
 mod feed;
 pub mod host;
@@ -78,7 +79,6 @@ pub mod supervision;
 #[cfg(test)]
 mod tests;
 mod transaction;
-mod vacuum;
 mod watch;
 mod write_queue;
 
@@ -86,6 +86,7 @@ pub use backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
     Upload,
 };
+pub use connection::{TransactionMode, TransactionOptions, TransactionResult};
 pub use feed::Feed;
 pub use http::console::Console;
 pub use local::{ReadOptions, WriteOptions};
@@ -103,9 +104,7 @@ pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use quorumlite_base::role::Role;
 pub use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
-pub use quorumlite_base::status::{
-    ContentHash, FeedInfo, Halted, Member, SnapshotProgress, Status,
-};
+pub use quorumlite_base::status::{ContentHash, FeedInfo, Member, SnapshotProgress, Status};
 pub use quorumlite_base::token::{Rights, TokenInfo};
 pub use quorumlite_base::value::Value;
 pub use quorumlite_base::voter_policy::VoterPolicy;
@@ -114,34 +113,14 @@ pub use quorumlite_cluster::archive::{Backups, Restore, Restored, StoredBackup};
 pub use quorumlite_cluster::check::{CheckReport, Finding, Severity};
 pub use quorumlite_cluster::config::Config;
 pub use quorumlite_cluster::recover::Recovery;
-/// User-defined functions and other callbacks of a session.
-///
-/// ```
-/// # use quorumlite::{Callbacks, Config, Node, Value};
-/// # #[tokio::main(flavor = "multi_thread")]
-/// # async fn main() -> quorumlite::Result<()> {
-/// # let node = Node::open(Config::new(":memory:")).await?;
-/// let session = node.session(Default::default())?;
-/// session.set_callbacks(Callbacks::default().function("bits", Some(1), true, |arguments| {
-///     Ok(arguments[0].as_i64().map_or(Value::Null, |n| Value::Integer(n.count_ones().into())))
-/// }));
-/// let result = session.execute("SELECT bits(7)", ()).await?;
-/// assert_eq!(result.rows().values(), [[Value::Integer(3)]]);
-/// # node.close().await
-/// # }
-/// ```
-pub use quorumlite_sqlite::callbacks::Callbacks;
-pub use quorumlite_sqlite::callbacks::{Action, Aggregate, Authorization};
 pub use quorumlite_sqlite::{
-    ColumnInfo, StatementInfo, complete_statements, version as sqlite_version,
+    Aggregate, ColumnInfo, StatementInfo, complete_statements, version as sqlite_version,
 };
 pub use quorumlite_transport::Security;
 pub use row_stream::RowStream;
 pub use script::ScriptSummary;
-pub use session::{Session, SessionOptions, first_row_only};
-pub use transaction::{
-    Attempts, Transaction, TransactionMode, TransactionOptions, TransactionResult,
-};
+pub use session::{Session, SessionOptions};
+pub use transaction::{Attempts, Transaction};
 pub use watch::Watch;
 pub use write_queue::QueuedWrite;
 
@@ -155,16 +134,4 @@ struct GettingStarted;
 #[doc(hidden)]
 pub mod simulation {
     pub use quorumlite_base::env::simulation::*;
-
-    use crate::Node;
-    use crate::backend::Backend;
-    pub use crate::local::ClientProbe;
-
-    /// The handle on which the owner of `node` would run the calls of a client process.
-    pub fn client_handle(node: &Node, probe: std::sync::Arc<ClientProbe>) -> Option<Node> {
-        let Backend::Local(owner) = &node.backend else { return None };
-        let local = owner.another_weak();
-        local.set_client_probe(probe);
-        Some(Node::new(local))
-    }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 
 use futures_util::Stream;
 use futures_util::stream::BoxStream;
@@ -11,7 +11,6 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{RowSource, Spool};
 use tokio::sync::Mutex;
 
 /// The result of [`Node::query_stream`](crate::Node::query_stream); also a [`Stream`] of batches.

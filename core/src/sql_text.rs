@@ -1,18 +1,12 @@
 //! Splits SQL text at statements and parameters, without compiling it.
 
-use quorumlite_sqlite::{after_blanks, complete_statements, split_first, tokens};
+use quorumlite_sqlite::{after_blanks, split_first, tokens};
 
 const MAX_PARAMETER: usize = 32_766;
 
 /// Whether `sql` holds only whitespace, comments and semicolons.
 pub fn is_blank(sql: &str) -> bool {
     after_blanks(sql).is_empty()
-}
-
-/// Whether `sql` ends with a complete statement, as
-/// [`sqlite3_complete`](https://www.sqlite.org/c3ref/complete.html) defines it.
-pub fn is_complete(sql: &str) -> bool {
-    complete_statements(sql).is_some() && tokens(sql).next().is_some()
 }
 
 /// The non-empty statements of a script, each with its leading comments and its semicolon. The last
@@ -31,32 +25,13 @@ pub fn split_script(mut script: &str) -> impl Iterator<Item = &str> {
 ///
 /// [as SQLite assigns it]: https://www.sqlite.org/lang_expr.html#varparam
 pub fn split_at_parameters(sql: &str) -> Vec<(&str, Option<usize>)> {
-    scan(sql).map_or_else(|| vec![(sql, None)], |scan| scan.segments)
+    scan(sql).unwrap_or_else(|| vec![(sql, None)])
 }
 
-/// `sql` with each parameter written as `?N`, and the original names by index. `None` if an index
-/// is out of range.
-pub(crate) fn numbered(sql: &str) -> Option<(String, Vec<Option<String>>)> {
-    let Scan { segments, names } = scan(sql)?;
-    let segments = segments.into_iter().map(|(text, index)| match index {
-        Some(index) => format!("?{} ", index + 1),
-        None => text.to_owned(),
-    });
-    Some((segments.collect(), names.into_iter().map(|name| name.map(String::from)).collect()))
-}
-
-pub(crate) fn is_parameter(token: &str) -> bool {
-    token.starts_with(['?', ':', '@', '$'])
-}
-
-struct Scan<'a> {
-    segments: Vec<(&'a str, Option<usize>)>,
-    names: Vec<Option<&'a str>>,
-}
-
-fn scan(sql: &str) -> Option<Scan<'_>> {
-    let (mut segments, mut names, mut end) = (Vec::new(), Vec::new(), 0);
-    for token in tokens(split_first(sql).0).filter(|token| is_parameter(token)) {
+fn scan(sql: &str) -> Option<Vec<(&str, Option<usize>)>> {
+    let (mut segments, mut names, mut end) = (Vec::new(), Vec::<Option<&str>>::new(), 0);
+    for token in tokens(split_first(sql).0).filter(|token| token.starts_with(['?', ':', '@', '$']))
+    {
         let at = token.as_ptr().addr() - sql.as_ptr().addr();
         let digits = sql[at + 1..].bytes().take_while(u8::is_ascii_digit).count();
         let name = if token == "?" { &sql[at..=at + digits] } else { token };
@@ -76,5 +51,5 @@ fn scan(sql: &str) -> Option<Scan<'_>> {
         end = at + name.len();
     }
     segments.push((&sql[end..], None));
-    Some(Scan { segments, names })
+    Some(segments)
 }

@@ -9,8 +9,7 @@ use std::time::Duration;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Result;
 pub use quorumlite_cluster::Activity;
-pub use quorumlite_sqlite::FENCING_FEATURE_VERSION;
-pub use quorumlite_sqlite::fence::{ACTIVE_LOCK, BEFORE_LOCK, Fence};
+pub use quorumlite_system::leases::{ACTIVE_LOCK, BEFORE_LOCK, Fence};
 
 use crate::backend::Route;
 use crate::local::{MOVE_PREFIX, ReadOptions};
@@ -26,7 +25,7 @@ use crate::protocol::{SupervisorReport, unexpected};
 const MOVE_TTL: Duration = Duration::from_secs(10);
 
 /// Acquires [`ACTIVE_LOCK`] or [`BEFORE_LOCK`] if it is free. Afterwards this node's replica has
-/// every write of the earlier holders. The cluster must be at [`FENCING_FEATURE_VERSION`].
+/// every write of the earlier holders.
 ///
 /// # Errors
 /// As [`Node::try_lock`]; `Timeout` if this node cannot catch up within `timeout`.
@@ -48,7 +47,7 @@ pub async fn try_lock(node: &Node, name: &str, timeout: Duration) -> Result<Opti
 pub async fn catch_up(node: &Node, timeout: Duration) -> Result<()> {
     let (consistency, timeout) = (Some(Consistency::Linearizable), Some(timeout));
     let options = ReadOptions { consistency, timeout, ..ReadOptions::default() };
-    node.query_with("SELECT 1".into(), options).await.map(drop)
+    node.backend.catch_up(&options, 0).await
 }
 
 /// The fence for the writes of the instance that holds `lock`.

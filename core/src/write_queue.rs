@@ -15,9 +15,9 @@ use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::GroupedWrite;
-use quorumlite_cluster::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
-use quorumlite_sqlite::{CommandResult, Key};
+use quorumlite_cluster::consensus::stopped_maybe_applied;
+use quorumlite_cluster::{MAX_GROUP_BYTES, MAX_GROUP_WRITES, Write};
+use quorumlite_system::CommandResult;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -31,13 +31,14 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 type Outcome = Option<Result<ExecuteResult>>;
 
-/// Sends independent writes that fit in one log entry.
+/// Sends independent writes that fit in one commit.
 pub(crate) trait GroupSender: Send + Sync + 'static {
     /// Applies `writes` in order, each exactly once, and returns a result for each. Later reads see
     /// them. This works while the handle closes.
     fn send_group<'a>(
         &'a self,
-        writes: &'a [GroupedWrite],
+        database: &'a str,
+        writes: Vec<Write>,
         deadline: Instant,
     ) -> Boxed<'a, Vec<CommandResult>>;
 }
@@ -106,7 +107,8 @@ struct State {
 
 struct Waiting {
     number: u64,
-    write: GroupedWrite,
+    database: Arc<str>,
+    write: Write,
     outcome: watch::Sender<Outcome>,
     /// Notified on admission.
     entered: Option<oneshot::Sender<()>>,
@@ -114,7 +116,7 @@ struct Waiting {
 
 impl Waiting {
     fn size(&self) -> usize {
-        self.write.statement.size()
+        bytes_of(&self.write)
     }
 }
 
@@ -122,7 +124,8 @@ impl WriteQueue {
     /// Appends a write, and starts the sender if it is idle.
     pub(crate) fn enter(
         self: &Arc<Self>,
-        write: GroupedWrite,
+        database: &Arc<str>,
+        write: Write,
         sender: &(impl GroupSender + Clone),
         runtime: &env::Spawner,
     ) -> Result<PendingAdmission> {
@@ -134,7 +137,13 @@ impl WriteQueue {
         }
         let number = state.next_number;
         state.next_number += 1;
-        state.waiting.push_back(Waiting { number, write, outcome, entered: Some(notify) });
+        state.waiting.push_back(Waiting {
+            number,
+            database: database.clone(),
+            write,
+            outcome,
+            entered: Some(notify),
+        });
         state.let_in();
         if !state.running {
             state.running = true;
@@ -248,7 +257,10 @@ impl State {
 
     /// Takes the next group to send.
     fn take_group(&mut self) -> Vec<Waiting> {
-        let count = group_len(self.waiting.iter().take(self.let_in).map(|next| &next.write));
+        let joins = |next: &&Waiting| next.database == self.waiting[0].database;
+        let count = group_len(
+            self.waiting.iter().take(self.let_in).take_while(joins).map(|next| &next.write),
+        );
         let group: Vec<_> = self.waiting.drain(..count).collect();
         self.let_in -= group.len();
         self.sent = group.first().map(|first| first.number);
@@ -269,14 +281,15 @@ impl WriteQueue {
                 }
                 group
             };
-            let size: usize = group.iter().map(Waiting::size).sum();
+            let (size, database): (usize, _) =
+                (group.iter().map(Waiting::size).sum(), group[0].database.clone());
             let (writes, outcomes): (Vec<_>, Vec<_>) =
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
             let results = tokio::select! {
                 biased;
-                results = sender.send_group(&writes, env::now() + FOREVER) => results,
+                results = sender.send_group(&database, writes, env::now() + FOREVER) => results,
                 () = self.abandoned.cancelled() => {
-                    vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
+                    vec![Err(stopped_maybe_applied(&Error::closed())); outcomes.len()]
                 }
             };
             for (outcome, result) in outcomes.iter().zip(results) {
@@ -284,7 +297,7 @@ impl WriteQueue {
             }
             let mut state = self.state.lock();
             state.sent = None;
-            state.open -= writes.len();
+            state.open -= outcomes.len();
             state.open_bytes -= size;
             state.let_in();
             self.publish(&state);
@@ -338,24 +351,21 @@ impl WriteQueue {
     }
 }
 
-/// How many of the first `writes` fit in one log entry. The first always does.
-pub(crate) fn group_len<'a>(writes: impl Iterator<Item = &'a GroupedWrite>) -> usize {
+/// How many of the first `writes` fit in one commit. The first always does.
+pub(crate) fn group_len<'a>(writes: impl Iterator<Item = &'a Write>) -> usize {
     let mut bytes = 0;
-    let fits = writes.take(MAX_COMMANDS).enumerate().take_while(|(i, write)| {
-        bytes += write.statement.size();
-        *i == 0 || bytes <= MAX_BYTES
+    let fits = writes.take(MAX_GROUP_WRITES).enumerate().take_while(|(i, write)| {
+        bytes += bytes_of(write);
+        *i == 0 || bytes <= MAX_GROUP_BYTES
     });
     fits.count()
 }
 
-/// # Errors
-/// `Config` (`CONFIG_KEY`) for an invalid idempotency key.
-pub(crate) fn grouped_write(statement: Statement, key: Option<&str>) -> Result<GroupedWrite> {
-    let key = key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
-    Ok(GroupedWrite { statement, key, caller: Default::default() })
+fn bytes_of(write: &Write) -> usize {
+    write.statements.iter().map(Statement::size).sum()
 }
 
-/// The result of a command with one statement.
+/// The result of a write with one statement.
 pub(crate) fn only_result(result: CommandResult) -> Result<ExecuteResult> {
     result?.pop().ok_or_else(|| {
         Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "the write returned no result")

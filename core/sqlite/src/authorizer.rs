@@ -37,6 +37,7 @@ const HARMLESS_PRAGMAS: &[&str] = &[
     "analysis_limit",
     "auto_vacuum",
     "busy_timeout",
+    "cache_size",
     "case_sensitive_like",
     "foreign_keys",
     "journal_mode",
@@ -73,6 +74,8 @@ pub enum Scope {
     /// Anything, on a connection with one user.
     #[default]
     Session,
+    /// As [`Scope::Session`]. Even SQL from the network may write the schema directly, as dumps do.
+    Script,
 }
 
 /// A statement that controls transactions. Savepoints have their name in lower case.
@@ -111,6 +114,12 @@ pub(crate) struct Action<'a> {
     pub(crate) is_indirect: bool,
     /// A running statement is compiling another.
     pub(crate) is_running: bool,
+}
+
+impl Scope {
+    pub(crate) fn is_shared(self) -> bool {
+        !matches!(self, Scope::Session | Scope::Script)
+    }
 }
 
 impl Access {
@@ -160,7 +169,7 @@ impl Action<'_> {
     /// # Errors
     /// `Forbidden`.
     pub(crate) fn check(&self, scope: Scope, origin: Origin) -> Result<()> {
-        let (is_shared, is_trusted) = (scope != Scope::Session, origin == Origin::Application);
+        let (is_shared, is_trusted) = (scope.is_shared(), origin == Origin::Application);
         let is_own = |name: &str| name.eq_ignore_ascii_case(REQUEST_SAVEPOINT);
         let (code, message) = match self.code {
             _ if !is_shared && is_trusted => return Ok(()),
@@ -219,8 +228,9 @@ impl Action<'_> {
             }
             Scope::Query if is(WRITING_PRAGMAS) => "query() only reads, so send it with execute()",
             _ if is(WRITING_PRAGMAS) => return Ok(()),
-            Scope::Session if is(HARMLESS_PRAGMAS) => return Ok(()),
-            Scope::Session => "SQL from the network cannot set it",
+            Scope::Script if is(&["writable_schema", "ignore_check_constraints"]) => return Ok(()),
+            Scope::Session | Scope::Script if is(HARMLESS_PRAGMAS) => return Ok(()),
+            Scope::Session | Scope::Script => "SQL from the network cannot set it",
             _ => "it would change a connection that other calls share, so run it in a session",
         };
         let message = format!("PRAGMA {} is not available here: {advice}", self.first);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,7 @@ pub const MAX_RESULT_BYTES: usize = 64 << 20;
 /// The limit on a value or a row in SQL from the network, in bytes. It also bounds the time that one
 /// instruction takes.
 const MAX_UNTRUSTED_BYTES: i32 = 16 << 20;
+pub(crate) const SYSTEM_VFS: &str = if cfg!(windows) { "win32" } else { "unix" };
 const CACHED_STATEMENTS: usize = 256;
 /// Longer SQL is not cached.
 const MAX_CACHED_BYTES: usize = 16 << 10;
@@ -78,7 +80,8 @@ pub struct Connection {
     statements: LruCache<String, (Prepared, (Scope, Origin)), FixedState>,
     cursors: BTreeMap<Cursor, Prepared>,
     cursor_count: u64,
-    pub(crate) native: Native,
+    /// `None` for a plain file.
+    native: Option<Native>,
     pub(crate) sqlite: rusqlite::Connection,
     pub(crate) hooks: Box<Hooks>,
     settings: ConnectionSettings,
@@ -146,6 +149,25 @@ impl Connection {
                 ),
             )
         })?;
+        Connection::new(sqlite, Some(native), database)
+    }
+
+    /// Opens a file that is not replicated.
+    pub(crate) fn open_plain(path: &Path, flags: OpenFlags) -> Result<Connection> {
+        initialize()?;
+        let flags = flags | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let sqlite = rusqlite::Connection::open_with_flags_and_vfs(path, flags, SYSTEM_VFS)
+            .map_err(convert)?;
+        // SAFETY: the result is dropped before the connection.
+        let native = unsafe { Native::new(sqlite.handle(), Options::default()) };
+        Connection::new(sqlite, native, "")
+    }
+
+    fn new(
+        sqlite: rusqlite::Connection,
+        native: Option<Native>,
+        database: &str,
+    ) -> Result<Connection> {
         functions::install(&sqlite)?;
         sqlite
             .set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false)
@@ -170,17 +192,21 @@ impl Connection {
         &self.database
     }
 
-    /// The database's side of the connection.
+    /// The database's side of the connection, which must come from [`Connection::open`].
     pub fn native(&mut self) -> &mut Native {
-        &mut self.native
+        self.native.as_mut().expect("the database is replicated")
     }
 
     /// Sets the rules for later statements.
     pub fn set_policy(&mut self, scope: Scope, origin: Origin) {
-        let is_trusted = origin == Origin::Application;
-        if (self.hooks.policy.replace((scope, origin)).1 == Origin::Application) != is_trusted {
+        let rules = |(scope, origin): (Scope, Origin)| {
+            let is_trusted = origin == Origin::Application;
+            (is_trusted, scope.is_shared() || !is_trusted && scope != Scope::Script)
+        };
+        let (is_trusted, is_defensive) = rules((scope, origin));
+        if rules(self.hooks.policy.replace((scope, origin))) != (is_trusted, is_defensive) {
             // Neither call can fail with these arguments.
-            _ = self.sqlite.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, !is_trusted);
+            _ = self.sqlite.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, is_defensive);
             _ = self.sqlite.set_limit(
                 Limit::SQLITE_LIMIT_LENGTH,
                 if is_trusted { i32::MAX } else { MAX_UNTRUSTED_BYTES },
@@ -319,10 +345,10 @@ impl Connection {
 
     /// Commits with `receipts` even if no page has changed, and returns the log index.
     pub fn commit(&mut self, receipts: Bytes) -> Result<u64> {
-        self.native.attach(receipts, true);
+        self.native().attach(receipts, true);
         let committed = self.run("COMMIT", &Limits::none());
-        self.native.attach(Bytes::new(), false);
-        committed.inspect_err(|_| _ = self.roll_back()).map(|_| self.native.index())
+        self.native().attach(Bytes::new(), false);
+        committed.inspect_err(|_| _ = self.roll_back()).map(|_| self.native().index())
     }
 
     /// Ends the transaction and the cursors, if there are any.
@@ -375,7 +401,7 @@ impl Connection {
             let waits = is_due_to_data
                 && !matches!(hooks.policy.get().0, Scope::Batch | Scope::Replay)
                 && !InjectedBug::AcknowledgeDirtyRead.is_active();
-            waits.then(|| self.native.settle().err()).flatten().unwrap_or(error)
+            waits.then(|| self.native.as_mut()?.settle().err()).flatten().unwrap_or(error)
         })
     }
 
@@ -388,7 +414,7 @@ impl Connection {
         let result = work(self, &mut prepared);
         prepared.reset();
         if prepared.access.is_pragma
-            && self.hooks.policy.get().0 == Scope::Session
+            && !self.hooks.policy.get().0.is_shared()
             && settings::may_change(sql)
         {
             self.settings =
@@ -450,13 +476,13 @@ impl Connection {
 
     /// The longest wait for other nodes.
     pub fn set_timeout(&mut self, timeout: Duration) {
-        self.native.options().timeout = timeout;
+        self.native().options().timeout = timeout;
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.native.set_may_block(false);
+        self.native.iter_mut().for_each(|native| native.set_may_block(false));
         // A rollback may try to ask the node, which now fails.
         _ = self.roll_back();
     }

@@ -109,9 +109,20 @@ impl Connection {
 /// # Errors
 /// The database cannot be read. Functions and collations that only the application has are no error.
 pub fn quick_check(connection: &mut Connection, cancel: &Cancel) -> Result<Option<String>> {
+    check(connection, &["PRAGMA quick_check(1)"], cancel)
+}
+
+/// As [`quick_check`], and also compares the indexes with their tables if that is possible here.
+pub fn integrity_check(connection: &mut Connection, cancel: &Cancel) -> Result<Option<String>> {
+    check(connection, &["PRAGMA integrity_check(1)", "PRAGMA quick_check(1)"], cancel)
+}
+
+/// Runs the first of `pragmas` that compiles.
+fn check(connection: &mut Connection, pragmas: &[&str], cancel: &Cancel) -> Result<Option<String>> {
+    let Some((pragma, others)) = pragmas.split_first() else { return Ok(None) };
     let limits = Limits { cancel: cancel.clone(), is_lossy: true, ..Limits::none() };
     connection.run("PRAGMA ignore_check_constraints = ON", &limits)?;
-    let found = connection.run("PRAGMA quick_check(1)", &limits);
+    let found = connection.run(pragma, &limits);
     connection.run("PRAGMA ignore_check_constraints = OFF", &Limits::none())?;
     match found {
         Ok(rows) => Ok(rows
@@ -123,7 +134,7 @@ pub fn quick_check(connection: &mut Connection, cancel: &Cancel) -> Result<Optio
         Err(error) if error.code().starts_with("SQLITE_CORRUPT") => {
             Ok(Some(error.message().to_owned()))
         }
-        Err(error) if error.kind() == ErrorKind::Sql => Ok(None),
+        Err(error) if error.kind() == ErrorKind::Sql => check(connection, others, cancel),
         Err(error) => Err(error),
     }
 }

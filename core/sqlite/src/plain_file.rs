@@ -26,9 +26,9 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
         _ => failed(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", &error),
     };
     crate::connection::initialize()?;
-    let vfs = if cfg!(windows) { "win32" } else { "unix" };
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let conn = Connection::open_with_flags_and_vfs(path, flags, vfs).map_err(convert)?;
+    let conn = Connection::open_with_flags_and_vfs(path, flags, crate::connection::SYSTEM_VFS)
+        .map_err(convert)?;
     conn.busy_timeout(BUSY_TIMEOUT).map_err(convert)?;
     let pragma =
         |sql: &str| conn.query_row(sql, [], |row| row.get::<_, String>(0)).map_err(convert);

@@ -71,6 +71,11 @@ impl Pool {
         &self.mount
     }
 
+    /// The number of queries that are running, without those of transactions and streams.
+    pub fn running(&self) -> usize {
+        self.max_queries - self.queries.available_permits()
+    }
+
     /// Closes the idle connections now, and the others when they return.
     pub fn close(&self) {
         let idle = self.idle.lock().take();

@@ -21,6 +21,12 @@ const PRAGMAS: [(ConnectionSetting, &str, &str); 2] = [
     (ConnectionSetting::CaseSensitiveLike, "case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"),
 ];
 
+/// The settings in which the defaults of SQLite and rqlite differ from ours, with their values.
+pub fn sqlite_defaults() -> ConnectionSettings {
+    let lenient = ConnectionSettings::default().with(ConnectionSetting::DqsDml, true);
+    lenient.with(ConnectionSetting::DqsDdl, true).with(ConnectionSetting::ForeignKeys, false)
+}
+
 /// Changes the settings from `old` to `new`.
 pub(crate) fn apply(
     sqlite: &Connection,

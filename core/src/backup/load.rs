@@ -1,166 +1,128 @@
-//! [`Node::load`](crate::Node::load).
+//! [`Node::load`](crate::Node::load): checks a private copy of the file, and then replaces the pages of
+//! the database with it in one transaction.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::File;
-use quorumlite_cluster::ClusterCore;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::{absolute, files};
 use quorumlite_cluster::backup_file::gzip::with_decompressed;
-use quorumlite_cluster::random::random_u64;
-use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
+use quorumlite_sqlite::{Connection, Limits, integrity_check};
 
 use super::make::BackupSummary;
-use super::scratch::StagingDir;
+use super::scratch::Scratch;
 use super::warnings::log_load_warnings;
-use crate::local::LocalNode;
+use crate::backend::{Backend, blocking};
+use crate::local::ReadOptions;
 
-/// The maximum number of chunks in flight.
-const MAX_CHUNKS_IN_FLIGHT: usize = 16;
-/// Copies of the file that a node may hold during a load: log, database and staging.
-const DISK_COPIES: u64 = 4;
-/// The lowest assumed rate, in bytes per second, at which a replica rewrites its database.
-const MIN_DISK_RATE: u64 = 5_000_000;
-/// The timeout for discarding the chunks of an abandoned load.
-const ABANDON_TIMEOUT: Duration = Duration::from_secs(10);
+/// The files in the data directories of version 0.2 have this table.
+const IS_OLD_REPLICA: &str = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_meta'";
 
 /// The options of a load.
 #[derive(Debug, Clone, Default)]
 pub struct LoadOptions {
     /// The timeout of each step; the node's if unset. The load as a whole has no time limit.
     pub timeout: Option<Duration>,
-    /// Cancels the load until the content is replaced. Dropping the future does the same.
+    /// Cancels the load until its commit begins. Dropping the future does the same.
     pub cancel: Option<Cancel>,
 }
 
-/// See [`Node::load`](crate::Node::load). With `base`, any other data version is a `Conflict`.
-pub(crate) fn load_file(
-    node: &LocalNode,
+/// See [`Node::load`](crate::Node::load).
+pub(crate) fn load(
+    node: &Backend,
     path: PathBuf,
-    base: Option<u64>,
     options: LoadOptions,
 ) -> Boxed<'_, Result<BackupSummary>> {
     boxed(async move {
-        let core = node.core()?;
-        let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
-        let _on_drop = cancel.on_drop();
-        let name = random_u64()?;
-        let folder = core.replica.identity.staging_dir()?.join(format!("{name:016x}"));
-        let (task_cancel, read_guard) = (cancel.clone(), node.reads().token());
-        let feature_version = core.consensus.database().feature_version().load(Ordering::Acquire);
-        let prepared = blocking::run(move || {
-            let prepared = Prepared::make(folder, &path, feature_version, &task_cancel);
-            drop(read_guard);
-            prepared
-        });
-        let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        cancel.unless(core.loader.check_free_space(DISK_COPIES * prepared.bytes)).await?;
-        let mut load =
-            Load { core: core.clone(), runtime: node.runtime().clone(), name, completed: false };
-        let chunks = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
-        let end = LoadAction::Install { chunks, base, fence: node.fence() };
-
-        // Closing must not cancel the last step: it may already be in the log.
-        let _in_flight = node.writes().token();
-        let time = Duration::from_secs(60 + prepared.bytes / MIN_DISK_RATE);
-        let deadline = node.deadline(options.timeout).max(env::now() + time);
-        let index = load.step(end, deadline).await?;
-        // On an error the load is abandoned, which has no effect if it did complete.
-        load.completed = true;
-        node.advance_to(index);
-        core.replica.wait_applied(index, deadline).await?;
-        let warnings = log_load_warnings(node).await;
-        Ok(BackupSummary { index, bytes: prepared.bytes, warnings })
+        let (cancel, timeout) = (node.cancel_with(&options.cancel), options.timeout);
+        let read = ReadOptions {
+            consistency: Some(Consistency::Linearizable),
+            timeout,
+            ..ReadOptions::default()
+        };
+        cancel.unless(node.catch_up(&read, 0)).await?;
+        let (_on_drop, in_flight, own) = (cancel.on_drop(), node.writes().token(), node.clone());
+        let limits = Limits { cancel, ..Limits::none() };
+        let (index, bytes) =
+            blocking(move || (replace(&own, &absolute(path), timeout, limits), in_flight).0)
+                .await?;
+        Ok(BackupSummary { index, bytes, warnings: log_load_warnings(node).await })
     })
 }
 
-/// The content to replicate, in a folder that is deleted on drop.
-struct Prepared {
-    file: Arc<File>,
-    bytes: u64,
-    _folder: StagingDir,
-}
-
-impl Prepared {
-    fn make(
-        folder: PathBuf,
-        from: &Path,
-        feature_version: u32,
-        cancel: &Cancel,
-    ) -> Result<Prepared> {
-        let folder = StagingDir::make(folder)?;
-        let main = folder.path().join("content");
-        with_decompressed(from, folder.path(), cancel, |from| {
-            content(folder.path(), from, &main, feature_version, cancel)
-        })?;
-        let failed = |e| backup_failed("read", &main, e);
-        let file = File::open(&main).map_err(failed)?;
-        let bytes = file.len().map_err(failed)?;
-        Ok(Prepared { file: Arc::new(file), bytes, _folder: folder })
-    }
-
-    /// Reads and compresses the next chunk of the file.
-    async fn next_chunk(&self, number: u64) -> Result<LoadAction> {
-        let file = self.file.clone();
-        let read = blocking::run(move || {
-            let mut chunk = Vec::with_capacity(LOAD_CHUNK);
-            (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut chunk)?;
-            let bytes = lz4_flex::block::compress_prepend_size(&chunk).into();
-            Ok(LoadAction::Store { number, crc: crc32c::crc32c(&chunk), bytes })
-        });
-        let read = read.await.map_err(|e| Error::closed().with_source(e))?;
-        read.map_err(|e| backup_failed("read", Path::new("the copy"), e))
-    }
-}
-
-/// A load with chunks in the log. Dropping it discards them unless it has completed.
-struct Load {
-    core: Arc<ClusterCore>,
-    runtime: env::Spawner,
-    name: u64,
-    completed: bool,
-}
-
-impl Load {
-    async fn step(&self, act: LoadAction, deadline: Instant) -> Result<u64> {
-        self.core.loader.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
-    }
-
-    /// Sends all chunks, each with its own deadline, and returns their number.
-    async fn send(&self, prepared: &Prepared, deadline: impl Fn() -> Instant) -> Result<u64> {
-        let chunks = prepared.bytes.div_ceil(LOAD_CHUNK as u64);
-        // The first chunk starts the load, so it must arrive first.
-        self.step(prepared.next_chunk(0).await?, deadline()).await?;
-        stream::iter(1..chunks)
-            .then(|number| prepared.next_chunk(number))
-            .try_for_each_concurrent(MAX_CHUNKS_IN_FLIGHT, |chunk| {
-                self.step(chunk, deadline()).map_ok(drop)
-            })
-            .await?;
-        Ok(chunks)
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        if self.completed {
-            return;
-        }
-        let (core, load) = (self.core.clone(), self.name);
-        self.runtime.spawn(async move {
-            let abandoned = LoadStep { load, act: LoadAction::Abandon };
-            if let Err(e) = core.loader.load_on_leader(&abandoned, env::now() + ABANDON_TIMEOUT).await {
-                tracing::warn!(error = %e, "cannot discard the chunks of an abandoned load; they remain until the next load");
+/// Returns the log index of the commit, and the new size of the database. Blocks.
+fn replace(
+    node: &Backend,
+    file: &Path,
+    timeout: Option<Duration>,
+    mut limits: Limits,
+) -> Result<(u64, u64)> {
+    let (folder, sql) = (Scratch::new(node)?, node.sql());
+    let mut database =
+        Connection::open(sql.pool.mount(), &sql.database, node.vfs_options(timeout))?;
+    let mut copy = with_decompressed(file, folder.path(), &limits.cancel, |file| {
+        checked_copy(file, &folder.path().join("copy"), &limits).map_err(|error| {
+            match error.code() {
+                "BACKUP_FAILED" | "CONFIG_LOAD" => error,
+                _ => limits
+                    .cancel
+                    .reason()
+                    .unwrap_or_else(|| unusable(file, error.message()).with_source(error)),
             }
-        });
+        })
+    })?;
+    // Open connections can follow neither another encoding nor another page size.
+    let [own, other] = [&mut database, &mut copy].map(|it| it.pragma("encoding", &limits));
+    if let (own, true) = (own.clone()?, own? != other?) {
+        let own = own.as_str().unwrap_or_default();
+        let advice = "rewrite it with sqlite3 old.db .dump | sqlite3 new.db";
+        return Err(unusable(file, &format!("its text encoding is not {own}: {advice}")));
     }
+    let page_size = database.pragma("page_size", &limits)?;
+    if page_size != copy.pragma("page_size", &limits)? {
+        let resized = folder.path().join("resized");
+        copy.run(&format!("PRAGMA page_size = {}", page_size.as_i64().unwrap_or(0)), &limits)?;
+        copy.vacuum_into(&resized, &limits).map_err(|error| match error.kind() {
+            ErrorKind::Sql => {
+                unusable(file, &format!("its page size cannot be changed: {}", error.message()))
+            }
+            _ => error,
+        })?;
+        copy = Connection::open_private(&resized)?;
+    }
+    let bytes = copy.size(&limits)?;
+    limits.lock_deadline = node.deadline(timeout);
+    database.replace_with(&copy, &limits)?;
+    let index = database.native().index();
+    node.advance_to(index);
+    Ok((index, bytes))
+}
+
+/// Makes `copy` from `file`, which is a database or SQL text.
+fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<Connection> {
+    files::len(file).map_err(|error| unusable(file, &error.to_string()))?;
+    match Connection::open_foreign(file, limits) {
+        Err(error) if error.code() == "SQLITE_NOTADB" => {
+            let filled = Connection::open_private(copy)?.run_file(file, limits);
+            filled.map_err(|error| error.context("file is not a database, and fails as SQL"))?;
+        }
+        opened => opened?.copy_to(copy, limits, |_, _| {})?,
+    }
+    let mut copy = Connection::open_private(copy)?;
+    if let Some(problem) = integrity_check(&mut copy, &limits.cancel)? {
+        return Err(unusable(file, &format!("it is damaged: {problem}")));
+    } else if !copy.run(IS_OLD_REPLICA, limits)?.is_empty() {
+        return Err(unusable(
+            file,
+            "it is from the data directory of version 0.2: write a backup with that version, and load it",
+        ));
+    }
+    Ok(copy)
+}
+
+fn unusable(file: &Path, reason: &str) -> Error {
+    Error::config("CONFIG_LOAD", format!("{} cannot be loaded: {reason}", file.display()))
 }

@@ -1,20 +1,20 @@
-//! [`Node::backup`](crate::Node::backup) and [`Node::serialize`](crate::Node::serialize).
+//! [`Node::backup`](crate::Node::backup).
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
-use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_cluster::backup_file::gzip::compress_file;
 use quorumlite_cluster::backup_file::target::{Target, ThrottledFile};
-use quorumlite_sqlite::{Database, check_copy, dump, vacuum_copy};
+use quorumlite_sqlite::{Connection, Limits, quick_check};
 
-use crate::local::LocalNode;
+use crate::backend::{Backend, blocking};
+use crate::local::ReadOptions;
 
 /// The file format of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -99,119 +99,127 @@ pub enum BackupStep {
     Done(BackupSummary),
 }
 
+/// One backup, on a thread that may block.
+pub(super) struct Job {
+    pub(super) node: Backend,
+    options: BackupOptions,
+    limits: Limits,
+    on_progress: Box<dyn Fn(BackupProgress) + Send>,
+}
+
 /// See [`Node::backup`](crate::Node::backup).
 pub(crate) async fn backup(
-    node: &LocalNode,
-    path: impl Into<PathBuf>,
+    node: &Backend,
+    path: PathBuf,
     options: BackupOptions,
 ) -> Result<BackupSummary> {
-    let (path, cancel) = (path.into(), options.cancel.clone());
-    copy(node, cancel, options.after, move |database, cancel| {
-        make(database, &path, &options, cancel, &|_| {})
-    })
-    .await
+    Job::run(node, options, |_| {}, move |job| job.write_to(&path)).await
 }
 
-/// See [`Node::serialize`](crate::Node::serialize).
-pub(crate) async fn serialize(node: &LocalNode) -> Result<Vec<u8>> {
-    copy(node, None, 0, |database, cancel| {
-        let folder = MemoryFolder::new()?;
-        let file = folder.path().join("copy");
-        database.copy_to(&file, cancel)?;
-        check_copy(&file, cancel)?;
-        files::read(&file).map_err(|e| backup_failed("read", &file, e))
-    })
-    .await
-}
-
-/// Calls `make`, which may block, once this handle's position and `after` are applied.
-pub(super) async fn copy<T: Send + 'static>(
-    node: &LocalNode,
-    cancel: Option<Cancel>,
-    after: u64,
-    make: impl FnOnce(&Database, &Cancel) -> Result<T> + Send + 'static,
-) -> Result<T> {
-    let core = node.core()?;
-    let cancel = Cancel::child(std::iter::once(node.closing()).chain(&cancel));
-    let read_guard = node.reads().token();
-    cancel
-        .unless(core.replica.wait_applied(node.position().max(after), node.deadline(None)))
-        .await?;
-    let database = core.consensus.database().clone();
-    let _on_drop = cancel.on_drop();
-    // `make` checks for cancellation itself, and cleans up before it returns.
-    let work = blocking::run(move || {
-        let made = make(&database, &cancel);
-        drop(read_guard);
-        made
-    });
-    work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
-}
-
-pub(super) fn make(
-    database: &Database,
-    path: &Path,
-    options: &BackupOptions,
-    cancel: &Cancel,
-    on_progress: &dyn Fn(BackupProgress),
-) -> Result<BackupSummary> {
-    let target = Target::prepare(path, options.overwrite)?;
-    let (file, index) = produce(database, target.folder(), path, options, cancel, on_progress)?;
-    let bytes = target.publish(&file, cancel)?;
-    Ok(BackupSummary { index, bytes, warnings: Vec::new() })
-}
-
-/// Builds the backup in `folder` and returns its path and log index. Errors call it `name`.
-pub(super) fn produce(
-    database: &Database,
-    folder: &Path,
-    name: &Path,
-    options: &BackupOptions,
-    cancel: &Cancel,
-    on_progress: &dyn Fn(BackupProgress),
-) -> Result<(PathBuf, u64)> {
-    if !options.tables.is_empty() && options.format != BackupFormat::Sql {
-        let message =
-            "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
-        return Err(Error::config("CONFIG_BACKUP_FORMAT", message));
+impl Job {
+    /// Calls `work` once the files have this node's position and [`BackupOptions::after`].
+    pub(super) async fn run<T: Send + 'static>(
+        node: &Backend,
+        options: BackupOptions,
+        on_progress: impl Fn(BackupProgress) + Send + 'static,
+        work: impl FnOnce(&Job) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        if !options.tables.is_empty() && options.format != BackupFormat::Sql {
+            let message =
+                "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
+            return Err(Error::config("CONFIG_BACKUP_FORMAT", message));
+        }
+        let (cancel, in_flight) = (node.cancel_with(&options.cancel), node.writes().token());
+        let read =
+            ReadOptions { consistency: Some(Consistency::Session), ..ReadOptions::default() };
+        cancel.unless(node.catch_up(&read, options.after)).await?;
+        let _on_drop = cancel.on_drop();
+        let job = Job {
+            node: node.clone(),
+            options,
+            limits: Limits { cancel, ..Limits::none() },
+            on_progress: Box::new(on_progress),
+        };
+        // `work` checks for cancellation itself, and cleans up before it returns.
+        blocking(move || (work(&job), in_flight).0).await
     }
-    let stage_progress =
-        |stage| move |done, total| on_progress(BackupProgress { stage, done, total });
-    let run_stage = |stage, file: &Path, work: &dyn Fn() -> Result<()>| {
+
+    pub(super) fn write_to(&self, path: &Path) -> Result<BackupSummary> {
+        let target = Target::prepare(path, self.options.overwrite)?;
+        let (file, index) = self.produce(target.folder(), path)?;
+        let bytes = target.publish(&file, &self.limits.cancel)?;
+        Ok(BackupSummary { index, bytes, warnings: Vec::new() })
+    }
+
+    /// Builds the backup in `folder`, and returns its path and its log index. Errors call it `name`.
+    pub(super) fn produce(&self, folder: &Path, name: &Path) -> Result<(PathBuf, u64)> {
+        let Job { options, limits, .. } = self;
+        let mut file = folder.join("copy");
+        let index = self.copy(&file)?;
+        if options.vacuum && options.format == BackupFormat::Sqlite {
+            self.convert("vacuum", &mut file, |from, to| {
+                Connection::open_private(from)?.vacuum_into(to, limits)
+            })?;
+        }
+        self.stage("check", &file, || check(&file, &limits.cancel))?;
+        if options.format == BackupFormat::Sql {
+            self.convert("dump", &mut file, |from, to| {
+                let mut text = BufWriter::with_capacity(1 << 20, ThrottledFile::create(to)?);
+                Connection::open_private(from)?.dump(&options.tables, &mut text, name, limits)
+            })?;
+        }
+        if options.compress {
+            self.convert("compress", &mut file, |from, to| {
+                compress_file(from, to, &limits.cancel, self.progress("compress"))
+            })?;
+        }
+        Ok((file, index))
+    }
+
+    /// Only this stage holds a snapshot. Returns its log index.
+    fn copy(&self, file: &Path) -> Result<u64> {
+        let (sql, position) = (self.node.sql(), self.node.position().max(self.options.after));
+        let mut connection =
+            Connection::open(sql.pool.mount(), &sql.database, self.node.vfs_options(None))?;
+        connection.native().set_speculative(true);
+        connection.copy_to(file, &self.limits, self.progress("copy"))?;
+        Ok(connection.native().index().max(position))
+    }
+
+    /// Replaces `file` with what `work` makes of it.
+    fn convert(
+        &self,
+        stage: &'static str,
+        file: &mut PathBuf,
+        work: impl FnOnce(&Path, &Path) -> Result<()>,
+    ) -> Result<()> {
+        let from = std::mem::replace(file, file.with_file_name(stage));
+        self.stage(stage, &from, || work(&from, file))?;
+        files::remove_file(&from).map_err(|e| backup_failed("remove", &from, e))
+    }
+
+    fn stage(
+        &self,
+        stage: &'static str,
+        file: &Path,
+        work: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
         let total = files::len(file).map_err(|e| backup_failed("read", file, e))?;
-        stage_progress(stage)(0, total);
-        work().map(|()| stage_progress(stage)(total, total))
+        self.progress(stage)(0, total);
+        work().map(|()| self.progress(stage)(total, total))
+    }
+
+    fn progress(&self, stage: &'static str) -> impl Fn(u64, u64) {
+        move |done, total| (self.on_progress)(BackupProgress { stage, done, total })
+    }
+}
+
+fn check(copy: &Path, cancel: &Cancel) -> Result<()> {
+    let Some(problem) = quick_check(&mut Connection::open_private(copy)?, cancel)? else {
+        return Ok(());
     };
-    // Delete the previous stage's file to free its space.
-    let replace_file = |file: &mut PathBuf, next| {
-        let before = std::mem::replace(file, next);
-        files::remove_file(&before).map_err(|e| backup_failed("remove", &before, e))
-    };
-    let mut file = folder.join("copy");
-    let index = database.copy_with_progress(&file, cancel, &stage_progress("copy"))?;
-    if options.vacuum && options.format == BackupFormat::Sqlite {
-        let compact = folder.join("compact");
-        run_stage("vacuum", &file, &|| vacuum_copy(&file, &compact, cancel))?;
-        replace_file(&mut file, compact)?;
-    }
-    run_stage("check", &file, &|| check_copy(&file, cancel))?;
-    if options.format == BackupFormat::Sql {
-        let text = folder.join("text");
-        run_stage("dump", &file, &|| {
-            dump(
-                &file,
-                &options.tables,
-                BufWriter::with_capacity(1 << 20, ThrottledFile::create(&text)?),
-                name,
-                cancel,
-            )
-        })?;
-        replace_file(&mut file, text)?;
-    }
-    if options.compress {
-        let compressed = folder.join("packed");
-        compress_file(&file, &compressed, cancel, stage_progress("compress"))?;
-        replace_file(&mut file, compressed)?;
-    }
-    Ok((file, index))
+    let message = format!(
+        "the copy of the database is damaged: {problem}. If this recurs, back up another node"
+    );
+    Err(Error::new(ErrorKind::Corruption, "CORRUPTION_DATABASE", message))
 }

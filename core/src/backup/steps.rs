@@ -1,6 +1,7 @@
 //! [`Backup`]: a backup that reports its progress or streams its bytes.
 
 use std::fmt;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,15 +12,13 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::File;
+use quorumlite_base::host::system::open_before_removal;
 use quorumlite_cluster::backup_file::gzip::next_chunk;
 use tokio::sync::{Mutex, watch};
 
-use super::download::Download;
-use super::make::{BackupOptions, BackupProgress, BackupStep, BackupSummary, copy, make, produce};
-use super::scratch::{StagingDir, scratch};
-use crate::backend::{Backend, Route};
-use crate::local::LocalNode;
+use super::make::{BackupOptions, BackupProgress, BackupStep, BackupSummary, Job};
+use super::scratch::Scratch;
+use crate::backend::Backend;
 
 /// A backup in progress, from [`Node::begin_backup`](crate::Node::begin_backup). Dropping it
 /// cancels it and removes its files.
@@ -34,21 +33,19 @@ type Output = (BackupSummary, Option<File>);
 enum State {
     Building(Boxed<'static, Result<Output>>, watch::Receiver<BackupProgress>),
     Streaming(BackupSummary, Arc<File>),
-    Requesting(Boxed<'static, Result<Download>>),
-    Downloading(Box<Download>),
     Ended(Result<BackupSummary>),
 }
 
 impl Backup {
     /// See [`Node::begin_backup`](crate::Node::begin_backup).
     pub(crate) fn new(node: &Backend, path: Option<PathBuf>, options: BackupOptions) -> Backup {
-        let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
-        let first = match node.route() {
-            Route::Local(node) => State::build(node, path, options, &cancel),
-            Route::Remote(node) => {
-                State::Requesting(boxed(Download::start(node.clone(), path, options)))
-            }
-        };
+        let (cancel, node) = (node.cancel_with(&options.cancel), node.clone());
+        let options = BackupOptions { cancel: Some(cancel.clone()), ..options };
+        let (sender, progress) = watch::channel(BackupProgress::default());
+        let on_progress = move |now| _ = sender.send_replace(now);
+        let made =
+            async move { Job::run(&node, options, on_progress, |job| build(job, path)).await };
+        let first = State::Building(boxed(made), progress);
         let steps = stream::unfold(first, |state| async move { Some(state.advance().await) });
         Backup { steps: Mutex::new(steps.boxed()), cancel }
     }
@@ -81,37 +78,20 @@ impl Backup {
     }
 }
 
-impl State {
-    fn build(
-        node: &LocalNode,
-        path: Option<PathBuf>,
-        options: BackupOptions,
-        cancel: &Cancel,
-    ) -> State {
-        let (progress_sender, progress) = watch::channel(BackupProgress::default());
-        let (node, task_cancel) = (node.clone(), cancel.clone());
-        let made = boxed(async move {
-            let folder = scratch(&node)?;
-            copy(&node, Some(task_cancel), options.after, move |database, cancel| {
-                let on_progress = |now| _ = progress_sender.send_replace(now);
-                if let Some(path) = path {
-                    return Ok((make(database, &path, &options, cancel, &on_progress)?, None));
-                }
-                let folder = StagingDir::make(folder)?;
-                let within = folder.path();
-                let (path, index) =
-                    produce(database, within, within, &options, cancel, &on_progress)?;
-                // The file is unlinked with the folder, so it cannot outlive the process.
-                let failed = |e| backup_failed("read", &path, e);
-                let file = File::open_before_removal(&path).map_err(failed)?;
-                let bytes = file.len().map_err(failed)?;
-                Ok((BackupSummary { index, bytes, warnings: Vec::new() }, Some(file)))
-            })
-            .await
-        });
-        State::Building(made, progress)
+fn build(job: &Job, path: Option<PathBuf>) -> Result<Output> {
+    if let Some(path) = path {
+        return Ok((job.write_to(&path)?, None));
     }
+    let folder = Scratch::new(&job.node)?;
+    let (path, index) = job.produce(folder.path(), folder.path())?;
+    // The file is unlinked with the folder, so it cannot outlive the process.
+    let failed = |e| backup_failed("read", &path, e);
+    let file = open_before_removal(&path).map_err(failed)?;
+    let bytes = file.metadata().map_err(failed)?.len();
+    Ok((BackupSummary { index, bytes, warnings: Vec::new() }, Some(file)))
+}
 
+impl State {
     async fn advance(mut self) -> (Result<BackupStep>, State) {
         loop {
             self = match self {
@@ -150,15 +130,6 @@ impl State {
                         Err(e) => State::Ended(Err(Error::closed().with_source(e))),
                     }
                 }
-                State::Requesting(started) => match started.await {
-                    Ok(download) => State::Downloading(Box::new(download)),
-                    Err(error) => State::Ended(Err(error)),
-                },
-                State::Downloading(mut download) => match download.next().await {
-                    Ok(BackupStep::Done(summary)) => State::Ended(Ok(summary)),
-                    Ok(step) => return (Ok(step), State::Downloading(download)),
-                    Err(error) => State::Ended(Err(error)),
-                },
                 State::Ended(ended) => {
                     return (ended.clone().map(BackupStep::Done), State::Ended(ended));
                 }

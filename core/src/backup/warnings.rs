@@ -3,12 +3,13 @@
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::quote;
 
 use crate::backend::Backend;
-use crate::local::{LocalNode, ReadOptions};
+use crate::local::ReadOptions;
 
 const WITH_FOREIGN_KEYS: &str = "SELECT DISTINCT s.name FROM sqlite_schema AS s, \
     pragma_foreign_key_list(s.name) WHERE s.type = 'table' ORDER BY 1";
@@ -24,12 +25,13 @@ const MAX_NAMES: usize = 5;
 pub(crate) async fn load_warnings(node: &Backend) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     let children = names(node, WITH_FOREIGN_KEYS.into()).await?;
-    let enforced = rows(node, "PRAGMA quorumlite_foreign_keys".into()).await?;
-    if !children.is_empty() && enforced == [[Value::Integer(1)]] {
+    if !children.is_empty()
+        && node.sql().settings.get(ConnectionSetting::ForeignKeys) != Some(false)
+    {
         warnings.push(format!(
             "the foreign keys of {} are enforced here, unlike the default of rqlite and SQLite: \
-             DELETE and REPLACE can fail, or change or delete child rows. To turn them off, run \
-             PRAGMA quorumlite_foreign_keys = OFF, or open the node with rqlite_defaults",
+             DELETE and REPLACE can fail, or change or delete child rows. To turn them off, open \
+             the node with rqlite_defaults",
             list(&children)
         ));
     }
@@ -42,8 +44,7 @@ pub(crate) async fn load_warnings(node: &Backend) -> Result<Vec<String>> {
     if !failing.is_empty() {
         warnings.push(format!(
             "statements on {} fail, because a view or trigger has a string in double quotes. To \
-             accept those as rqlite does, run PRAGMA quorumlite_dqs_dml = ON, or open the node \
-             with rqlite_defaults",
+             accept those as rqlite does, open the node with rqlite_defaults",
             list(&failing)
         ));
     }
@@ -51,9 +52,8 @@ pub(crate) async fn load_warnings(node: &Backend) -> Result<Vec<String>> {
 }
 
 /// Logs and returns the warnings after a load, which has succeeded even if this fails.
-pub(crate) async fn log_load_warnings(node: &LocalNode) -> Vec<String> {
-    let node = Backend::Local(node.clone());
-    let warnings = load_warnings(&node).await.unwrap_or_else(|error| {
+pub(crate) async fn log_load_warnings(node: &Backend) -> Vec<String> {
+    let warnings = load_warnings(node).await.unwrap_or_else(|error| {
         vec![format!("cannot compare the loaded schema with the settings: {error}")]
     });
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::params;
-use quorumlite_cluster::databases::transaction_receipt;
+use quorumlite_cluster::transaction_receipt;
 use quorumlite_sqlite::{Limits, deferred_violation};
 
 use super::record::Record;
@@ -35,7 +35,8 @@ impl State {
         if writes {
             self.node.count_write(began, &committed);
         }
-        let index = committed.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
+        let index =
+            committed.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
         self.node.advance_to(index);
         self.status.committed = committed.as_ref().ok().copied();
         committed
@@ -55,14 +56,19 @@ impl State {
     fn commit_pages(&mut self) -> Result<u64> {
         // A client needs a request ID to learn the outcome from the next owner.
         let (request, key) = (self.node.begin_request(), self.key);
-        let receipt = transaction_receipt(request.as_ref().map(|request| request.external_id()), key);
+        let receipt =
+            transaction_receipt(request.as_ref().map(|request| request.to_external()), key);
         let connection = self.connection()?;
         connection.native().attach(receipt, key.is_some());
-        let committed = connection.run("COMMIT", &Limits::none()).map(|_| connection.native().index());
+        let committed =
+            connection.run("COMMIT", &Limits::none()).map(|_| connection.native().index());
         connection.native().attach(Bytes::new(), false);
         match (committed, request) {
-            (Err(error), Some(request)) if error.effect() == Effect::Unknown && error.kind() != ErrorKind::Timeout => {
-                let (node, deadline) = (self.node.clone(), self.node.deadline(self.options.timeout));
+            (Err(error), Some(request))
+                if error.effect() == Effect::Unknown && error.kind() != ErrorKind::Timeout =>
+            {
+                let (node, deadline) =
+                    (self.node.clone(), self.node.deadline(self.options.timeout));
                 self.wait(async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
                     let message = "the process that owned the node has stopped during the commit, and nothing was applied: run the transaction again";
                     Error::new(ErrorKind::Conflict, "CONFLICT", message)
@@ -77,11 +83,16 @@ impl State {
         if !self.status.has_temporary {
             self.connection()?.roll_back()?;
         }
-        let (changes_schema, (statements, steps, counts)) = (record.changes_schema, record.into_request());
-        let (node, key, deadline) = (self.node.clone(), self.key, self.node.deadline(self.options.timeout));
-        let results = self.wait(async move { node.write_steps(statements.into(), steps, key, deadline).await })?;
+        let (changes_schema, (statements, steps, counts)) =
+            (record.changes_schema, record.into_request());
+        let (node, key, deadline) =
+            (self.node.clone(), self.key, self.node.deadline(self.options.timeout));
+        let results =
+            self.wait(async move { node.write_steps(statements, steps, key, deadline).await })?;
         for (counts, result) in counts.iter().zip(&results) {
-            counts.iter().for_each(|counts| counts.settle(result.rows_affected, result.last_insert_rowid));
+            counts
+                .iter()
+                .for_each(|counts| counts.settle(result.rows_affected, result.last_insert_rowid));
         }
         if self.is_session() {
             // The commit has succeeded, whatever becomes of this connection.

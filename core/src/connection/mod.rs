@@ -10,24 +10,23 @@ mod record;
 mod result;
 mod spool;
 mod state;
+mod stream;
 mod timeouts;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::Limits;
 
 pub use self::options::{TransactionMode, TransactionOptions};
 pub use self::result::TransactionResult;
 pub(crate) use self::state::{Purpose, State, Status};
+pub(crate) use self::stream::{STREAM_IDLE, query_stream};
 use crate::backend::Backend;
-use crate::row_stream::RowStream;
 
 /// Clones share the connection, which runs one call at a time. Dropping the last one rolls back.
 #[derive(Clone)]
@@ -48,11 +47,22 @@ struct Abandon(Option<Cancel>);
 
 impl SharedConnection {
     /// This opens nothing yet. Every snapshot will include the log index `after`.
-    pub(crate) fn new(node: &Backend, purpose: Purpose, options: TransactionOptions, after: u64) -> Result<SharedConnection> {
+    pub(crate) fn new(
+        node: &Backend,
+        purpose: Purpose,
+        options: TransactionOptions,
+        after: u64,
+    ) -> Result<SharedConnection> {
         node.check_open()?;
         let (timeout, closed) = (options.timeout, Cancel::child([node.closing()]));
         let state = Arc::new(State::new(node, purpose, options, after)?.into());
-        Ok(SharedConnection(Arc::new(Inner { node: node.clone(), timeout, state, status: Mutex::default(), closed })))
+        Ok(SharedConnection(Arc::new(Inner {
+            node: node.clone(),
+            timeout,
+            state,
+            status: Mutex::default(),
+            closed,
+        })))
     }
 
     pub(crate) fn node(&self) -> &Backend {
@@ -64,14 +74,22 @@ impl SharedConnection {
     }
 
     /// Runs `work` on a thread that may block, after the earlier calls.
-    pub(crate) async fn call<T: Send + 'static>(&self, work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static) -> Result<T> {
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let (inner, in_flight) = (self.0.clone(), self.0.node.writes().token());
         let mut state = inner.state.clone().lock_owned().await;
         inner.closed.reason().map_or(Ok(()), Err)?;
         // The holder of the write lock must not wait for those who wait for it.
         let mut permit = None;
         if state.needs_permit() {
-            permit = Some(inner.closed.unless(inner.node.sql().pool.admit_holder(inner.node.deadline(inner.timeout))).await?);
+            permit = Some(
+                inner
+                    .closed
+                    .unless(inner.node.sql().pool.admit_holder(inner.node.deadline(inner.timeout)))
+                    .await?,
+            );
         }
         let limits = state.limits(&inner.closed);
         let mut abandon = Abandon(Some(limits.cancel.clone()));
@@ -90,17 +108,6 @@ impl SharedConnection {
     /// Runs `work` on this thread, unless a call is running.
     pub(crate) fn try_call<T>(&self, work: impl FnOnce(&mut State) -> Option<T>) -> Option<T> {
         work(&mut *self.0.state.try_lock().ok().filter(|_| !self.0.closed.ended())?)
-    }
-
-    /// Starts a query in a transaction that only reads. Its rows are computed on demand.
-    pub(crate) async fn open_cursor(&self, statement: Statement, cancel: &Cancel) -> Result<RowStream> {
-        let (cursor, (first, is_last)) = self.call(move |state, limits| state.open_cursor(&statement, limits)).await?;
-        let rest = stream::try_unfold((!is_last).then(|| self.clone()), move |this| async move {
-            let Some(this) = this else { return Ok(None) };
-            let (rows, is_last) = this.call(move |state, limits| state.fetch(cursor, limits)).await?;
-            Ok((!rows.is_empty()).then(|| (rows, (!is_last).then_some(this))))
-        });
-        Ok(RowStream::new(first, rest.boxed(), cancel))
     }
 
     /// Cancels the running call, rolls back, and releases the connection.
@@ -124,7 +131,9 @@ impl Inner {
 impl Drop for Abandon {
     fn drop(&mut self) {
         let message = "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one";
-        self.0.iter().for_each(|cancel| cancel.fail(Error::new(ErrorKind::Timeout, "CANCELLED", message)));
+        self.0
+            .iter()
+            .for_each(|cancel| cancel.fail(Error::new(ErrorKind::Timeout, "CANCELLED", message)));
     }
 }
 

@@ -21,16 +21,6 @@ pub enum TransactionMode {
     Immediate,
 }
 
-impl TransactionMode {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            TransactionMode::Optimistic => "optimistic",
-            TransactionMode::Deferred => "deferred",
-            TransactionMode::Immediate => "immediate",
-        }
-    }
-}
-
 impl FromStr for TransactionMode {
     type Err = Error;
 

@@ -9,13 +9,15 @@ use std::time::UNIX_EPOCH;
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_sqlite::{Access, Connection, Digest, Limits, Observed, Step, digest_error, mentions};
+use quorumlite_sqlite::{
+    Access, Connection, Digest, Limits, Observed, Step, digest_error, mentions,
+};
 use quorumlite_vfs::with_recorded;
 
 use super::result::{Counts, TransactionResult};
 
 /// Takes the rows of a large result in batches.
-pub(super) type Sink<'a> = Option<&'a mut dyn FnMut(Rows) -> Result<()>>;
+pub(crate) type Sink<'a> = Option<&'a mut dyn FnMut(Rows) -> Result<()>>;
 
 #[derive(Default)]
 pub(super) struct Record {
@@ -44,32 +46,61 @@ impl Record {
     }
 
     /// Runs `statement`, and adds it.
-    pub(super) fn run(&mut self, connection: &mut Connection, statement: Statement, access: &Access, limits: &Limits, sink: Sink<'_>) -> Result<TransactionResult> {
+    pub(super) fn run(
+        &mut self,
+        connection: &mut Connection,
+        statement: Statement,
+        access: &Access,
+        limits: &Limits,
+        sink: Sink<'_>,
+    ) -> Result<TransactionResult> {
         // A device starts offline, and may not change the schema.
-        let is_no_op = access.writes_main() && access.tables.is_empty() && connection.is_no_op(&statement, limits);
-        let is_stored = || ["user_version", "application_id", "defer_foreign_keys"].iter().any(|it| mentions(&statement.sql, it));
-        let is_local = is_no_op || access.uses_temporary && !access.writes_main() || access.is_pragma && !is_stored();
+        let is_no_op = access.writes_main()
+            && access.tables.is_empty()
+            && connection.is_no_op(&statement, limits);
+        let is_stored = || {
+            ["user_version", "application_id", "defer_foreign_keys"]
+                .iter()
+                .any(|it| mentions(&statement.sql, it))
+        };
+        let is_local = is_no_op
+            || access.uses_temporary && !access.writes_main()
+            || access.is_pragma && !is_stored();
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (timestamp_us, seed) = (now.as_micros() as i64, env::random::u64().unwrap_or_default());
         let mut digest = Digest::new(&statement.sql);
         let outcome = with_recorded(timestamp_us, seed, || {
-            let mut sink = sink.map(|sink| |rows: Rows| {
-                digest.add(&rows);
-                sink(rows)
+            let mut sink = sink.map(|sink| {
+                |rows: Rows| {
+                    digest.add(&rows);
+                    sink(rows)
+                }
             });
-            connection.execute_into(&statement.sql, &statement.params, limits, sink.as_mut().map(|it| it as _))
+            connection.execute_into(
+                &statement.sql,
+                &statement.params,
+                limits,
+                sink.as_mut().map(|it| it as _),
+            )
         });
         let seen = match &outcome {
             Ok(_) if is_no_op || is_local && access.is_pragma => Observed::default(),
-            Ok(outcome) => Observed { rows: Some(digest.finish(&outcome.rows)), ..Observed::default() },
-            Err(error) if matches!(error.kind(), ErrorKind::Sql | ErrorKind::Constraint) => Observed { error: Some(digest_error(error)), ..Observed::default() },
+            Ok(outcome) => {
+                Observed { rows: Some(digest.finish(&outcome.rows)), ..Observed::default() }
+            }
+            Err(error) if matches!(error.kind(), ErrorKind::Sql | ErrorKind::Constraint) => {
+                Observed { error: Some(digest_error(error)), ..Observed::default() }
+            }
             Err(error) => return Err(error.clone()),
         };
-        let result = outcome.map(|outcome| TransactionResult::new(outcome, is_local || access.is_read_only));
+        let result =
+            outcome.map(|outcome| TransactionResult::new(outcome, is_local || access.is_read_only));
         self.has_writes |= access.writes_main() && !is_local && result.is_ok();
         self.changes_schema |= access.changes_schema;
-        self.needs_connection |= access.uses_temporary && (access.writes_main() || !access.tables.is_empty());
-        let step = Step { timestamp_us, seed, seen, tables: access.tables.iter().cloned().collect() };
+        self.needs_connection |=
+            access.uses_temporary && (access.writes_main() || !access.tables.is_empty());
+        let step =
+            Step { timestamp_us, seed, seen, tables: access.tables.iter().cloned().collect() };
         let counts = result.as_ref().ok().map(|result| result.counts.clone());
         self.push(Entry { statement, step, counts, is_local, is_own: false });
         result
@@ -77,7 +108,13 @@ impl Record {
 
     /// Adds a statement of our own, which has run already and has no result to compare.
     pub(super) fn add_own(&mut self, sql: &str, params: Params) {
-        self.push(Entry { statement: Statement::new(sql, params), step: Step::default(), counts: None, is_local: false, is_own: true });
+        self.push(Entry {
+            statement: Statement::new(sql, params),
+            step: Step::default(),
+            counts: None,
+            is_local: false,
+            is_own: true,
+        });
     }
 
     fn push(&mut self, entry: Entry) {
@@ -90,13 +127,21 @@ impl Record {
     /// # Errors
     /// `CONFLICT`.
     pub(super) fn replay(self, connection: &mut Connection, limits: &Limits) -> Result<()> {
+        let settings = connection.settings();
         for (number, mut entry) in (1..).zip(self.entries) {
+            connection.configure(entry.statement.settings.or(settings))?;
             entry.counts.iter().for_each(|counts| counts.add_to(&mut entry.step.seen));
-            let replay = |connection: &mut Connection| entry.step.replay(connection, number, &entry.statement, limits);
-            let outcome = if entry.is_own { connection.trusted(replay) } else { replay(connection) }?;
-            entry.counts.iter().for_each(|counts| counts.settle(outcome.rows_affected, outcome.last_insert_rowid));
+            let replay = |connection: &mut Connection| {
+                entry.step.replay(connection, number, &entry.statement, limits)
+            };
+            let outcome =
+                if entry.is_own { connection.trusted(replay) } else { replay(connection) }?;
+            entry
+                .counts
+                .iter()
+                .for_each(|counts| counts.settle(outcome.rows_affected, outcome.last_insert_rowid));
         }
-        Ok(())
+        connection.configure(settings)
     }
 
     /// What the leader must run, and the counters that each of its results settles.

@@ -33,7 +33,8 @@ pub(super) struct Counts {
 
 impl TransactionResult {
     pub(crate) fn new(outcome: Outcome, is_settled: bool) -> TransactionResult {
-        let (provisional, indirect) = ((outcome.rows_affected, outcome.last_insert_rowid), outcome.indirect_changes);
+        let (provisional, indirect) =
+            ((outcome.rows_affected, outcome.last_insert_rowid), outcome.indirect_changes);
         let settled = if is_settled { provisional.into() } else { OnceLock::new() };
         let counts = Counts { provisional, settled, is_read: Default::default(), indirect };
         TransactionResult { rows: outcome.rows, counts: counts.into() }
@@ -46,6 +47,11 @@ impl TransactionResult {
     /// A copy that shares the counters.
     pub(super) fn without_rows(&self) -> TransactionResult {
         TransactionResult { rows: Rows::default(), counts: self.counts.clone() }
+    }
+
+    /// `rows_affected`, which stays free to change.
+    pub(crate) fn peek_rows_affected(&self) -> u64 {
+        self.counts.peek().0
     }
 
     pub(crate) fn indirect_changes(&self) -> u64 {
@@ -97,7 +103,8 @@ impl Counts {
     /// Adds the counters that the application has read to `seen`.
     pub(super) fn add_to(&self, seen: &mut Observed) {
         seen.rows_affected = self.is_read.0.load(Ordering::Acquire).then_some(self.provisional.0);
-        seen.last_insert_rowid = self.is_read.1.load(Ordering::Acquire).then_some(self.provisional.1);
+        seen.last_insert_rowid =
+            self.is_read.1.load(Ordering::Acquire).then_some(self.provisional.1);
     }
 
     pub(super) fn settle(&self, rows_affected: u64, last_insert_rowid: i64) {

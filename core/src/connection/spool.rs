@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use futures_util::stream::{self, StreamExt};
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Rows;
-use quorumlite_cluster::codec::{rows_from_proto, rows_to_proto};
+use quorumlite_cluster::consensus::codec::{rows_from_proto, rows_to_proto};
 
+use crate::backend::blocking;
 use crate::row_stream::RowStream;
 
 /// Batches stay in memory up to this number.
@@ -40,10 +40,16 @@ impl Spool {
             self.first.push(rows);
             return Ok(());
         }
-        let file = self.file.take().map_or_else(|| tempfile::tempfile_in(&self.dir), Ok).map_err(failed)?;
-        let (file, bytes) = (self.file.insert(file), rows_to_proto(rows).encode_to_vec());
+        let file = self
+            .file
+            .take()
+            .map_or_else(|| tempfile::tempfile_in(&self.dir), Ok)
+            .map_err(failed)?;
+        let (file, bytes) = (self.file.insert(file), rows_to_proto(&rows).encode_to_vec());
         self.batches += 1;
-        file.write_all(&(bytes.len() as u64).to_le_bytes()).and_then(|()| file.write_all(&bytes)).map_err(failed)
+        file.write_all(&(bytes.len() as u64).to_le_bytes())
+            .and_then(|()| file.write_all(&bytes))
+            .map_err(failed)
     }
 
     /// A stream of all batches, and then of `last`.
@@ -51,11 +57,11 @@ impl Spool {
         self.file.iter_mut().try_for_each(Seek::rewind).map_err(failed)?;
         let spilled = stream::try_unfold((self.file, self.batches), |(file, left)| async move {
             let Some(mut file) = file.filter(|_| left > 0) else { return Ok(None) };
-            let read = env::blocking::run(move || Ok(Some((read_batch(&mut file)?, (Some(file), left - 1)))));
-            read.await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
+            blocking(move || Ok(Some((read_batch(&mut file)?, (Some(file), left - 1))))).await
         });
         let (head, last) = (last.like(Vec::new()), Some(last).filter(|rows| !rows.is_empty()));
-        let rest = stream::iter(self.first).map(Ok).chain(spilled).chain(stream::iter(last).map(Ok));
+        let rest =
+            stream::iter(self.first).map(Ok).chain(spilled).chain(stream::iter(last).map(Ok));
         Ok(RowStream::new(head, rest.boxed(), cancel))
     }
 }
@@ -69,6 +75,8 @@ fn read_batch(file: &mut File) -> Result<Rows> {
 }
 
 fn failed(error: io::Error) -> Error {
-    let message = format!("cannot keep a large result in a temporary file ({error}): free space in the data directory");
+    let message = format!(
+        "cannot keep a large result in a temporary file ({error}): free space in the data directory"
+    );
     Error::new(ErrorKind::Unavailable, "DISK_ERROR", message).with_source(error)
 }

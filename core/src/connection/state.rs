@@ -10,9 +10,11 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::params;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_cluster::{Key, check_size};
-use quorumlite_sqlite::{Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, locate, mentions, timed_out};
-use quorumlite_vfs::Options;
+use quorumlite_cluster::check_size;
+use quorumlite_sqlite::{
+    Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, locate, mentions, timed_out,
+};
+use quorumlite_system::Key;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::options::{TransactionMode, TransactionOptions};
@@ -28,7 +30,7 @@ pub(super) const SET_ROWID: &str = "SELECT quorumlite_set_rowid(?)";
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Many transactions, on a connection of its own. It replaces text that is not UTF-8 if it `is_lossy`.
-    Session { settings: ConnectionSettings, is_lossy: bool },
+    Session { scope: Scope, settings: ConnectionSettings, is_lossy: bool },
     /// One transaction, on a connection from the pool.
     Transaction,
     /// The same for one query.
@@ -93,14 +95,35 @@ pub(crate) struct Status {
 }
 
 impl State {
-    pub(super) fn new(node: &Backend, purpose: Purpose, options: TransactionOptions, after: u64) -> Result<State> {
+    pub(super) fn new(
+        node: &Backend,
+        purpose: Purpose,
+        options: TransactionOptions,
+        after: u64,
+    ) -> Result<State> {
         let key = options.key.as_deref().map(Key::of_transaction).transpose()?;
         let (connection, permit, open, failure, has_failed_commit, status) = Default::default();
-        Ok(State { node: node.clone(), purpose, options, key, after, connection, permit, open, failure, has_failed_commit, status })
+        Ok(State {
+            node: node.clone(),
+            purpose,
+            options,
+            key,
+            after,
+            connection,
+            permit,
+            open,
+            failure,
+            has_failed_commit,
+            status,
+        })
     }
 
     pub(super) fn is_session(&self) -> bool {
         matches!(self.purpose, Purpose::Session { .. })
+    }
+
+    pub(crate) fn has_token(&self) -> bool {
+        self.node.sql().has_token
     }
 
     pub(super) fn has_lock(&mut self) -> bool {
@@ -112,7 +135,10 @@ impl State {
     }
 
     /// Returns `permit` if it is needed only during the call.
-    pub(super) fn keep_permit(&mut self, mut permit: Option<OwnedSemaphorePermit>) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn keep_permit(
+        &mut self,
+        mut permit: Option<OwnedSemaphorePermit>,
+    ) -> Option<OwnedSemaphorePermit> {
         if !self.is_session() && self.permit.is_none() {
             self.permit = permit.take();
         }
@@ -122,12 +148,19 @@ impl State {
     /// The limits of a call that starts now.
     pub(super) fn limits(&self, closed: &Cancel) -> Limits {
         let (options, lock_deadline) = (&self.options, self.node.deadline(self.options.timeout));
-        let began = self.open.as_ref().filter(|it| it.expiry.is_none()).map_or_else(env::now, |it| it.began);
+        let began = self
+            .open
+            .as_ref()
+            .filter(|it| it.expiry.is_none())
+            .map_or_else(env::now, |it| it.began);
         let own = if options.long_running { env::now() + env::FOREVER } else { lock_deadline };
         Limits {
             deadline: own.min(began + options.total_timeout.min(env::FOREVER)),
             lock_deadline,
-            cancel: self.open.as_ref().map_or_else(|| Cancel::child([closed]), |it| it.cancel.clone()),
+            cancel: self
+                .open
+                .as_ref()
+                .map_or_else(|| Cancel::child([closed]), |it| it.cancel.clone()),
             is_lossy: matches!(self.purpose, Purpose::Session { is_lossy: true, .. }),
             ..Limits::none()
         }
@@ -146,7 +179,8 @@ impl State {
     }
 
     pub(super) fn status(&self) -> Status {
-        let (in_transaction, failure) = (self.open.is_some() || self.failure.is_some(), self.failure.clone());
+        let (in_transaction, failure) =
+            (self.open.is_some() || self.failure.is_some(), self.failure.clone());
         Status { in_transaction, failure, ..self.status.clone() }
     }
 
@@ -162,18 +196,21 @@ impl State {
     /// Opens the connection, unless it is open.
     pub(crate) fn connection(&mut self) -> Result<&mut Connection> {
         if self.connection.is_none() {
-            let (sql, timeout) = (self.node.sql(), self.node.timeout(self.options.timeout));
-            let options = Options { timeout, consistency: Consistency::None, fence: sql.fence, ..Options::default() };
+            let (sql, options) = (self.node.sql(), self.node.vfs_options(self.options.timeout));
             let (mut source, settings) = match self.purpose {
-                Purpose::Session { settings, .. } => {
-                    let mut connection = Connection::open(sql.pool.mount(), &sql.database, options)?;
-                    connection.set_policy(Scope::Session, sql.origin);
+                Purpose::Session { scope, settings, .. } => {
+                    let mut connection =
+                        Connection::open(sql.pool.mount(), &sql.database, options)?;
+                    connection.set_policy(scope, sql.origin);
                     connection.native().set_speculative(sql.has_token);
                     (Source::Own(connection.into()), settings.or(sql.settings))
                 }
                 _ => {
                     let scope = if self.options.read_only { Scope::Query } else { Scope::Write };
-                    (Source::Pooled(sql.pool.take(&sql.database, scope, sql.origin)?.into()), sql.settings)
+                    (
+                        Source::Pooled(sql.pool.take(&sql.database, scope, sql.origin)?.into()),
+                        sql.settings,
+                    )
                 }
             };
             *source.get().native().options() = options;
@@ -194,15 +231,24 @@ impl State {
     }
 
     /// Runs `work` on the node's runtime, and waits for it.
-    pub(super) fn wait<T: Send + 'static>(&self, work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    pub(super) fn wait<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
         let result = env::park_until(self.node.runtime().spawn(work), None, || false);
         result.ok().and_then(Result::ok).unwrap_or_else(|| Err(Error::closed()))
     }
 
     /// Waits until the files have what a snapshot at `consistency`, or the usual level, must include.
     pub(crate) fn catch_up(&self, consistency: Option<Consistency>, limits: &Limits) -> Result<()> {
-        let (consistency, cancel) = (consistency.or(self.options.consistency), Some(limits.cancel.clone()));
-        let options = ReadOptions { consistency, timeout: self.options.timeout, cancel, ..ReadOptions::default() };
+        let (consistency, cancel) =
+            (consistency.or(self.options.consistency), Some(limits.cancel.clone()));
+        let options = ReadOptions {
+            consistency,
+            timeout: self.options.timeout,
+            cancel,
+            ..ReadOptions::default()
+        };
         if self.node.is_caught_up(&options, self.after) {
             return Ok(());
         }
@@ -212,10 +258,12 @@ impl State {
 
     /// Begins a transaction. A device with a token never gets the write lock.
     pub(crate) fn begin(&mut self, mode: TransactionMode, limits: &Limits) -> Result<()> {
-        let mode = if self.node.sql().has_token { TransactionMode::Optimistic } else { mode };
-        let (is_read_only, is_immediate) = (self.options.read_only, mode == TransactionMode::Immediate);
+        let mode = if self.has_token() { TransactionMode::Optimistic } else { mode };
+        let (is_read_only, is_immediate) =
+            (self.options.read_only, mode == TransactionMode::Immediate);
         // A session's deferred transaction is SQLite's own.
-        let is_recorded = !is_read_only && (mode == TransactionMode::Optimistic || !is_immediate && !self.is_session());
+        let is_recorded = !is_read_only
+            && (mode == TransactionMode::Optimistic || !is_immediate && !self.is_session());
         if let Some(key) = self.key {
             self.catch_up(None, limits)?;
             let node = self.node.clone();
@@ -225,15 +273,30 @@ impl State {
         connection.native().set_speculative(is_recorded || is_read_only);
         let has_snapshot = is_immediate && !is_read_only;
         connection.run(if has_snapshot { "BEGIN IMMEDIATE" } else { "BEGIN" }, limits)?;
-        let (now, cancel, record) = (env::now(), limits.cancel.clone(), is_recorded.then(Record::default));
+        let (now, cancel, record) =
+            (env::now(), limits.cancel.clone(), is_recorded.then(Record::default));
         let (savepoints, is_savepoint, expiry, watched) = Default::default();
-        self.open = Some(Open { mode, record, has_snapshot, savepoints, is_savepoint, began: now, idle_since: now, expiry, cancel, watched });
+        self.open = Some(Open {
+            mode,
+            record,
+            has_snapshot,
+            savepoints,
+            is_savepoint,
+            began: now,
+            idle_since: now,
+            expiry,
+            cancel,
+            watched,
+        });
         Ok(())
     }
 
     /// Fails if the transaction has ended, or must end.
     pub(crate) fn check(&mut self) -> Result<()> {
-        if let Some(reason) = self.open.as_ref().and_then(|open| open.cancel.reason()) {
+        let stopped = || self.node.check_running().err();
+        if let Some(reason) =
+            self.open.as_ref().and_then(|open| open.cancel.reason().or_else(stopped))
+        {
             self.abort(reason);
         }
         self.failure.clone().map_or(Ok(()), Err)
@@ -257,7 +320,7 @@ impl State {
     }
 
     pub(super) fn end_transaction(&mut self) {
-        let has_token = self.node.sql().has_token;
+        let has_token = self.has_token();
         self.open = None;
         self.opened().into_iter().for_each(|it| it.native().set_speculative(has_token));
     }
@@ -272,27 +335,53 @@ impl State {
     }
 
     /// Runs a statement of the application.
-    pub(crate) fn run(&mut self, statement: Statement, limits: &Limits) -> Result<TransactionResult> {
+    pub(crate) fn run(
+        &mut self,
+        statement: Statement,
+        limits: &Limits,
+    ) -> Result<TransactionResult> {
         self.run_into(statement, limits, None)
     }
 
     /// As [`State::run`]. The rows of a large result come from the stream instead, and wait in a file.
-    pub(crate) fn run_streaming(&mut self, statement: Statement, limits: &Limits) -> Result<(TransactionResult, Option<RowStream>)> {
+    pub(crate) fn run_streaming(
+        &mut self,
+        statement: Statement,
+        limits: &Limits,
+    ) -> Result<(TransactionResult, Option<RowStream>)> {
         let mut spool = Spool::new(self.node.sql().pool.mount().dir());
         let mut result = self.run_into(statement, limits, Some(&mut |rows| spool.push(rows)))?;
-        let stream = (!spool.is_empty()).then(|| spool.into_stream(result.take_rows(), self.node.closing())).transpose()?;
+        let stream = (!spool.is_empty())
+            .then(|| spool.into_stream(result.take_rows(), self.node.closing()))
+            .transpose()?;
         Ok((result, stream))
     }
 
-    fn run_into(&mut self, statement: Statement, limits: &Limits, sink: Sink<'_>) -> Result<TransactionResult> {
+    pub(crate) fn run_into(
+        &mut self,
+        statement: Statement,
+        limits: &Limits,
+        sink: Sink<'_>,
+    ) -> Result<TransactionResult> {
         self.prepare(limits)?;
         let verb = Verb::of(&statement.sql);
         // A write whose rows were refused would have its effect anyway.
-        let limits = &Limits { max_bytes: if verb == Verb::Read { limits.max_bytes } else { usize::MAX }, ..limits.clone() };
+        let limits = &Limits {
+            max_bytes: if verb == Verb::Read { limits.max_bytes } else { usize::MAX },
+            ..limits.clone()
+        };
+        let own = self.connection()?.settings();
+        let settings = statement.settings.or(own);
+        self.connection()?.configure(settings)?;
         let result = self.execute(statement, limits, sink);
+        if settings != own {
+            self.connection()?.configure(own)?;
+        }
         let has_transaction = self.connection()?.in_transaction();
         match (&result, &mut self.open) {
-            (Err(error), Some(_)) if !has_transaction || error.code() == "COMMIT_CONFLICT" => self.abort(rolled_back(error)),
+            (Err(error), Some(_)) if !has_transaction || error.code() == "COMMIT_CONFLICT" => {
+                self.abort(rolled_back(error))
+            }
             (_, Some(open)) => open.has_snapshot = true,
             (_, None) => self.record_position(),
         }
@@ -302,18 +391,27 @@ impl State {
         result
     }
 
-    fn execute(&mut self, mut statement: Statement, limits: &Limits, sink: Sink<'_>) -> Result<TransactionResult> {
+    fn execute(
+        &mut self,
+        mut statement: Statement,
+        limits: &Limits,
+        sink: Sink<'_>,
+    ) -> Result<TransactionResult> {
         let access = self.access(&statement, limits)?;
-        let (is_session, connection) = (self.is_session(), self.connection.as_mut().ok_or_else(Error::closed)?.get());
+        let (is_session, connection) =
+            (self.is_session(), self.connection.as_mut().ok_or_else(Error::closed)?.get());
         match self.open.as_mut().and_then(|open| open.record.as_mut()).zip(access) {
             Some((record, access)) => {
-                if is_session && !record.has_writes && mentions(&statement.sql, "last_insert_rowid") {
+                if is_session && !record.has_writes && mentions(&statement.sql, "last_insert_rowid")
+                {
                     record.add_own(SET_ROWID, params![connection.counters().0]);
                 }
                 statement.settings = connection.settings();
                 record.run(connection, statement, &access, limits, sink)
             }
-            None => connection.execute_into(&statement.sql, &statement.params, limits, sink).map(|it| TransactionResult::new(it, true)),
+            None => connection
+                .execute_into(&statement.sql, &statement.params, limits, sink)
+                .map(|it| TransactionResult::new(it, true)),
         }
     }
 
@@ -322,12 +420,17 @@ impl State {
         let is_recorded = self.open.as_ref().is_some_and(|open| open.record.is_some());
         let may_create = self.is_session() && Verb::of(&statement.sql) == Verb::Other;
         let connection = self.connection()?;
-        let Some(access) = (is_recorded || may_create).then(|| connection.access(&statement.sql, limits)).transpose()? else { return Ok(None) };
+        let Some(access) = (is_recorded || may_create)
+            .then(|| connection.access(&statement.sql, limits))
+            .transpose()?
+        else {
+            return Ok(None);
+        };
         self.status.has_temporary |= access.uses_temporary;
         self.status.has_extensions |= mentions(&statement.sql, "attach");
         if let Some(Open { mode, record: Some(record), .. }) = &self.open {
             let size = check_size(record.bytes + statement.size() + 1024, record.len() + 1);
-            if self.node.sql().has_token {
+            if self.has_token() {
                 size?;
             } else if size.is_err() || *mode == TransactionMode::Deferred && access.writes_main() {
                 self.lock(limits)?;
@@ -352,9 +455,13 @@ impl State {
     }
 
     /// Continues a recorded transaction with the write lock, on the newest state. A failure ends it.
-    pub(super) fn lock(&mut self, limits: &Limits) -> Result<()> {
-        let has_token = self.node.sql().has_token;
-        let Some(record) = self.open.as_mut().filter(|_| !has_token).and_then(|open| open.record.take()) else { return Ok(()) };
+    pub(crate) fn lock(&mut self, limits: &Limits) -> Result<()> {
+        let has_token = self.has_token();
+        let Some(record) =
+            self.open.as_mut().filter(|_| !has_token).and_then(|open| open.record.take())
+        else {
+            return Ok(());
+        };
         let connection = self.connection()?;
         let locked = connection.roll_back().and_then(|()| {
             connection.native().set_speculative(false);
@@ -368,7 +475,10 @@ impl State {
     pub(crate) fn run_own(&mut self, sql: &str) -> Result<()> {
         self.open.as_ref().and_then(|open| open.expiry.clone()).map_or(Ok(()), Err)?;
         self.connection()?.run(sql, &Limits::none())?;
-        self.open.iter_mut().filter_map(|open| open.record.as_mut()).for_each(|it| it.add_own(sql, Params::default()));
+        self.open
+            .iter_mut()
+            .filter_map(|open| open.record.as_mut())
+            .for_each(|it| it.add_own(sql, Params::default()));
         Ok(())
     }
 
@@ -377,14 +487,21 @@ impl State {
         self.run_own("SAVEPOINT quorumlite_batch")?;
         let result = work(self);
         if self.open.is_some() {
-            let undone = if result.is_err() { self.run_own("ROLLBACK TO quorumlite_batch") } else { Ok(()) };
-            undone.and_then(|()| self.run_own("RELEASE quorumlite_batch")).inspect_err(|error| self.abort(rolled_back(error)))?;
+            let undone =
+                if result.is_err() { self.run_own("ROLLBACK TO quorumlite_batch") } else { Ok(()) };
+            undone
+                .and_then(|()| self.run_own("RELEASE quorumlite_batch"))
+                .inspect_err(|error| self.abort(rolled_back(error)))?;
         }
         result
     }
 
     /// Runs `statements` atomically within the open transaction.
-    pub(crate) fn run_batch(&mut self, statements: &[Statement], limits: &Limits) -> Result<Vec<TransactionResult>> {
+    pub(crate) fn run_batch(
+        &mut self,
+        statements: &[Statement],
+        limits: &Limits,
+    ) -> Result<Vec<TransactionResult>> {
         self.atomically(|this| {
             let run = |(position, statement): (usize, &Statement)| {
                 let result = match this.connection()?.access(&statement.sql, limits) {
@@ -400,17 +517,28 @@ impl State {
     }
 
     /// Runs `sql` for each of `rows`, atomically within the open transaction. Takes the write lock.
-    pub(crate) fn run_many(&mut self, sql: &str, rows: &[Params], limits: &Limits) -> Result<TransactionResult> {
+    pub(crate) fn run_many(
+        &mut self,
+        sql: &str,
+        rows: &[Params],
+        limits: &Limits,
+    ) -> Result<TransactionResult> {
         self.prepare(limits)?;
         self.lock(limits)?;
         let total = self.atomically(|this| {
             let mut total = Outcome::default();
             for (position, params) in rows.iter().enumerate() {
-                let result = if env::now() >= limits.deadline { Err(timed_out()) } else { this.run(Statement::new(sql, params.clone()), limits) };
+                let result = if env::now() >= limits.deadline {
+                    Err(timed_out())
+                } else {
+                    this.run(Statement::new(sql, params.clone()), limits)
+                };
                 let result = result.map_err(|error| locate(error, position, rows.len()))?;
                 total.rows_affected += result.rows_affected();
                 total.indirect_changes += result.indirect_changes();
-                total.last_insert_rowid = Some(result.last_insert_rowid()).filter(|it| *it != 0).unwrap_or(total.last_insert_rowid);
+                total.last_insert_rowid = Some(result.last_insert_rowid())
+                    .filter(|it| *it != 0)
+                    .unwrap_or(total.last_insert_rowid);
             }
             Ok(total)
         })?;
@@ -420,14 +548,24 @@ impl State {
     /// Begins the one transaction of a handle that is no session, unless it is open or has ended.
     pub(crate) fn enter(&mut self, limits: &Limits) -> Result<()> {
         self.check()?;
-        if self.open.is_some() { Ok(()) } else { self.begin(self.options.mode, limits).inspect_err(|error| self.abort(error.clone())) }
+        if self.open.is_some() {
+            Ok(())
+        } else {
+            self.begin(self.options.mode, limits).inspect_err(|error| self.abort(error.clone()))
+        }
     }
 
-    pub(super) fn open_cursor(&mut self, statement: &Statement, limits: &Limits) -> Result<(Cursor, (Rows, bool))> {
+    pub(super) fn open_cursor(
+        &mut self,
+        statement: &Statement,
+        limits: &Limits,
+    ) -> Result<(Cursor, (Rows, bool))> {
         self.enter(limits)?;
         self.prepare(limits)?;
         self.open.iter_mut().for_each(|open| open.has_snapshot = true);
-        let cursor = self.connection()?.open_cursor(statement, limits)?;
+        let connection = self.connection()?;
+        connection.configure(statement.settings.or(connection.settings()))?;
+        let cursor = connection.open_cursor(statement, limits)?;
         Ok((cursor, self.fetch(cursor, limits)?))
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -28,7 +29,7 @@ pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Canc
                 None => break,
             };
             let Some(next) = next else { break };
-            _ = cancel.unless(async { Ok(env::sleep_until(next).await) }).await;
+            _ = cancel.unless(env::sleep_until(next).map(Ok)).await;
         }
         Result::Ok(())
     };
@@ -38,7 +39,8 @@ pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Canc
 impl State {
     fn due(&self) -> Option<Instant> {
         let open = self.open.as_ref()?;
-        let [idle, total] = [self.options.idle_timeout, self.options.total_timeout].map(|it| it.min(env::FOREVER));
+        let [idle, total] =
+            [self.options.idle_timeout, self.options.total_timeout].map(|it| it.min(env::FOREVER));
         Some((open.idle_since + idle).min(open.began + total))
     }
 
@@ -47,15 +49,34 @@ impl State {
         self.check().ok()?;
         let is_idle = env::since(self.open.as_ref()?.began) < self.options.total_timeout;
         let what = match is_idle {
-            true => format!("was idle for {} s (idle_timeout)", self.options.idle_timeout.as_secs_f64()),
+            true => {
+                format!("was idle for {} s (idle_timeout)", self.options.idle_timeout.as_secs_f64())
+            }
             false => format!("took {} s (total_timeout)", self.options.total_timeout.as_secs_f64()),
         };
         let has_lock = self.has_lock();
+        if has_lock && is_idle && !self.opened()?.native().is_lock_wanted() {
+            return Some(env::now() + HOLDER_INTERVAL);
+        }
         let (code, message) = match self.purpose {
-            _ if has_lock && is_idle && !self.opened()?.native().is_lock_wanted() => return Some(env::now() + HOLDER_INTERVAL),
-            _ if has_lock => ("BUSY_WRITE_LOCK_LOST", format!("the transaction lost the write lock, and nothing was applied: it {what}. Roll it back and run it again")),
-            Purpose::Stream => ("BUSY_STREAM_IDLE", format!("the stream {what}, so its snapshot was released: read it without long pauses")),
-            _ => ("BUSY_TRANSACTION_TIME", format!("the transaction {what}, so its snapshot was released to allow WAL checkpoints: commit the work so far, or run it again and keep it short")),
+            _ if has_lock => (
+                "BUSY_WRITE_LOCK_LOST",
+                format!(
+                    "the transaction lost the write lock, and nothing was applied: it {what}. Roll it back and run it again"
+                ),
+            ),
+            Purpose::Stream => (
+                "BUSY_STREAM_IDLE",
+                format!(
+                    "the stream {what}, so its snapshot was released: read it without long pauses"
+                ),
+            ),
+            _ => (
+                "BUSY_TRANSACTION_TIME",
+                format!(
+                    "the transaction {what}, so its snapshot was released to allow WAL checkpoints: commit the work so far, or run it again and keep it short"
+                ),
+            ),
         };
         let error = Error::new(ErrorKind::Busy, code, message);
         if has_lock || self.status.has_temporary {

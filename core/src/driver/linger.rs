@@ -19,7 +19,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::LockFile;
 use quorumlite_cluster::config::Config;
 
-use crate::backend::Backend;
+use crate::backend::Opened;
 use crate::local::LocalNode;
 use crate::node::Node;
 
@@ -162,9 +162,9 @@ impl Entry {
     }
 
     fn owned(&self) -> Option<&LocalNode> {
-        match &self.node.backend {
-            Backend::Local(node) => Some(node),
-            Backend::Remote(node) => node.owned(),
+        match &self.node.backend.opened {
+            Opened::Local(node) => Some(node),
+            Opened::Remote(node) => node.owned(),
         }
     }
 
@@ -172,7 +172,7 @@ impl Entry {
         let is_running =
             |node: &LocalNode| node.core().is_ok_and(|c| c.replica.stopped().is_none());
         self.node.backend.check_open().is_ok()
-            && !matches!(&self.node.backend, Backend::Remote(node) if node.is_detached())
+            && !matches!(&self.node.backend.opened, Opened::Remote(node) if node.is_detached())
             && self.owned().is_none_or(is_running)
     }
 

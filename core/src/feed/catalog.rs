@@ -5,14 +5,13 @@ use std::time::Duration;
 use quorumlite_base::changes::FeedOptions;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::statement::Statement;
 use quorumlite_base::status::FeedInfo;
 use quorumlite_cluster::webhook;
-use quorumlite_sqlite::feeds::FeedState;
-use quorumlite_sqlite::{FEEDS_FEATURE_VERSION, feeds};
+use quorumlite_system::feeds;
+use quorumlite_system::feeds::FeedState;
 
 use crate::backend::{Backend, Route};
-use crate::local::{LocalNode, ReadOptions, WriteOptions};
+use crate::local::LocalNode;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{Empty, FeedId, reply, unexpected};
 
@@ -20,39 +19,37 @@ use crate::protocol::{Empty, FeedId, reply, unexpected};
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) async fn create(node: &Backend, name: &str, options: &FeedOptions) -> Result<()> {
-    let statement = feeds::create(name, options, &cluster_id(node)?)?;
+    let action = feeds::create(name, &node.sql().database, options, &node.ids()?.1)?;
     if let Some(webhook) = &options.webhook {
         webhook::validate(webhook)?;
     }
     let mut timeout = None;
     if options.snapshot {
         // Without a quorum, fail after the usual timeout.
-        let consistency = Some(Consistency::Acknowledged);
-        let read = ReadOptions { consistency, ..ReadOptions::default() };
-        node.query_with("SELECT 1".into(), read).await?;
+        node.catch_up_at(Some(Consistency::Linearizable)).await?;
         timeout = Some(node.timeout(None).max(SNAPSHOT_TIMEOUT));
     }
-    execute(node, statement, timeout).await
+    node.command(action, node.deadline(timeout)).await
 }
 
 pub(crate) async fn remove(node: &Backend, name: &str) -> Result<()> {
-    execute(node, feeds::drop(name), None).await
+    node.command(feeds::drop(name), node.deadline(None)).await
 }
 
 pub(crate) async fn resume(node: &Backend, name: &str) -> Result<()> {
-    execute(node, feeds::resume(name, &cluster_id(node)?), None).await
+    node.command(feeds::resume(name, &node.ids()?.1), node.deadline(None)).await
 }
 
 pub(crate) async fn acknowledge(node: &Backend, name: &str, position: u64) -> Result<()> {
     find_without_webhook(node, name).await?;
-    execute(node, feeds::acknowledge(name, position, None), None).await
+    node.command(feeds::acknowledge(name, position, None), node.deadline(None)).await
 }
 
 pub(crate) async fn list(node: &Backend) -> Result<Vec<FeedInfo>> {
     match node.route() {
-        Route::Local(node) => {
-            catch_up(node, node.consistency()).await?;
-            Ok(node.core()?.reporter.feeds())
+        Route::Local(local) => {
+            node.catch_up_at(None).await?;
+            Ok(local.core()?.reporter.feeds())
         }
         Route::Remote(node) => match node.look_up(Call::Feeds(Empty {})).await? {
             Some(reply::Body::Records(feeds)) => feeds.parse(),
@@ -62,16 +59,16 @@ pub(crate) async fn list(node: &Backend) -> Result<Vec<FeedInfo>> {
 }
 
 /// Finds the feed `name`, even if another node has only just created it.
-pub(super) async fn find(node: &LocalNode, name: &str) -> Result<FeedState> {
+pub(super) async fn find(backend: &Backend, node: &LocalNode, name: &str) -> Result<FeedState> {
     // At `acknowledged`, every consumer would take a read lease and so slow down all writes.
-    catch_up(node, Consistency::Linearizable).await?;
+    backend.catch_up_at(Some(Consistency::Linearizable)).await?;
     let states = node.core()?.consensus.database().watch_feeds();
     let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
     found.ok_or_else(|| feeds::unknown(name))
 }
 
-pub(crate) async fn find_without_webhook(node: &Backend, name: &str) -> Result<FeedId> {
-    let node = match node.route() {
+pub(crate) async fn find_without_webhook(backend: &Backend, name: &str) -> Result<FeedId> {
+    let node = match backend.route() {
         Route::Local(node) => node,
         Route::Remote(node) => {
             return match node.look_up(Call::FindFeed(name.to_owned())).await? {
@@ -80,35 +77,10 @@ pub(crate) async fn find_without_webhook(node: &Backend, name: &str) -> Result<F
             };
         }
     };
-    let feed = find(node, name).await?;
+    let feed = find(backend, node, name).await?;
     if feed.webhook.is_some() {
         let message = format!("the feed {name:?} is consumed by its webhook: create another feed");
         return Err(Error::config("CONFIG_FEED", message));
     }
     Ok(FeedId { name: feed.name, start: feed.start })
-}
-
-fn cluster_id(node: &Backend) -> Result<String> {
-    Ok(match node.route() {
-        Route::Local(node) => node.core()?.replica.identity.cluster_hex(),
-        Route::Remote(node) => node.last_link().owner().cluster_id.clone(),
-    })
-}
-
-async fn catch_up(node: &LocalNode, consistency: Consistency) -> Result<()> {
-    let options = ReadOptions { consistency: Some(consistency), ..ReadOptions::default() };
-    let (core, read) = (node.core()?, node.begin_read(&options));
-    read.cancel.unless(node.catch_up(core, &read, &options)).await.map(drop)
-}
-
-async fn execute(node: &Backend, statement: Statement, timeout: Option<Duration>) -> Result<()> {
-    let version = node.database_settings().await?.feature_version;
-    if version < FEEDS_FEATURE_VERSION {
-        let message = format!(
-            "feeds need feature version {FEEDS_FEATURE_VERSION}, but the cluster is at {version}: \
-             upgrade all of its members"
-        );
-        return Err(Error::config("CONFIG_FEATURE", message));
-    }
-    node.write([statement].into(), WriteOptions { timeout, key: None }).await.map(drop)
 }

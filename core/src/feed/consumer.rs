@@ -15,7 +15,9 @@ use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::feeds;
+use quorumlite_pages::proto::Condition;
+use quorumlite_system::feeds;
+use quorumlite_vfs::condition_statement;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +26,6 @@ use super::fetcher::{Batch, Fetcher, LOCK_TTL};
 use super::reader::RETRY_DELAY;
 use super::source::FeedSource;
 use crate::backend::Backend;
-use crate::local::WriteOptions;
 use crate::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 
 /// A consumer from [`Node::feed`](crate::Node::feed). One consumer of a feed is active in the
@@ -174,8 +175,11 @@ impl Feed {
     pub fn ack(&self, position: u64) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
             let (node, token) = (&self.0.node, self.token_for(position)?);
-            let statement = feeds::acknowledge(self.0.feed.name(), position, Some(token));
-            node.write([statement].into(), WriteOptions::default()).await.map(drop)
+            node.command(
+                feeds::acknowledge(self.0.feed.name(), position, Some(token)),
+                node.deadline(None),
+            )
+            .await
         })
     }
 
@@ -187,7 +191,8 @@ impl Feed {
     /// `Conflict` (`CONFLICT_FEED`) on a standby; `Closed` after [`Feed::close`]; the permanent
     /// errors of [`Feed::next`].
     pub fn ack_statement(&self, position: u64) -> Result<Statement> {
-        Ok(feeds::acknowledge_once(self.0.feed.name(), position, self.token_for(position)?))
+        let (name, token) = (self.0.feed.name().to_owned(), self.token_for(position)?);
+        Ok(condition_statement(&Condition { name, token, position: Some(position) }).into())
     }
 
     fn token_for(&self, position: u64) -> Result<u64> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, Result};
-use quorumlite_sqlite::feeds;
+use quorumlite_system::feeds;
 use tokio::sync::mpsc;
 
 use super::reader::RETRY_DELAY;

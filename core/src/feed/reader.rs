@@ -8,11 +8,12 @@ use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::env::{FOREVER, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::feeds;
-use quorumlite_sqlite::feeds::FeedState;
+use quorumlite_system::feeds;
+use quorumlite_system::feeds::FeedState;
 use tokio::sync::watch;
 
 use super::catalog;
+use crate::backend::Backend;
 use crate::local::LocalNode;
 use crate::protocol::FeedId;
 
@@ -80,17 +81,13 @@ impl FeedReader {
         }
     }
 
-    /// The stored commits after `after`. Retries a read that a checkpoint or a snapshot
-    /// installation interrupts.
+    /// The stored commits after `after`. Retries while the replica is being repaired.
     async fn read(&self, after: u64) -> Result<Vec<Commit>> {
         use ErrorKind::{Closed, Config, Corruption};
         loop {
-            let database = self.node.core()?.consensus.database().clone();
-            let (name, read_guard) = (self.id.name.clone(), self.node.reads().token());
-            let read = blocking::run(move || {
-                let _read_guard = read_guard;
-                database.feed_records(&name, after, BATCH_BYTES)
-            });
+            let replica = self.node.core()?.replica.clone();
+            let name = self.id.name.clone();
+            let read = blocking::run(move || replica.feed_records(&name, after, BATCH_BYTES));
             match read.await.map_err(|e| Error::closed().with_source(e))? {
                 Err(error) if !matches!(error.kind(), Closed | Config | Corruption) => {
                     tracing::warn!(feed = self.id.name, %error, "cannot read a feed; retrying");
@@ -104,13 +101,14 @@ impl FeedReader {
 
 /// See [`Node::read_feed`](crate::Node::read_feed).
 pub(crate) async fn read(
+    backend: &Backend,
     node: &LocalNode,
     name: &str,
     after: Option<u64>,
     timeout: Option<Duration>,
 ) -> Result<Vec<Commit>> {
     let deadline = env::now() + timeout.unwrap_or(FOREVER).min(FOREVER);
-    let start = catalog::find(node, name).await?.start;
+    let start = catalog::find(backend, node, name).await?.start;
     let mut feed = FeedReader::new(node, FeedId { name: name.to_owned(), start })?;
     loop {
         let (acknowledged, newest) = feed.positions()?;

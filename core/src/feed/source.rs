@@ -72,7 +72,7 @@ pub(crate) async fn read(
     timeout: Option<Duration>,
 ) -> Result<Vec<Commit>> {
     match node.route() {
-        Route::Local(node) => reader::read(node, &name, after, timeout).await,
+        Route::Local(local) => reader::read(node, local, &name, after, timeout).await,
         Route::Remote(node) => {
             let call = Call::ReadFeed(ReadFeed { name, after });
             commits(node.long_poll(call, timeout).await?)?.into_vec()

@@ -9,9 +9,11 @@ use quorumlite_base::env::{blocking, socket};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::{Cause, too_many_files};
 use quorumlite_cluster::ClusterCore;
+use quorumlite_sqlite::Origin;
 use tracing::Instrument;
 
 use super::{CancellationToken, DRAIN_TIMEOUT, HttpOptions, Listener, PREPARE, Server};
+use crate::backend::Backend;
 use crate::local::LocalNode;
 use crate::node::Node;
 
@@ -51,7 +53,8 @@ impl BoundServer {
     /// Serves with a new handle to `node`, until `core` shuts down or the token is cancelled.
     pub(crate) fn start(self, core: &ClusterCore, node: &LocalNode) -> CancellationToken {
         let BoundServer { listener, server, url, .. } = self;
-        let node = Node::new(node.another_weak().for_http());
+        let node =
+            Node::on(Backend::local(node.another_weak()).with(|sql| sql.origin = Origin::Http));
         let token = core.stop_servers.child_token();
         let shutdown = token.clone();
         let task = async move {

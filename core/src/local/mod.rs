@@ -1,41 +1,36 @@
 //! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options
-//! and write queue. Transactions, sessions, locks and backups are built on it.
+//! and write queue.
 
-mod client_probe;
-mod lazy_timers;
-mod no_op;
 mod open;
 mod options;
 mod read;
 mod supervisor;
 mod writes;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-pub use client_probe::ClientProbe;
-pub(crate) use client_probe::PROBE_INTERVAL;
-use lazy_timers::LazyTimers;
-pub(crate) use lazy_timers::Timed;
 pub use options::{ReadOptions, WriteOptions};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::{FOREVER, InjectedBug};
+use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::memory_folder::Claim;
+use quorumlite_base::host::temporary_folder::Claim;
+use quorumlite_base::metrics::Counters;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{Caller, ClusterCore, ExternalId, Slot};
-use quorumlite_sqlite::Fence;
-pub(crate) use read::STREAM_IDLE;
+use quorumlite_cluster::{ClusterCore, Slot};
+use quorumlite_pages::Shared;
+use quorumlite_sqlite::{Pool, sqlite_defaults};
+
 pub(crate) use supervisor::MOVE_PREFIX;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::protocol::DatabaseSettings;
 use crate::write_queue::WriteQueue;
 
 /// A handle to a node in this process. Clones close together.
@@ -49,29 +44,33 @@ struct Handle {
     slot: Slot,
     /// This handle does not keep the node open.
     is_weak: bool,
-    serves_http: AtomicBool,
-    /// Set if this handle runs the calls of another process.
-    client_probe: OnceLock<Arc<ClientProbe>>,
-    /// Set if that process is part of the active instance of `quorumlite run`.
-    fence: OnceLock<Fence>,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
-    /// The highest index that reads may have seen. Only other nodes can be behind it.
-    read_upper_bound: AtomicU64,
     queue: Arc<WriteQueue>,
-    lazy_timers: LazyTimers,
     closed: AtomicBool,
     /// Cancelled when closing has finished.
     ended: CancellationToken,
     /// Cancels this handle's reads.
     closing: Cancel,
-    /// Running reads, including abandoned ones.
-    reads: TaskTracker,
     /// Writes in flight.
     writes: TaskTracker,
+    defaults: Defaults,
+    runtime: env::Spawner,
+}
+
+/// The options that each handle has for itself.
+#[derive(Clone, Copy)]
+struct Defaults {
     timeout: Duration,
     consistency: Consistency,
-    runtime: env::Spawner,
+    settings: ConnectionSettings,
+}
+
+impl Defaults {
+    fn of(config: &Config) -> Defaults {
+        let settings = config.rqlite_defaults.then(sqlite_defaults).unwrap_or_default();
+        Defaults { timeout: config.timeout, consistency: config.consistency, settings }
+    }
 }
 
 impl LocalNode {
@@ -79,7 +78,7 @@ impl LocalNode {
         core: Arc<ClusterCore>,
         slot: Slot,
         memory: Option<Arc<Claim>>,
-        (timeout, consistency): (Duration, Consistency),
+        defaults: Defaults,
         is_weak: bool,
     ) -> LocalNode {
         LocalNode {
@@ -87,20 +86,13 @@ impl LocalNode {
                 core,
                 slot,
                 is_weak,
-                serves_http: AtomicBool::new(false),
-                client_probe: OnceLock::new(),
-                fence: OnceLock::new(),
                 memory: Mutex::new(memory),
-                read_upper_bound: AtomicU64::new(0),
                 queue: Arc::default(),
-                lazy_timers: LazyTimers::default(),
                 closed: AtomicBool::new(false),
                 ended: CancellationToken::new(),
                 closing: Cancel::new(),
-                reads: TaskTracker::new(),
                 writes: TaskTracker::new(),
-                timeout,
-                consistency,
+                defaults,
                 runtime: env::Spawner::current(),
             }),
         }
@@ -108,50 +100,17 @@ impl LocalNode {
 
     /// A handle that does not keep the node open.
     pub(crate) fn weak(core: Arc<ClusterCore>, slot: Slot, config: &Config) -> LocalNode {
-        LocalNode::new(core, slot, None, (config.timeout, config.consistency), true)
+        LocalNode::new(core, slot, None, Defaults::of(config), true)
     }
 
     /// A [weak](LocalNode::weak) handle with the same defaults, which closes separately.
     pub(crate) fn another_weak(&self) -> LocalNode {
-        let Handle { core, slot, timeout, consistency, .. } = &*self.handle;
-        LocalNode::new(core.clone(), slot.clone(), None, (*timeout, *consistency), true)
-    }
-
-    /// Marks a new handle as that of an HTTP server, whose SQL must not write files.
-    pub(crate) fn for_http(self) -> LocalNode {
-        self.handle.serves_http.store(true, Ordering::Release);
-        self
-    }
-
-    /// Marks a new handle as that of a client process that answers pings.
-    pub(crate) fn set_client_probe(&self, probe: Arc<ClientProbe>) {
-        _ = self.handle.client_probe.set(probe);
-    }
-
-    pub(crate) fn client_probe(&self) -> Option<&Arc<ClientProbe>> {
-        self.handle.client_probe.get()
-    }
-
-    /// Makes all writes of a new handle conditional on `fence`.
-    pub(crate) fn set_fence(&self, fence: Fence) {
-        _ = self.handle.fence.set(fence);
-    }
-
-    pub(crate) fn fence(&self) -> Option<Fence> {
-        self.handle.fence.get().copied()
-    }
-
-    /// Identifies a write of this handle.
-    pub(crate) fn caller(&self, id: Option<ExternalId>) -> Caller {
-        Caller { id, fence: self.fence() }
+        let Handle { core, slot, defaults, .. } = &*self.handle;
+        LocalNode::new(core.clone(), slot.clone(), None, *defaults, true)
     }
 
     pub(crate) fn is_dial_out(&self) -> bool {
         self.handle.core.replica.is_dial_out()
-    }
-
-    pub(crate) fn serves_http(&self) -> bool {
-        self.handle.serves_http.load(Ordering::Acquire)
     }
 
     pub(crate) fn core(&self) -> Result<&Arc<ClusterCore>> {
@@ -166,11 +125,6 @@ impl LocalNode {
         &self.handle.closing
     }
 
-    /// The reads that closing waits for.
-    pub(crate) fn reads(&self) -> &TaskTracker {
-        &self.handle.reads
-    }
-
     /// The writes that closing waits for.
     pub(crate) fn writes(&self) -> &TaskTracker {
         &self.handle.writes
@@ -180,13 +134,25 @@ impl LocalNode {
         &self.handle.queue
     }
 
-    pub(crate) fn database_settings(&self) -> Result<DatabaseSettings> {
-        let database = self.core()?.consensus.database();
-        Ok(DatabaseSettings { feature_version: database.feature_version().load(Ordering::Acquire) })
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
+        &self.handle.core.reads.pool
     }
 
-    pub(crate) fn lazy_timers(&self) -> &LazyTimers {
-        &self.handle.lazy_timers
+    pub(crate) fn shared(&self) -> &Shared {
+        self.handle.core.consensus.store().memory()
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.handle.core.counters
+    }
+
+    /// The default settings of its SQL.
+    pub(crate) fn settings(&self) -> ConnectionSettings {
+        self.handle.defaults.settings
+    }
+
+    pub(crate) fn has_token(&self) -> bool {
+        self.handle.core.replica.identity.token().is_some()
     }
 
     /// The runtime on which the node was opened.
@@ -204,38 +170,17 @@ impl LocalNode {
     }
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.handle.timeout).min(FOREVER)
+        timeout.unwrap_or(self.handle.defaults.timeout).min(FOREVER)
     }
 
     /// The default consistency level.
     pub(crate) fn consistency(&self) -> Consistency {
-        self.handle.consistency
+        self.handle.defaults.consistency
     }
 
-    /// The highest index that any handle of this node has written or read.
-    pub(crate) fn position(&self) -> u64 {
-        self.handle.core.replica.session_index.load(Ordering::Acquire)
-    }
-
+    /// Makes later reads at `session` include the log index `index`.
     pub(crate) fn advance_to(&self, index: u64) {
-        // A needless store would invalidate the cache line on other cores.
-        if index > self.position() {
-            self.handle.core.replica.session_index.fetch_max(index, Ordering::AcqRel);
-        }
-    }
-
-    /// As [`LocalNode::advance_to`], after a read whose state was at least that of `index`.
-    pub(crate) fn record_read(&self, index: u64) {
-        self.advance_to(index);
-        let visible = self.handle.core.consensus.database().visible_index();
-        if visible > index && !InjectedBug::StaleSessionIndex.is_active() {
-            self.handle.read_upper_bound.fetch_max(visible, Ordering::AcqRel);
-        }
-    }
-
-    /// The index that another node must have applied to keep this handle's reads monotonic.
-    pub(crate) fn position_upper_bound(&self) -> u64 {
-        self.position().max(self.handle.read_upper_bound.load(Ordering::Acquire))
+        self.shared().session_index.fetch_max(index, Ordering::SeqCst);
     }
 
     /// See [`Node::close`](crate::Node::close).
@@ -263,25 +208,13 @@ impl LocalNode {
 impl Handle {
     async fn close(&self) {
         self.closing.close();
-        self.reads.close();
+        self.queue.close().await;
         self.writes.close();
-        let reads = env::timeout(CLOSE_WAIT, self.reads.wait());
-        let writes = async {
-            let ended = env::timeout(WRITES_WAIT, self.writes.wait()).await;
-            // Step down now, so that a stuck read does not delay the failover.
-            if !self.is_weak {
-                self.core.step_down_if_last().await;
-            }
-            ended
-        };
-        let writes = async {
-            self.queue.close().await;
-            writes.await
-        };
-        if let (Err(_), _) | (_, Err(_)) = tokio::join!(reads, writes) {
+        if env::timeout(WRITES_WAIT, self.writes.wait()).await.is_err() {
             tracing::warn!("timed out waiting for running calls while closing");
         }
         if !self.is_weak {
+            self.core.step_down_if_last().await;
             close(&self.core, &self.slot).await;
         }
     }
@@ -295,8 +228,6 @@ impl std::fmt::Debug for LocalNode {
     }
 }
 
-/// How long closing waits for cancelled reads.
-const CLOSE_WAIT: Duration = Duration::from_secs(5);
 /// How long closing waits for writes in flight. Without a leader they run until their deadlines.
 const WRITES_WAIT: Duration = Duration::from_secs(2);
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::memory_folder::Claim;
+use quorumlite_base::host::temporary_folder::Claim;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, DataDirectory, Registry, Slot};
 
-use super::{Handle, LocalNode};
+use super::{Defaults, Handle, LocalNode};
 
 impl LocalNode {
     /// Opens a handle, or returns `None` if another process has locked the directory, whose path
@@ -45,7 +45,7 @@ impl LocalNode {
         };
         core.add_handle();
         drop(entry);
-        Ok(Some(LocalNode::new(core, slot, memory, (config.timeout, config.consistency), false)))
+        Ok(Some(LocalNode::new(core, slot, memory, Defaults::of(config), false)))
     }
 
     /// A handle with the defaults of a client. It is [weak](LocalNode::weak), unless `keeps_open`
@@ -67,7 +67,13 @@ impl LocalNode {
             core.add_handle();
             is_weak = false;
         }
-        Ok(LocalNode::new(core.clone(), slot.clone(), None, (timeout, consistency), is_weak))
+        Ok(LocalNode::new(
+            core.clone(),
+            slot.clone(),
+            None,
+            Defaults { timeout, consistency, settings: Default::default() },
+            is_weak,
+        ))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use quorumlite_base::error::Result;
 use quorumlite_cluster::Activity;
-use quorumlite_sqlite::fence::FENCED_LOCKS;
+use quorumlite_system::leases::FENCED_LOCKS;
 
 use super::LocalNode;
 use crate::protocol::{SupervisorReport, SupervisorView};
@@ -18,7 +18,7 @@ impl LocalNode {
                 if report.runs_unfenced { Activity::Unfenced } else { Activity::Standby };
             core.peers.supervisors.report(report.fence.map_or(unlocked, Activity::Fenced));
         }
-        let locks = core.consensus.database().lease_ages();
+        let locks = core.consensus.database().leases();
         let mut claims = FENCED_LOCKS.iter().flat_map(|name| locks.claims(name));
         let moves = locks.claims(MOVE_PREFIX);
         Ok(SupervisorView {

@@ -8,14 +8,14 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::random::random_u64;
+use quorumlite_system::leases::Claim;
 
 use super::held::Lock;
 use super::keeper::{AcquireResult, CLIENT_INCARNATION, take};
 use super::watch::{LeaseWatcher, check_name};
 use crate::backend::{Backend, Route};
-use crate::local::WriteOptions;
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{Claim, WaitUntilFree, to_micros};
+use crate::protocol::{WaitUntilFree, to_micros};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 const MIN_TTL: Duration = Duration::from_millis(100);
@@ -95,8 +95,8 @@ pub(crate) async fn try_lock(
 
 /// Releases the lock `name` if an earlier run of this node holds it. That run has ended, because
 /// this one has its data directory. Its clients may still be running, and keep their locks.
-pub(crate) async fn release_abandoned(node: &Backend, name: &str) -> Result<()> {
-    let node = match node.route() {
+pub(crate) async fn release_abandoned(backend: &Backend, name: &str) -> Result<()> {
+    let node = match backend.route() {
         Route::Local(node) => node,
         Route::Remote(node) => {
             return node.look_up(Call::ReleaseAbandoned(name.to_owned())).await.map(drop);
@@ -108,7 +108,7 @@ pub(crate) async fn release_abandoned(node: &Backend, name: &str) -> Result<()> 
         && claim.node_id == replica.node_id()
         && ![replica.incarnation, CLIENT_INCARNATION].contains(&(claim.holder as u16))
     {
-        node.write([claim.release()].into(), WriteOptions::default()).await?;
+        backend.command(claim.release(), backend.deadline(None)).await?;
     }
     Ok(())
 }
@@ -142,6 +142,7 @@ fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
         // `release_abandoned` reads the low bits.
         holder: (random_u64()? << 16 | u64::from(incarnation)).cast_signed(),
         ttl_us: ttl.as_micros() as i64,
+        node_id: node.ids()?.0,
     })
 }
 

@@ -12,7 +12,9 @@ use quorumlite_base::env;
 use quorumlite_base::env::suspended_time;
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::leases::{guard, lock_lost};
+use quorumlite_pages::proto::Condition;
+use quorumlite_system::leases::lock_lost;
+use quorumlite_vfs::condition_statement;
 use tokio_util::sync::CancellationToken;
 
 /// A lock from [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
@@ -38,7 +40,11 @@ impl Lock {
     /// A statement that fails with `LOCK_LOST` once the lock is released or has another holder.
     /// Include it in a batch or transaction to make that write conditional on the lock.
     pub fn guard(&self) -> String {
-        guard(&self.name, self.token)
+        condition_statement(&Condition {
+            name: self.name.clone(),
+            token: self.token,
+            position: None,
+        })
     }
 
     /// Whether the lock is certainly still held; a local check. It becomes permanently false when

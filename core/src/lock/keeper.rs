@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
-use quorumlite_sqlite::leases::ClaimResult;
+use quorumlite_cluster::Caller;
+use quorumlite_system::Action;
+use quorumlite_system::leases::{Claim, ClaimResult};
 use tokio::sync::oneshot;
 
 use super::held::{BootInstant, LeaseState, Lock};
-use crate::backend::{Backend, Route};
-use crate::protocol::{Claim, ClaimAction};
+use crate::backend::{Backend, Opened, Route};
 
 /// The low 16 bits of a client's holder IDs. No run of a node has this incarnation.
 pub(super) const CLIENT_INCARNATION: u16 = 0;
@@ -54,7 +55,7 @@ impl RenewalTask {
         let mut may_hold = false;
         let (token, requested, state) = loop {
             let requested = BootInstant::now();
-            let error = match self.send(ClaimAction::Take, deadline).await {
+            let error = match self.send(self.claim.take(), deadline).await {
                 Ok(ClaimResult::Refused { left_us }) => {
                     let left = Duration::from_micros(left_us.cast_unsigned());
                     return drop(sender.send(Ok(AcquireResult::Contended { left })));
@@ -107,7 +108,7 @@ impl RenewalTask {
             env::sleep(pause.min(left)).await;
             let Some(left) = state.renewal_timeout() else { break };
             let requested = BootInstant::now();
-            let renewal = self.send(ClaimAction::Renew, env::now() + left);
+            let renewal = self.send(self.claim.renew(), env::now() + left);
             pause = match env::timeout(left, renewal).await {
                 Ok(Ok(ClaimResult::Held { .. })) => {
                     state.renewed(requested);
@@ -122,31 +123,30 @@ impl RenewalTask {
 
     async fn release(&self) {
         let deadline = env::now() + self.node.timeout(None).min(self.ttl);
-        if let Err(e) = self.send(ClaimAction::Release, deadline).await {
+        if let Err(e) = self.send(self.claim.release(), deadline).await {
             tracing::info!(lock = self.claim.name, error = %e, "cannot release a lock; it will expire");
         }
     }
 
     /// A client's claim still uses the socket after a takeover, because both sides track it.
     fn route(&self) -> Route<'_> {
-        match &self.node {
-            Backend::Remote(node) if self.claim.holder as u16 == CLIENT_INCARNATION => {
+        match &self.node.opened {
+            Opened::Remote(node) if self.claim.holder as u16 == CLIENT_INCARNATION => {
                 Route::Remote(node)
             }
-            node => node.route(),
+            _ => self.node.route(),
         }
     }
 
     fn send(
         &self,
-        action: ClaimAction,
+        action: Action,
         deadline: Instant,
     ) -> impl Future<Output = Result<ClaimResult>> + Send {
         boxed(async move {
-            let claim = self.claim.clone();
             let results = match self.route() {
-                Route::Local(node) => node.write_claim(claim, action, deadline, None).await?,
-                Route::Remote(node) => node.write_claim(claim, action, deadline).await?,
+                Route::Local(node) => node.command(action, Caller::default(), deadline).await?,
+                Route::Remote(node) => node.command(action, deadline).await?,
             };
             let answer = results.last().and_then(|result| ClaimResult::of(&result.rows));
             answer.ok_or_else(|| {

@@ -1,12 +1,14 @@
 //! Reads a lock's holder from the node's replica, without going through the log.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::leases::{LONGEST_NAME, Lease};
+use quorumlite_system::leases::{LONGEST_NAME, Lease, Seen};
 use tokio::sync::watch;
 
 use crate::backend::{Backend, Route};
@@ -31,14 +33,14 @@ pub struct LockHolder {
 /// See [`Node::lock_holder`](crate::Node::lock_holder).
 pub(crate) async fn lock_holder(node: &Backend, name: &str) -> Result<Option<LockHolder>> {
     check_name(name)?;
-    let node = match node.route() {
+    let local = match node.route() {
         Route::Local(node) => node,
         Route::Remote(node) => {
             return decode(node.look_up(Call::LockHolder(name.to_owned())).await?);
         }
     };
-    let rows = node.query_with(Lease::query(name), ReadOptions::default()).await?;
-    Ok(holder_of(node, name, Lease::of(&rows))?.0)
+    node.catch_up_at(None).await?;
+    Ok(holder_of(local, name, local.core()?.consensus.database().leases().get(name))?.0)
 }
 
 /// See [`Node::next_lock_holder`](crate::Node::next_lock_holder).
@@ -81,7 +83,7 @@ fn holder_of(
     name: &str,
     lease: Option<Lease>,
 ) -> Result<(Option<LockHolder>, Duration)> {
-    let ages = node.core()?.consensus.database().lease_ages();
+    let ages = node.core()?.consensus.database().leases();
     Ok(match lease.map(|lease| (ages.left_us(name, &lease), lease)) {
         Some((left_us @ 1.., Lease { node_id, token, .. })) => {
             let left = Duration::from_micros(left_us.cast_unsigned());
@@ -91,36 +93,32 @@ fn holder_of(
     })
 }
 
-/// Reads one lock's lease whenever this node applies an entry.
+/// Reads one lock's lease whenever any lease changes.
 pub(super) struct LeaseWatcher<'a> {
     node: &'a LocalNode,
     name: &'a str,
-    applied: watch::Receiver<u64>,
+    changes: watch::Receiver<BTreeMap<String, Seen>>,
 }
 
 impl<'a> LeaseWatcher<'a> {
     pub(super) fn new(node: &'a LocalNode, name: &'a str) -> Result<LeaseWatcher<'a>> {
-        Ok(LeaseWatcher { node, name, applied: node.core()?.consensus.apply.applied() })
+        Ok(LeaseWatcher { node, name, changes: node.core()?.consensus.database().leases().watch() })
     }
 
     /// Reads the lease at session consistency.
     pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
-        let (node, core) = (self.node, self.node.core()?);
-        core.replica.check_running()?;
-        core.replica.wait_applied(node.position(), env::now() + FOREVER).await?;
-        self.applied.mark_unchanged();
-        let (query, read_guard) = (Arc::new(Lease::query(self.name)), node.reads().token());
-        let read = node.begin_read(&ReadOptions::default());
-        let (rows, _) =
-            core.reads.query_local(query, None, read.deadline, &read.cancel, read_guard).await?;
-        Ok(Lease::of(&rows))
+        let options = ReadOptions { timeout: Some(FOREVER), ..ReadOptions::default() };
+        let position = self.node.shared().session_index.load(Ordering::SeqCst);
+        self.node.catch_up(Consistency::Session, &options, position).await?;
+        self.changes.mark_unchanged();
+        Ok(self.node.core()?.consensus.database().leases().get(self.name))
     }
 
     /// Waits until the lease may have changed since the last read, or until `until`.
     pub(super) async fn wait(&mut self, until: Instant) -> Result<()> {
         env::sleep(MIN_POLL_INTERVAL).await;
         let until = until.min(env::now() + MAX_POLL_INTERVAL);
-        let changed = env::timeout_at(until, self.applied.changed()).await;
+        let changed = env::timeout_at(until, self.changes.changed()).await;
         match (self.node.core()?.replica.stopped(), changed) {
             (Some(error), _) => Err(error),
             (None, Ok(Err(_))) => Err(Error::closed()),
@@ -129,7 +127,7 @@ impl<'a> LeaseWatcher<'a> {
     }
 }
 
-pub(crate) fn check_name(name: &str) -> Result<()> {
+pub(super) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
         let message = format!("a lock name must have 1 to {LONGEST_NAME} bytes and no NUL");
         return Err(Error::config("CONFIG_LOCK", message));

@@ -9,17 +9,18 @@ use std::time::Duration;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{ASSERT_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
+use quorumlite_base::settings::ConnectionSetting;
+use quorumlite_sqlite::deferred_violation;
 
 use super::definition::{Migration, Migrations, Work, invalid_migration};
 use super::history::{History, MigrationReport};
 use super::text::Statements;
 use crate::bulk;
+use crate::connection::{TransactionMode, TransactionOptions};
 use crate::local::ReadOptions;
 use crate::lock::{Lock, LockOptions, release_abandoned};
 use crate::node::Node;
-use crate::session::CONTENT_FOREIGN_KEYS;
-use crate::transaction::{Attempts, Transaction, TransactionMode, TransactionOptions};
+use crate::transaction::{Attempts, Transaction};
 
 const LOCK: &str = "quorumlite_migrations";
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -94,7 +95,6 @@ impl Node {
             all: Vec::new(),
             lock: None,
             losses: 0,
-            checks_keys: true,
             done: Vec::new(),
             attempts: None,
             transaction: None,
@@ -209,8 +209,6 @@ struct Run {
     lock: Option<Lock>,
     /// How often the lock was lost since the last applied migration.
     losses: u32,
-    /// Whether the database enforces foreign keys.
-    checks_keys: bool,
     /// The versions applied so far, or executed in a dry run.
     done: Vec<u64>,
     attempts: Option<Attempts>,
@@ -262,7 +260,7 @@ impl Run {
             };
             let statements = Statements::of(&migration, lock.guard());
             let statements = statements.map_err(|e| e.context(migration.title()))?;
-            let keys_off = statements.keys_off;
+            let keys_off = statements.are_keys_off();
             let result = match self.run_in_transaction(statements).await {
                 Ok(transaction) if matches!(migration.work, Work::Function(_)) => {
                     let version = migration.version;
@@ -304,29 +302,35 @@ impl Run {
         release_abandoned(&self.node.backend, LOCK).await?;
         let options = LockOptions { ttl: None, timeout: Some(self.timeout) };
         self.lock = Some(self.node.lock(LOCK, options).await?);
-        let rows = self.node.query_with(CONTENT_FOREIGN_KEYS.into(), self.read_options()).await?;
-        self.checks_keys = rows.get(0).is_none_or(|row| row[0].as_i64() != Some(0));
         Ok(())
     }
 
     /// Runs `statements` in the transaction, beginning one if needed.
     async fn run_in_transaction(&mut self, statements: Statements) -> Result<Transaction> {
         let transaction = match self.transaction.clone() {
-            Some(transaction) => {
-                // The previous migration may have changed this setting.
-                let keys = if self.checks_keys { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF };
-                transaction.execute(keys, ()).await?;
-                transaction
-            }
+            Some(transaction) => transaction,
             None => {
                 let options = self.transaction_options.clone();
                 let attempts = self.attempts.get_or_insert_with(|| self.node.attempts(options));
                 self.transaction.insert(attempts.begin()?.managed()).clone()
             }
         };
+        let defaults = self.node.backend.sql().settings;
+        let configure =
+            |settings| transaction.call(move |state, _| state.connection()?.configure(settings));
+        // In a dry run, the previous migration has used the same transaction.
+        configure(defaults).await?;
         for (statement, origin) in statements.all {
-            transaction.execute_batch([statement]).await.map_err(|e| origin.of(e))?;
+            match transaction
+                .call(|state, limits| state.run_into(statement, limits, Some(&mut |_| Ok(()))))
+                .await
+            {
+                // It would tune only the connection, as `journal_mode` or `cache_size` do.
+                Err(error) if error.code() == "FORBIDDEN_PRAGMA" => {}
+                result => _ = result.map_err(|e| origin.of(e))?,
+            }
         }
+        configure(statements.settings.or(defaults)).await?;
         Ok(transaction)
     }
 
@@ -334,8 +338,10 @@ impl Run {
     async fn finish(&self, keys_off: bool) -> Result<()> {
         let transaction = self.transaction.as_ref().ok_or_else(Error::closed)?;
         transaction.check()?;
-        if keys_off && self.checks_keys {
-            transaction.execute(ASSERT_FOREIGN_KEYS, ()).await?;
+        if keys_off
+            && self.node.backend.sql().settings.get(ConnectionSetting::ForeignKeys) != Some(false)
+        {
+            check_references(transaction).await?;
         }
         if self.dry_run { Ok(()) } else { transaction.commit_managed().await.map(drop) }
     }
@@ -383,4 +389,17 @@ impl Run {
             _ = lock.release().await;
         }
     }
+}
+
+/// Fails if a row lacks its parent.
+async fn check_references(transaction: &Transaction) -> Result<()> {
+    let sql =
+        "SELECT min(\"table\"), parent, count(*) FROM pragma_foreign_key_check HAVING count(*) > 0";
+    let rows = transaction.query(sql, ()).await?;
+    let Some(row) = rows.get(0) else { return Ok(()) };
+    let ([table, parent], count) =
+        ([0, 1].map(|it| row[it].as_str().unwrap_or_default()), row[2].as_i64().unwrap_or(0));
+    let detail =
+        format!("a row of {table} refers to one that {parent} does not have ({count} in all)");
+    Err(deferred_violation().with_advice(detail))
 }

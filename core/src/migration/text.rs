@@ -4,14 +4,12 @@
 //! because it must stay with the schema in backups and loads.
 
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, split_first,
-};
+use quorumlite_sqlite::{after_blanks, first_keyword, is_one_of, setting_of, split_first};
 
 use super::definition::{Migration, Work, invalid_migration};
 use super::history::record;
-use crate::session::{Control, PragmaAction, Settings, control, pragma};
 
 /// Where a statement comes from.
 #[derive(Clone, Copy)]
@@ -23,8 +21,8 @@ pub(super) enum Origin {
 
 pub(super) struct Statements {
     pub(super) all: Vec<(Statement, Origin)>,
-    /// Foreign keys are off at the end.
-    pub(super) keys_off: bool,
+    /// The settings at the end.
+    pub(super) settings: ConnectionSettings,
 }
 
 impl Statements {
@@ -35,13 +33,11 @@ impl Statements {
     pub(super) fn of(migration: &Migration, guard: String) -> Result<Statements> {
         let ours = [guard.into()].into_iter().chain(record(migration));
         let all = ours.map(|statement| (statement, Origin::Internal)).collect();
-        let mut statements = Statements { all, keys_off: false };
-        if migration.keys_off {
-            statements.switch_keys(false);
-        }
+        let settings = ConnectionSettings::default()
+            .with(ConnectionSetting::ForeignKeys, migration.keys_off.then_some(false));
+        let mut statements = Statements { all, settings };
         let Work::Sql(text) = &migration.work else { return Ok(statements) };
         let (mut rest, mut line) = (text.trim_start_matches('\u{feff}'), 1);
-        let mut settings = Settings::new(false);
         loop {
             let next = after_blanks(rest);
             if rest[..rest.len() - next.len()].lines().any(starts_down_section) {
@@ -53,49 +49,34 @@ impl Statements {
             line += rest[..rest.len() - next.len()].matches('\n').count();
             let sql;
             (sql, rest) = split_first(next);
-            let taken = statements.take(sql, line, &mut settings);
-            taken.map_err(|e| Origin::Line(line).of(e))?;
+            statements.take(sql, line).map_err(|e| Origin::Line(line).of(e))?;
             line += next[..next.len() - rest.len()].matches('\n').count();
         }
     }
 
-    fn take(&mut self, sql: &str, line: usize, settings: &mut Settings) -> Result<()> {
-        match control(sql).transpose()? {
-            None => {}
+    fn take(&mut self, sql: &str, line: usize) -> Result<()> {
+        let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
+        match setting_of(sql) {
+            // Foreign keys stay off once disabled. Some tools enable them between table rebuilds, and the
+            // next DROP would then cascade. A dangling reference, in contrast, is detected at the end.
+            Some((ConnectionSetting::ForeignKeys, _)) if self.are_keys_off() => {}
+            Some((setting, is_on)) => self.settings = self.settings.with(setting, is_on),
             // The whole migration is one transaction anyway.
-            Some(Control::Begin { .. } | Control::Commit) => return Ok(()),
-            Some(_) => {
+            None if is(&["BEGIN", "COMMIT", "END"]) => {}
+            None if is(&["ROLLBACK", "SAVEPOINT", "RELEASE"]) => {
                 return Err(invalid_migration(
                     "SQL migrations cannot use ROLLBACK or savepoints: write a function",
                 ));
             }
+            None => self
+                .all
+                .push((Statement::from(sql).with_settings(self.settings), Origin::Line(line))),
         }
-        if let Some(pragma) = pragma(sql).transpose()? {
-            if let Some(on) = pragma.foreign_keys_value() {
-                self.switch_keys(on);
-                return Ok(());
-            }
-            let answer = settings.apply(&pragma, false)?;
-            if std::mem::take(&mut settings.defer_foreign_keys) {
-                self.all.push((DEFER_FOREIGN_KEYS.into(), Origin::Internal));
-            }
-            if answer != PragmaAction::Write {
-                return Ok(());
-            }
-        }
-        self.all
-            .push((Statement::from(sql).with_settings(settings.connection), Origin::Line(line)));
         Ok(())
     }
 
-    /// Foreign keys stay off once disabled. Some tools enable them between table rebuilds, and the
-    /// next DROP would then cascade. A dangling reference, in contrast, is detected at the end.
-    fn switch_keys(&mut self, on: bool) {
-        if !self.keys_off {
-            self.keys_off = !on;
-            let switch = if on { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF };
-            self.all.push((switch.into(), Origin::Internal));
-        }
+    pub(super) fn are_keys_off(&self) -> bool {
+        self.settings.get(ConnectionSetting::ForeignKeys) == Some(false)
     }
 }
 

@@ -19,8 +19,6 @@ pub struct AdminCommand {
     pub name: String,
     /// The member to act on.
     pub node_id: String,
-    /// The log index to act on.
-    pub index: u64,
     /// Whether to skip the method's safety check.
     pub force: bool,
 }
@@ -31,7 +29,7 @@ impl AdminCommand {
     }
 
     pub(super) fn on_member(name: &str, node_id: &str) -> AdminCommand {
-        AdminCommand { name: name.to_owned(), node_id: node_id.to_owned(), index: 0, force: false }
+        AdminCommand { name: name.to_owned(), node_id: node_id.to_owned(), force: false }
     }
 }
 
@@ -52,8 +50,8 @@ impl Node {
             match self.backend.route() {
                 Route::Local(node) => run(node, command, timeout).await,
                 Route::Remote(node) => {
-                    let AdminCommand { name, node_id, index, force } = command;
-                    let command = protocol::AdminCommand { name, node_id, index, force };
+                    let AdminCommand { name, node_id, force } = command;
+                    let command = protocol::AdminCommand { name, node_id, force };
                     node.call_once(Call::Command(command).into(), timeout).await.map(drop)
                 }
             }
@@ -62,13 +60,12 @@ impl Node {
 }
 
 async fn run(node: &LocalNode, command: AdminCommand, timeout: Option<Duration>) -> Result<()> {
-    let AdminCommand { name, node_id, index, force } = command;
+    let AdminCommand { name, node_id, force } = command;
     let (core, deadline) = (node.core()?, node.deadline(timeout));
-    let (membership, recovery) = (&core.membership, &core.recovery);
+    let membership = &core.membership;
     let position = match name.as_str() {
         "transfer_leadership" => return membership.transfer_leadership(&node_id, deadline).await,
         "leave" => return membership.leave(force, deadline).await,
-        "retry_apply" => return recovery.retry_apply(deadline).await,
         "suspend" => {
             core.suspend().await;
             return Ok(());
@@ -82,13 +79,8 @@ async fn run(node: &LocalNode, command: AdminCommand, timeout: Option<Duration>)
         "remove_member" => {
             membership.change_member(Method::RemoveMember, &node_id, force, deadline).await?
         }
-        "void_command" => {
-            let position = recovery.void_on_leader(index, force, deadline).await?;
-            recovery.wait_voided(index, position, deadline).await?;
-            position
-        }
         "reset_clock" => {
-            let position = recovery.reset_clock_on_leader(deadline).await?;
+            let position = membership.reset_clock(deadline).await?;
             core.replica.wait_applied(position, deadline).await?;
             position
         }

@@ -4,30 +4,30 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_cluster::archive::StoredBackup;
 
 use super::Node;
-use crate::backend::Route;
+use crate::backend::{Route, blocking};
 use crate::backup::{
-    Backup, BackupOptions, BackupStep, BackupSummary, Chunks, LoadOptions, Upload, backup,
-    load_file, load_in_owner, load_warnings, serialize,
+    Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload, backup, load,
+    load_warnings,
 };
 use crate::protocol::reply::Body;
-use crate::protocol::{Empty, admin_call, backup_call, unexpected};
+use crate::protocol::{Empty, admin_call, unexpected};
 
 impl Node {
     /// Writes an online backup of this node's database to `path`. It is a consistent snapshot that
-    /// includes everything this handle has written or read. Reads and writes pause briefly at most.
+    /// includes everything this handle has written or read. It neither waits for readers nor
+    /// blocks writers.
     ///
     /// It works on any node, even without a leader. The file is built, checked and synced in a
     /// folder beside `path`; the SQL format also needs space there for a copy of the
-    /// database. If another process owns the node, it builds the file in the data directory first.
+    /// database.
     ///
     /// The result is a plain SQLite file, readable only by this user, with the same pages, rowids,
-    /// `user_version` and `application_id`. Quorumlite's internal tables are removed.
+    /// `user_version` and `application_id`.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -41,22 +41,13 @@ impl Node {
     /// # Errors
     /// `Config` if the file exists and `overwrite` is off (`CONFIG_BACKUP_EXISTS`) or cannot be
     /// created (`CONFIG_BACKUP_PATH`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
-    /// fails. `Busy` (`BUSY_IMAGE`) if reads or writes prevented a snapshot, or the owner exited.
-    /// `Corruption` if the local database is damaged. An existing file is left unchanged.
+    /// fails. `Corruption` if the local database is damaged. An existing file is left unchanged.
     pub async fn backup(
         &self,
         path: impl Into<PathBuf>,
         options: BackupOptions,
     ) -> Result<BackupSummary> {
-        if let Route::Local(node) = self.backend.route() {
-            return backup(node, path, options).await;
-        }
-        let backup = self.begin_backup(Some(path.into()), options);
-        loop {
-            if let BackupStep::Done(summary) = backup.next().await? {
-                return Ok(summary);
-            }
-        }
+        backup(&self.backend, path.into(), options).await
     }
 
     /// Like [`Node::backup`], but writes to `to`, which may block, and flushes it. Writing starts
@@ -77,15 +68,12 @@ impl Node {
                 BackupStep::Done(summary) => (Vec::new(), Some(summary)),
             };
             let is_last = summary.is_some();
-            let written = blocking::run(move || {
-                to.write_all(&bytes)?;
-                if is_last {
-                    to.flush()?;
-                }
-                Ok(to)
-            });
-            let written = written.await.map_err(|e| Error::closed().with_source(e))?;
-            to = written.map_err(|e| backup_failed("write", Path::new("the stream"), e))?;
+            to = blocking(move || {
+                let written =
+                    to.write_all(&bytes).and_then(|()| if is_last { to.flush() } else { Ok(()) });
+                written.map(|()| to).map_err(|e| backup_failed("write", Path::new("the stream"), e))
+            })
+            .await?;
             if let Some(summary) = summary {
                 return Ok(summary);
             }
@@ -106,7 +94,7 @@ impl Node {
     /// listed; `Closed`.
     pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
         boxed(async move {
-            let call = backup_call::Call::StoredBackups(Empty {});
+            let call = admin_call::Call::StoredBackups(Empty {});
             match self.backend.route() {
                 Route::Local(node) => node.closing().unless(node.core()?.backups.list()).await,
                 Route::Remote(node) => match node.ask(call.into(), None).await? {
@@ -120,7 +108,7 @@ impl Node {
         })
     }
 
-    /// Syncs this node's database file, which raises [`Status::durable_index`](crate::Status) to
+    /// Syncs this node's database files, which raises [`Status::durable_index`](crate::Status) to
     /// the applied index. Writes are durable without it: it only shortens the replay of the log
     /// after a power failure.
     ///
@@ -134,25 +122,15 @@ impl Node {
                 return node.ask(call.into(), None).await.map(drop);
             }
         };
-        let database = node.core()?.consensus.database().clone();
-        let read_guard = node.reads().token();
-        let synced = blocking::run(move || {
-            let _read_guard = read_guard;
-            database.barrier().map(drop)
-        });
-        synced.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+        let consensus = node.core()?.consensus.clone();
+        blocking(move || consensus.database().flush().map(|_| _ = consensus.store().sync())).await
     }
 
-    /// Returns the bytes that [`Node::backup`] would write. It uses no disk, and memory for twice
-    /// the database. If another process owns the node, it stages a copy in the data directory.
+    /// Returns the bytes that [`Node::backup`] would write. They are staged in the data directory.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable`
-    /// (`BACKUP_FAILED`) if memory runs out.
+    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
-        if let Route::Local(node) = self.backend.route() {
-            return serialize(node).await;
-        }
         let (backup, mut content) = (self.begin_backup(None, BackupOptions::default()), Vec::new());
         loop {
             match backup.next().await? {
@@ -170,11 +148,11 @@ impl Node {
     /// Replaces **the entire database** on all nodes with a SQLite file or a SQL dump. It can
     /// be called on any node, and takes effect atomically at one log index.
     ///
-    /// The file is only read, and may be compressed with gzip. Content that cannot be replicated is
-    /// rejected before anything changes. The file goes through the log, so each node temporarily
-    /// needs about four times its size in free space. At the end, writes pause for about the time
-    /// of two copies. Members and settings are kept, but not idempotency keys. Any
-    /// [warnings about the settings](Node::load_warnings) are logged and returned.
+    /// The file is only read, and may be compressed with gzip. It is copied and checked before anything
+    /// changes. Its pages then replace the database's in one transaction, which holds the write lock and
+    /// goes through the log, so each node temporarily needs about four times its size in free space.
+    /// Open connections carry on, and feeds record the difference. Locks, idempotency keys and tokens
+    /// are kept. Any [warnings about the settings](Node::load_warnings) are logged and returned.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -187,20 +165,14 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged; the statement's error for a
-    /// schema that cannot be replicated; `Conflict` (`LOAD_SUPERSEDED`) if another file was loaded
-    /// meanwhile; `Unavailable` and `Timeout` as for [`Node::execute`]; `ATTACH_FAILED` as for
-    /// [`Node::admin`].
+    /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged, or has another text encoding.
+    /// Otherwise as [`Node::execute`].
     pub async fn load(
         &self,
         path: impl Into<PathBuf>,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
-        let path: PathBuf = path.into();
-        match self.backend.route() {
-            Route::Local(node) => load_file(node, path, None, options).await,
-            Route::Remote(node) => load_in_owner(node, &path, options).await,
-        }
+        load(&self.backend, path.into(), options).await
     }
 
     /// Like [`Node::load`], but reads from `from`, which may block. This node needs space for one
@@ -213,11 +185,8 @@ impl Node {
         from: impl Read + Send + 'static,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
-        let (upload, mut from) = (self.begin_load(), Chunks(Some(Box::new(from))));
-        let cancel = options.cancel.clone().unwrap_or_default();
-        while let Some(chunk) = cancel.unless(from.next()).await? {
-            upload.write(chunk).await?;
-        }
+        let upload = self.begin_load();
+        self.backend.cancel_with(&options.cancel).unless(upload.write_all(from)).await?;
         upload.finish(options).await
     }
 
@@ -228,7 +197,7 @@ impl Node {
 
     /// Describes how the current schema behaves differently here than with the defaults of rqlite
     /// and SQLite: enforced foreign keys, and views and triggers that fail on strings in double
-    /// quotes. Each warning names the setting to change. Call it after loading a file or a dump.
+    /// quotes. Each warning names the option that changes that. Call it after loading a file or a dump.
     ///
     /// # Errors
     /// As [`Node::query`].

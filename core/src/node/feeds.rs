@@ -11,12 +11,13 @@ use super::Node;
 use crate::feed::{Feed, catalog, source};
 
 impl Node {
-    /// Creates the feed `name`, which records each later change until it is acknowledged. Does
+    /// Creates the feed `name`, which records the net changes of each later commit of this handle's
+    /// database until they are acknowledged. Does
     /// nothing if the feed exists with the same definition, so every instance may call it at start.
     ///
     /// # Errors
     /// `Config`: `CONFIG_FEED` for an invalid name, table, size limit or URL; `CONFIG_FEED_EXISTS`
-    /// if the feed has another definition; `CONFIG_FEATURE` without the cargo feature `feeds`.
+    /// if the feed has another definition.
     /// Otherwise as [`Node::execute`].
     pub fn create_feed(
         &self,

@@ -3,6 +3,7 @@
 
 mod admin;
 mod backups;
+mod databases;
 mod feeds;
 mod lifecycle;
 mod locks;
@@ -25,7 +26,7 @@ use quorumlite_base::sync::Mutex;
 pub use temporary_feed::TemporaryFeed;
 use tokio::sync::oneshot;
 
-use crate::backend::{Backend, Route};
+use crate::backend::{Backend, Opened, Route};
 use crate::local::LocalNode;
 use crate::lock::Queues;
 use crate::watch::LazyDispatcher;
@@ -48,7 +49,7 @@ pub struct Node {
 
 impl Node {
     pub(crate) fn new(local: LocalNode) -> Node {
-        Node::on(Backend::Local(local))
+        Node::on(Backend::local(local))
     }
 
     pub(crate) fn on(backend: Backend) -> Node {
@@ -60,17 +61,17 @@ impl Node {
         }
     }
 
-    /// Whether calls run in this process. Otherwise the handle is a client of the process that owns
-    /// the node. A takeover can change this to true, and nothing changes it back.
+    /// Whether this process owns the node. Otherwise the handle is a client of the process that does.
+    /// A takeover can change this to true, and nothing changes it back.
     pub fn is_owner(&self) -> bool {
         matches!(self.backend.route(), Route::Local(_))
     }
 
     /// Closes this handle. Closing the owner's last one transfers leadership, stops the node and
-    /// releases its directory. Its clients get up to seven seconds to finish their transactions, and
-    /// then one of them takes over.
+    /// releases its directory. One of its clients then takes over, and their transactions continue unless
+    /// another writer has got the lock meanwhile.
     ///
-    /// Running reads fail with `Closed`, and this waits up to five seconds for them to stop. Writes
+    /// Running reads and open transactions fail with `Closed`. Writes
     /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;
     /// dropping the future does not stop the shutdown.
     ///
@@ -87,9 +88,9 @@ impl Node {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.backend {
-            Backend::Local(node) => node.fmt(f),
-            Backend::Remote(node) => node.fmt(f),
+        match &self.backend.opened {
+            Opened::Local(node) => node.fmt(f),
+            Opened::Remote(node) => node.fmt(f),
         }
     }
 }

@@ -80,8 +80,16 @@ impl Outbox {
         &self,
         statements: I,
     ) -> impl Future<Output = Result<u64>> + Send + use<I> {
-        let statements = statements.into_iter().map(|s| statement_to_proto(&s.into())).collect();
-        self.add_record(OutboxRecord { statements, ..OutboxRecord::default() })
+        let sql = self.node.backend.sql();
+        let encode = |it: Statement| {
+            statement_to_proto(&Statement { settings: it.settings.or(sql.settings), ..it })
+        };
+        let statements = statements.into_iter().map(|it| encode(it.into())).collect();
+        self.add_record(OutboxRecord {
+            statements,
+            database: sql.database.to_string(),
+            ..OutboxRecord::default()
+        })
     }
 
     fn add_record(&self, record: OutboxRecord) -> Boxed<'static, Result<u64>> {
@@ -153,6 +161,11 @@ impl Outbox {
     ) -> Boxed<'_, Result<Option<Body>>> {
         let body = |call| request::Body::Outbox(OutboxCall { call: Some(call) });
         match (self.node.backend.route(), call) {
+            (_, Call::Add(_)) if self.node.backend.sql().fence.is_some() => boxed(async {
+                let message = "the one active instance of `quorumlite run` cannot use the outbox, which would \
+                               send its writes after it has been replaced: write directly, or use --instances all";
+                Err(Error::config("CONFIG_OUTBOX", message))
+            }),
             (Route::Local(node), call) => boxed(run(node, call, timeout)),
             (Route::Remote(node), add @ Call::Add(_)) => boxed(node.call_once(body(add), timeout)),
             (Route::Remote(node), call) => boxed(node.ask(body(call), timeout)),
@@ -164,15 +177,10 @@ async fn run(node: &LocalNode, call: Call, timeout: Option<Duration>) -> Result<
     let (outbox, deadline) = (&node.core()?.outbox, node.deadline(timeout));
     let list = |records| Some(Body::OutboxRecords(OutboxRecords { records }));
     match call {
-        Call::Add(_) if node.fence().is_some() => Err(Error::config(
-            "CONFIG_OUTBOX",
-            "the one active instance of `quorumlite run` cannot use the outbox, which would send \
-             its writes after it has been replaced: write directly, or use --instances all",
-        )),
         Call::Add(record) => {
             let _in_flight = node.writes().token();
             let statements = statements_from_proto(record.statements)?;
-            Ok(Some(Body::Number(outbox.add(&statements, deadline).await?)))
+            Ok(Some(Body::Number(outbox.add(&record.database, &statements).await?)))
         }
         Call::Pending(_) => outbox.list(false).await.map(list),
         Call::Rejected(_) => outbox.list(true).await.map(list),

@@ -4,6 +4,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Rows, Statement};
 
 use super::Node;
+use crate::connection::query_stream;
 use crate::local::ReadOptions;
 use crate::row_stream::RowStream;
 use crate::watch::{Watch, WrittenTables, written_tables};
@@ -63,8 +64,7 @@ impl Node {
     /// Streams a result of any size in batches, all from one snapshot. At `weak`, the local replica
     /// answers after catching up with the leader.
     ///
-    /// An open stream blocks WAL checkpoints. It fails with `BUSY_READ_INTERRUPTED` after 128 MiB
-    /// of concurrent writes, or when another node or a backup needs a copy of the database, so
+    /// An open stream delays WAL checkpoints, so the WAL grows with concurrent writes:
     /// avoid long pauses (see [`ReadOptions::idle_timeout`]). It ends when dropped or closed, or
     /// when the node closes.
     ///
@@ -82,14 +82,14 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::query`], and `Busy` (`BUSY_STREAMS`) if too many streams stay open until the
-    /// deadline. The limit is four per CPU core, and at least 16.
+    /// As [`Node::query`], and `Busy` (`BUSY_TRANSACTIONS`) if this process keeps 256 streams and
+    /// transactions open until the deadline.
     pub fn query_stream(
         &self,
         statement: Statement,
         options: ReadOptions,
     ) -> impl Future<Output = Result<RowStream>> + Send {
-        self.backend.query_stream(statement, options)
+        query_stream(&self.backend, statement, options, false)
     }
 
     /// Starts a live query, which yields its result at once and again whenever a write on any node
@@ -128,8 +128,9 @@ impl Node {
     }
 
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at
-    /// `session` on a node that has caught up, at `weak` on the leader, or at `linearizable` on a
-    /// single node, and only if a read permit is free. On `None`, call [`Node::query_with`].
+    /// `session` on a node that has caught up, at `acknowledged` under a read lease, and in the owner's
+    /// process at `weak` on the leader or at `linearizable` on a single node. A connection must be idle.
+    /// On `None`, call [`Node::query_with`].
     ///
     /// # Errors
     /// As [`Node::query`].

@@ -29,8 +29,7 @@ impl Node {
     ///
     /// If another process owns the node, this waits for it for up to 100 ms, and otherwise returns
     /// its last answer. [`Status::not_serving`] reports an owner that is gone or has timed out.
-    /// On a runtime with one thread, waiting needs a spare connection, which closes after ten idle
-    /// seconds. Without one, this returns the last answer at once and requests a new one.
+    /// On a runtime with one thread, this returns the last answer at once and requests a new one.
     ///
     /// ```
     /// # use quorumlite::*;

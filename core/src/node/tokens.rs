@@ -8,7 +8,6 @@ use quorumlite_base::token::{Rights, TokenInfo};
 
 use super::Node;
 use crate::backend::Route;
-use crate::local::ReadOptions;
 use crate::protocol::admin_call::Call;
 use crate::protocol::reply::Body;
 use crate::protocol::{Empty, IssueToken, to_micros, unexpected};
@@ -72,10 +71,8 @@ impl Node {
         boxed(async move {
             match self.backend.route() {
                 Route::Local(node) => {
-                    let options = ReadOptions::default();
-                    let (core, read) = (node.core()?, node.begin_read(&options));
-                    read.cancel.unless(node.catch_up(core, &read, &options)).await?;
-                    Ok(core.tokens.list())
+                    self.backend.catch_up_at(None).await?;
+                    Ok(node.core()?.tokens.list())
                 }
                 Route::Remote(node) => match node.ask(Call::Tokens(Empty {}).into(), None).await? {
                     Some(Body::Records(tokens)) => tokens.parse(),

@@ -3,8 +3,9 @@
 use quorumlite_base::error::Result;
 
 use super::Node;
+use crate::connection::TransactionOptions;
 use crate::session::{Session, SessionOptions};
-use crate::transaction::{Attempts, Transaction, TransactionOptions};
+use crate::transaction::{Attempts, Transaction};
 
 impl Node {
     /// Runs `work` in a [`Transaction`] and commits, or rolls back if `work` fails. **`work` may

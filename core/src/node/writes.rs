@@ -1,24 +1,23 @@
 //! Writes outside a transaction: statements, batches, queued writes and scripts.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{Cursor, Read};
 use std::path::PathBuf;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::statement::{ExecuteResult, Params, Statement};
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::unreadable_script;
 
 use super::Node;
-use crate::backup::{Script, execute_script, execute_stream};
+use crate::backend::blocking;
 use crate::bulk;
 use crate::local::WriteOptions;
-use crate::script::ScriptSummary;
-use crate::write_queue::{QueuedWrite, only_result};
+use crate::script::{ScriptSummary, execute_script};
+use crate::write_queue::QueuedWrite;
 
 impl Node {
     /// Runs one SQL statement that writes. Any node accepts it. On return, the write is on the
@@ -43,7 +42,7 @@ impl Node {
     /// # Errors
     /// - `Sql` if the statement or its parameters are invalid.
     /// - `Constraint` if the data violates a constraint.
-    /// - `Forbidden` if the statement cannot be replicated, such as ATTACH.
+    /// - `Forbidden` if the statement needs a [session](Node::session), such as ATTACH or BEGIN.
     /// - `Busy` if a transaction held the write lock for too long, or the statement exceeds 16 MiB.
     /// - `Unavailable` if there is no leader or no quorum.
     /// - `Timeout` if the deadline passed. Check [`Error::maybe_applied`] before you retry, or use
@@ -53,8 +52,7 @@ impl Node {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<ExecuteResult> {
-        let statement = Statement::new(sql, params);
-        only_result(self.backend.write(Arc::new([statement]), WriteOptions::default()).await)
+        bulk::execute(&self.backend, Statement::new(sql, params), WriteOptions::default()).await
     }
 
     /// Like [`Node::execute`], with a timeout or an idempotency key.
@@ -80,7 +78,7 @@ impl Node {
         statement: Statement,
         options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        only_result(self.backend.write(Arc::new([statement]), options).await)
+        bulk::execute(&self.backend, statement, options).await
     }
 
     /// Runs several statements as one atomic write, and returns a result for each.
@@ -125,7 +123,7 @@ impl Node {
         if statements.len() > 1 && check_size(bytes, statements.len()).is_err() {
             return bulk::execute_batch(&self.backend, statements, options).await;
         }
-        self.backend.write(statements.into(), options).await
+        self.backend.write(statements, options).await
     }
 
     /// Runs independent writes in order, each with an optional [idempotency key](WriteOptions::key).
@@ -202,14 +200,11 @@ impl Node {
     }
 
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
-    /// transaction. The timeout applies to each write, and is 60 seconds by default.
+    /// transaction. The timeout applies to each statement, and is 60 seconds by default.
     ///
-    /// Each transaction is atomic at any size. One that is too large or too long for a single write
-    /// holds the write lock, and runs for as long as it makes progress. PRAGMAs behave as in a
-    /// [`Session`](crate::Session).
-    ///
-    /// A dump that writes SQLite's own tables or needs its default settings runs on a copy of the
-    /// database, which is then [loaded](Node::load). That is atomic, and resets change feeds.
+    /// It runs on a connection of its own, as in a [`Session`](crate::Session), and each transaction
+    /// holds the write lock. As in SQLite's shell, strings may have double quotes. `PRAGMA foreign_keys`
+    /// works anywhere; after BEGIN it lasts until the end of that transaction.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -223,15 +218,13 @@ impl Node {
     ///
     /// # Errors
     /// The error of the first failed statement, with its line. `Sql` (`SQL_SCRIPT`) if the script
-    /// ends inside a transaction or uses savepoints. For such a dump, the errors of a load, and
-    /// `Conflict` if other writes interrupted four attempts.
+    /// ends inside a transaction, or `options` has a key.
     pub async fn execute_script(
         &self,
         script: impl Into<String>,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        let text: String = script.into();
-        execute_script(&self.backend, Script::Text(text.into()), options).await
+        execute_script(&self.backend, Cursor::new(script.into()), options).await
     }
 
     /// Like [`Node::execute_script`], but reads a file of any size.
@@ -244,19 +237,14 @@ impl Node {
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
         let path: PathBuf = path.into();
-        let opened = blocking::run(move || match File::open(&path) {
-            // A pipe cannot be read twice, nor can `/dev/stdin` on macOS.
-            Ok(file) => Ok((file, Some(path).filter(|p| p.is_file() && !p.starts_with("/dev")))),
-            Err(e) => Err(unreadable_script(e).context(path.display())),
+        let file = blocking(move || {
+            File::open(&path).map_err(|e| unreadable_script(e).context(path.display()))
         });
-        match opened.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))? {
-            (_, Some(path)) => execute_script(&self.backend, Script::File(path), options).await,
-            (pipe, None) => self.execute_script_from(pipe, options).await,
-        }
+        execute_script(&self.backend, file.await?, options).await
     }
 
-    /// Like [`Node::execute_script`], but reads a stream, which may be compressed with gzip. One
-    /// of 8 MiB or more is staged in the data directory first.
+    /// Like [`Node::execute_script`], but reads a stream, which may be compressed with gzip. Beyond
+    /// 8 MiB it is read while its transaction is open, so it must not pause for a minute.
     ///
     /// # Errors
     /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) if reading fails.
@@ -265,6 +253,6 @@ impl Node {
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        execute_stream(&self.backend, Box::new(script), options).await
+        execute_script(&self.backend, script, options).await
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{check_import_file, check_same_cluster};
+use quorumlite_sqlite::sqlite_defaults;
 
 use super::instance::Instance;
 use super::takeover::{self, Succession};
@@ -22,8 +23,9 @@ pub(super) async fn open(
     succession: Succession,
     host: Option<LocalNode>,
 ) -> Result<Node> {
+    let fence = dialer.fence;
     let attachment = Attachment::new(dialer, link.clone());
-    let node = RemoteNode::new(attachment.clone(), host);
+    let node = RemoteNode::new(attachment.clone(), host, config.dir())?;
     let ready = async {
         if node.owned().is_none() {
             compare(config, link.owner()).await?;
@@ -36,7 +38,11 @@ pub(super) async fn open(
         _ = node.close().await;
         return Err(error);
     }
-    Ok(Node::on(Backend::Remote(node)))
+    let settings = config.rqlite_defaults.then(sqlite_defaults);
+    Ok(Node::on(
+        Backend::remote(node)
+            .with(|sql| (sql.fence, sql.settings) = (fence, settings.unwrap_or(sql.settings))),
+    ))
 }
 
 /// Fails if `config` describes another node or cluster, and warns about other differences.

@@ -4,7 +4,7 @@ use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use quorumlite_sqlite::Fence;
+use quorumlite_system::Fence;
 
 /// A process's relation to one data directory under `quorumlite run`.
 #[derive(Debug, Clone, Copy)]

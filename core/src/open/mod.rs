@@ -14,11 +14,11 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::memory_folder::{Claim, MemoryFolder};
+use quorumlite_base::host::temporary_folder::{Claim, TemporaryFolder};
 use quorumlite_base::host::{descriptors, fork};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{LockFile, canonical};
-use quorumlite_sqlite::Fence;
+use quorumlite_system::Fence;
 use takeover::{POLL_INTERVAL, RELEASE_WAIT, Succession, is_still_held};
 use tokio_util::sync::CancellationToken;
 
@@ -33,8 +33,8 @@ const MAX_REFUSALS: u32 = 20;
 
 impl Node {
     /// Opens a data directory as a standalone database or as a member of a cluster, and returns
-    /// when the node is ready. The directory `:memory:` gives a standalone database without files,
-    /// which is discarded with its last handle.
+    /// when the node is ready. The directory `:memory:` gives a standalone database in a temporary
+    /// folder, which is discarded with its last handle.
     ///
     /// Call it on a tokio runtime that lives as long as the node.
     ///
@@ -81,7 +81,7 @@ async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {
     if config.client_only && LockFile::of(config.dir()).is_free() {
         return Err(not_running(&config));
     }
-    let memory = MemoryFolder::named(config.dir())?;
+    let memory = TemporaryFolder::named(config.dir())?;
     let config = match &memory {
         Some(claim) => config.in_memory(claim.0.path()),
         None => {

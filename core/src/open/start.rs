@@ -3,22 +3,18 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
 use quorumlite_base::error::Result;
-use quorumlite_base::statement::Statement;
-use quorumlite_base::value::Value;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, DataDirectory, Slot};
 use tokio_util::sync::CancellationToken;
 
-use crate::backup::log_load_warnings;
+use crate::backend::Backend;
+use crate::backup::{Scratch, log_load_warnings};
 use crate::http::BoundServer;
-use crate::local::{LocalNode, ReadOptions, WriteOptions};
+use crate::local::LocalNode;
 use crate::protocol::{OptionDigest, Owner};
 use crate::server;
-
-/// The settings in which rqlite's defaults differ from ours, with its values.
-const RQLITE_DEFAULTS: [(&str, i64); 3] = [("foreign_keys", 0), ("dqs_dml", 1), ("dqs_ddl", 1)];
 
 /// Starts the node and its listeners, unless `abandoned` is cancelled first.
 pub(super) async fn start(
@@ -37,20 +33,13 @@ pub(super) async fn start(
     let url = http.as_ref().map(|http| http.url.clone());
     let core = ClusterCore::open(config, directory, url, deadline, abandoned.cancelled()).await?;
     let node = LocalNode::weak(core.clone(), slot, config);
-    // No client may write before the settings are in effect.
-    if config.rqlite_defaults
-        && let Err(error) = set_rqlite_defaults(&node).await
-        // A quarantined replica cannot read its settings, and must open to be repaired.
-        && core.consensus.database().health().check_sound().is_ok()
-    {
-        core.shutdown().await;
-        return Err(error.context("cannot set rqlite_defaults"));
-    }
+    let dir = config.dir().to_owned();
+    _ = env::blocking::run(move || Scratch::remove_abandoned(&dir)).await;
     // A restarted node may still be replaying its log, which the check would wait for.
     if config.boot.is_some() && !core.replica.is_behind() {
-        log_load_warnings(&node).await;
+        log_load_warnings(&Backend::local(node.clone())).await;
     }
-    let owner = describe(&core, config, http.as_ref().map_or(0, |http| http.port));
+    let owner = describe(&core, &node, config, http.as_ref().map_or(0, |http| http.port));
     if let Some(http) = http {
         http.start(&core, &node);
     }
@@ -58,7 +47,7 @@ pub(super) async fn start(
     Ok(core)
 }
 
-fn describe(core: &ClusterCore, config: &Config, http_port: u16) -> Owner {
+fn describe(core: &ClusterCore, node: &LocalNode, config: &Config, http_port: u16) -> Owner {
     let identity = &core.replica.identity;
     let digests = config.digests().into_iter();
     Owner {
@@ -69,24 +58,8 @@ fn describe(core: &ClusterCore, config: &Config, http_port: u16) -> Owner {
         options: digests.map(|(name, sha256)| OptionDigest { name: name.into(), sha256 }).collect(),
         cluster_port: core.port().into(),
         http_port: http_port.into(),
-        is_dial_out: core.replica.is_dial_out(),
+        is_dial_out: node.is_dial_out(),
+        has_token: node.has_token(),
+        settings: node.settings().to_bits(),
     }
-}
-
-/// Writes only the settings that differ, so that a member can restart without a leader.
-async fn set_rqlite_defaults(node: &LocalNode) -> Result<()> {
-    let local = ReadOptions { consistency: Some(Consistency::None), ..ReadOptions::default() };
-    let mut changes = Vec::new();
-    for (name, value) in RQLITE_DEFAULTS {
-        let pragma = format!("PRAGMA quorumlite_{name}");
-        let current = node.query_with(Statement::from(pragma.as_str()), local.clone()).await?;
-        if current.values() != [[Value::Integer(value)]] {
-            changes.push(Statement::from(format!("{pragma} = {value}")));
-        }
-    }
-    let results = node.write(changes.into(), WriteOptions::default()).await?;
-    if let Some(last) = results.last() {
-        node.core()?.replica.wait_applied(last.index, node.deadline(None)).await?;
-    }
-    Ok(())
 }

@@ -7,7 +7,6 @@ mod messages {
     include!("../../proto/generated.rs");
 }
 mod outbox;
-mod proxy;
 pub(crate) mod status;
 #[cfg(test)]
 mod tests;
@@ -22,20 +21,18 @@ pub(crate) use frames::{
 pub use messages::SupervisorView;
 pub(crate) use messages::*;
 pub(crate) use outbox::Outbox;
-pub(crate) use proxy::{CallbackChannel, proxies};
+
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::malformed;
-pub(crate) use writes::ClaimSet;
+pub(crate) use writes::{ClaimSet, claim_of};
 
 /// The name of the socket in the data directory.
 pub(crate) const SOCKET: &str = "quorumlite.sock";
 /// The first bytes of a connection.
-pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x03";
+pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x04";
 /// The supported versions. A release must include the newest one of the previous release.
 pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
-/// The limit on one client's direct connections.
-pub(crate) const MAX_DIRECT: usize = 16;
 /// See [`SubscriptionCall`].
 pub(crate) const MAX_POLL_MARGIN: Duration = Duration::from_secs(60);
 

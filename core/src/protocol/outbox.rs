@@ -1,4 +1,4 @@
-//! [`Outbox`]: the sending half of a main connection, which any thread can use without waiting.
+//! [`Outbox`]: the sending half of a connection, which any thread can use without waiting.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,32 +1,22 @@
-//! Request IDs, and the lock claims that both sides of a connection track.
+//! The lock claims that both sides of a connection track.
 
 use std::collections::BTreeMap;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::ExternalId;
-use quorumlite_cluster::consensus::codec::client_from_bytes;
-use quorumlite_sqlite::CommandResult;
-use quorumlite_sqlite::leases::ClaimResult;
-
-use super::{Claim, ClaimAction, RequestId};
+use quorumlite_system::leases::{Claim, ClaimResult};
+use quorumlite_system::{Action, CommandResult};
 
 /// The limit on one client's locks, which bounds the owner's memory and the size of a `Hello`.
 const MAX_CLAIMS: usize = 10_000;
 
-impl From<ExternalId> for RequestId {
-    fn from(id: ExternalId) -> RequestId {
-        let ExternalId { client, sequence, acked_below, .. } = id;
-        RequestId { client: client.to_be_bytes().to_vec(), sequence, acked_below }
-    }
-}
-
-impl TryFrom<RequestId> for ExternalId {
-    type Error = Error;
-
-    fn try_from(id: RequestId) -> Result<ExternalId> {
-        let RequestId { client, sequence, acked_below } = id;
-        Ok(ExternalId { client: client_from_bytes(&client)?, sequence, acked_below, resent: false })
+/// The claim that `action` takes, renews or releases.
+pub(crate) fn claim_of(action: &Action) -> Option<&Claim> {
+    match action {
+        Action::TakeLock(claim) | Action::RenewLock(claim) | Action::ReleaseLock(claim) => {
+            Some(claim)
+        }
+        _ => None,
     }
 }
 
@@ -44,16 +34,16 @@ impl ClaimSet {
         self.0.lock().values().cloned().collect()
     }
 
-    /// Runs `write`, which performs `action`. The claim is recorded first, because the write may be
+    /// Runs `write`, which performs `action`. Its claim is recorded first, because the write may be
     /// applied even if this future is dropped.
     pub(crate) async fn track(
         &self,
-        claim: Claim,
-        action: ClaimAction,
+        action: &Action,
         write: impl Future<Output = CommandResult>,
     ) -> CommandResult {
-        let holder = claim.holder;
-        let was_recorded = action == ClaimAction::Release || self.record(claim)?;
+        let Some(claim) = claim_of(action) else { return write.await };
+        let (holder, is_release) = (claim.holder, matches!(action, Action::ReleaseLock(_)));
+        let was_recorded = is_release || self.record(claim.clone())?;
         let result = write.await;
         let may_hold = match &result {
             Ok(results) => matches!(
@@ -61,7 +51,7 @@ impl ClaimSet {
                 Some(ClaimResult::Held { .. })
             ),
             // After a failed release the lease expires.
-            Err(error) => action != ClaimAction::Release && (was_recorded || error.maybe_applied()),
+            Err(error) => !is_release && (was_recorded || error.maybe_applied()),
         };
         if !may_hold {
             self.0.lock().remove(&holder);

@@ -6,17 +6,11 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 
 use super::{CallError, Link, RemoteNode, RemoteObject};
-use crate::protocol::{AdminCall, BackupCall, admin_call, backup_call, reply, request};
+use crate::protocol::{AdminCall, admin_call, reply, request};
 
 impl From<admin_call::Call> for request::Body {
     fn from(call: admin_call::Call) -> Self {
         request::Body::Admin(AdminCall { call: Some(call) })
-    }
-}
-
-impl From<backup_call::Call> for request::Body {
-    fn from(call: backup_call::Call) -> Self {
-        request::Body::Backup(BackupCall { call: Some(call) })
     }
 }
 

@@ -8,28 +8,26 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::LockFile;
 use quorumlite_cluster::config::Config;
-use quorumlite_sqlite::Fence;
+use quorumlite_cluster::{LockFile, RequestIds};
+use quorumlite_system::Fence;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::link::Link;
-use super::write_state::WriteState;
 use crate::local::LocalNode;
-use crate::protocol::{Hello, Owner, to_micros};
+use crate::protocol::{ClaimSet, Hello, Owner, to_micros};
 
 /// Creates a client's links, and holds what each new owner must learn about the client.
 pub(crate) struct Dialer {
     dir: PathBuf,
     pub(super) timeout: Duration,
-    consistency: Consistency,
-    pub(super) write_state: WriteState,
+    pub(super) consistency: Consistency,
+    pub(super) request_ids: Arc<RequestIds>,
+    pub(super) claims: ClaimSet,
     keeps_open: bool,
-    fence: Option<Fence>,
-    /// Locked during promotion, because a reply of the old owner can be read at any time.
-    position: Mutex<u64>,
+    pub(crate) fence: Option<Fence>,
     promoted: OnceLock<LocalNode>,
 }
 
@@ -43,57 +41,38 @@ impl Dialer {
             dir: config.dir().to_owned(),
             timeout: config.timeout,
             consistency: config.consistency,
-            write_state: WriteState::new()?,
+            request_ids: RequestIds::new()?,
+            claims: ClaimSet::new(Vec::new()),
             keeps_open,
             fence,
-            position: Mutex::new(0),
             promoted: OnceLock::new(),
         }))
     }
 
     /// Makes one attempt to connect; `None` if no owner accepts yet.
     pub(crate) async fn connect(
-        self: &Arc<Self>,
+        &self,
         previous: Option<&Owner>,
         deadline: Instant,
     ) -> Result<Option<Link>> {
         let hello = Hello {
-            // The application may block the only thread of its runtime without being suspended.
-            answers_pings: !env::Spawner::current().is_single_threaded(),
             keeps_open: self.keeps_open,
             fence: self.fence,
             timeout_us: to_micros(self.timeout),
             consistency: self.consistency.as_str().to_owned(),
-            position: self.position(),
-            claims: self.write_state.claims(),
+            claims: self.claims.to_vec(),
             directory_id: previous.map(|owner| owner.directory_id.clone()).unwrap_or_default(),
             ..Hello::default()
         };
-        let dialer = self.clone();
-        Link::connect(&self.dir, hello, deadline, Box::new(move |index| dialer.advance_to(index)))
-            .await
-    }
-
-    fn advance_to(&self, index: u64) {
-        let mut position = self.position.lock();
-        *position = index.max(*position);
-        if let Some(node) = self.promoted() {
-            node.advance_to(index);
-        }
-    }
-
-    pub(super) fn position(&self) -> u64 {
-        self.promoted().map_or(0, LocalNode::position_upper_bound).max(*self.position.lock())
+        Link::connect(&self.dir, hello, deadline).await
     }
 
     pub(super) fn promoted(&self) -> Option<&LocalNode> {
         self.promoted.get()
     }
 
-    /// Sends new calls to `node`, whose reads then include everything that the client has seen.
+    /// Sends new calls to `node`.
     pub(crate) fn promote(&self, node: LocalNode) {
-        let position = self.position.lock();
-        node.advance_to(*position);
         self.promoted.get_or_init(|| node);
     }
 }

@@ -8,7 +8,6 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::events::{EventStream, Events};
 
-use super::status::MAX_WAIT;
 use super::{Link, RemoteNode, RemoteObject};
 use crate::protocol::admin_call::Call;
 use crate::protocol::{Empty, Reply, reply, request};
@@ -23,7 +22,7 @@ impl RemoteNode {
         let stream = events.subscribe(Vec::new(), &stop).with_producer(&stop);
         // Subscribe before returning, so that the events of the caller's next call are included.
         let (link, subscribe) = (self.last_link(), request::Body::from(Call::Events(Empty {})));
-        let first = created(&link, link.call_blocking(&subscribe, None, MAX_WAIT, &stop));
+        let first = created(&link, link.call_blocking(&subscribe));
         self.keep_object(subscribe, first, stop, move |source| copy(source, events.clone()));
         Ok(stream)
     }

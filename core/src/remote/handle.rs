@@ -1,20 +1,24 @@
 //! [`RemoteNode`]: the state of one handle that was opened as a client.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_pages::{Shared, SharedMemory};
+use quorumlite_sqlite::Pool;
+use quorumlite_vfs::Mount;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::attachment::Attachment;
+use super::attachment::{Attachment, Dialer};
 use super::link::{CallError, Link};
 use super::status_cache::StatusCache;
-use super::write_state::WriteState;
 use crate::local::LocalNode;
 use crate::protocol::{Reply, request};
 use crate::write_queue::WriteQueue;
@@ -35,6 +39,8 @@ struct Handle {
     attachment: Arc<Attachment>,
     /// With `Config::through_socket`, the handle that keeps the owner open.
     host: Option<LocalNode>,
+    pool: Arc<Pool>,
+    memory: Arc<SharedMemory>,
     queue: Arc<WriteQueue>,
     status_cache: StatusCache,
     closed: AtomicBool,
@@ -46,10 +52,17 @@ struct Handle {
 }
 
 impl RemoteNode {
-    pub(crate) fn new(attachment: Arc<Attachment>, host: Option<LocalNode>) -> RemoteNode {
+    pub(crate) fn new(
+        attachment: Arc<Attachment>,
+        host: Option<LocalNode>,
+        dir: &Path,
+    ) -> Result<RemoteNode> {
+        let mount = Mount::open(dir)?;
         let handle = Handle {
             attachment,
             host,
+            memory: mount.shared_memory()?,
+            pool: Pool::new(mount),
             queue: Arc::default(),
             status_cache: StatusCache::default(),
             closed: AtomicBool::new(false),
@@ -58,7 +71,7 @@ impl RemoteNode {
             writes: TaskTracker::new(),
             runtime: env::Spawner::current(),
         };
-        RemoteNode { handle: Arc::new(handle) }
+        Ok(RemoteNode { handle: Arc::new(handle) })
     }
 
     /// The node in this process that the handle keeps open, if any.
@@ -134,9 +147,18 @@ impl RemoteNode {
         self.handle.attachment.clone()
     }
 
-    /// The highest log index that this handle has written or may have read.
-    pub(crate) fn position(&self) -> u64 {
-        self.handle.attachment.dialer.position()
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
+        &self.handle.pool
+    }
+
+    /// The memory that each owner in turn shares with its clients.
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.handle.memory
+    }
+
+    /// The default consistency level.
+    pub(crate) fn consistency(&self) -> Consistency {
+        self.dialer().consistency
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {
@@ -151,8 +173,8 @@ impl RemoteNode {
         &self.handle.writes
     }
 
-    pub(crate) fn write_state(&self) -> &WriteState {
-        &self.handle.attachment.dialer.write_state
+    pub(super) fn dialer(&self) -> &Dialer {
+        &self.handle.attachment.dialer
     }
 
     pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
@@ -188,6 +210,7 @@ impl Handle {
         let (attachment, host) = (self.attachment.clone(), self.host.clone());
         let (queue, writes) = (self.queue.clone(), self.writes.clone());
         self.closing.close();
+        self.pool.close();
         if let Some(promoted) = attachment.dialer.promoted() {
             promoted.closing().close();
         }

@@ -31,7 +31,7 @@ pub(super) async fn handshake(
     deadline: Instant,
 ) -> Result<Option<Accepted>> {
     let (min_version, max_version) = VERSIONS.into_inner();
-    let hello = Hello { min_version, max_version, pid: std::process::id(), ..hello };
+    let hello = Hello { min_version, max_version, ..hello };
     env::timeout_at(deadline, exchange(dir, &hello)).await.unwrap_or(Ok(None))
 }
 

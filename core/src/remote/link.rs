@@ -1,4 +1,4 @@
-//! [`Link`]: one handle's connections to one owner.
+//! [`Link`]: one handle's connection to one owner.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -13,16 +13,13 @@ use quorumlite_base::env;
 use quorumlite_base::env::local_socket::Stream;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::callbacks::Callbacks;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::callbacks::{CallbackGuard, CallbackRunner};
-use super::direct::Pool;
 use super::handshake::{Accepted, handshake};
 use crate::protocol::{
-    CallbackSet, Empty, FrameReader, Hello, MAX_REQUEST_BYTES, Outbox, Owner, Reply, Request,
-    frame, from_micros, reply, request, request_frame, unexpected,
+    Empty, FrameReader, Hello, MAX_REQUEST_BYTES, Outbox, Owner, Reply, Request, frame,
+    from_micros, request, request_frame, unexpected,
 };
 
 /// How long a broken link tries to send its last requests.
@@ -41,7 +38,7 @@ pub(crate) enum CallError {
     Rejected(Error),
 }
 
-/// Clones share the connections, and dropping the last one closes them. A link never reconnects.
+/// Clones share the connection, and dropping the last one closes it. A link never reconnects.
 #[derive(Clone)]
 pub(crate) struct Link(Arc<CloseOnDrop>);
 
@@ -53,30 +50,22 @@ pub(super) struct Shared {
     is_other_user: bool,
     pub(super) default_timeout: Duration,
     pub(super) runtime: env::Spawner,
-    pub(super) outbox: Arc<Outbox>,
-    pub(super) pool: Arc<Pool>,
-    pub(super) on_position: Box<dyn Fn(u64) + Send + Sync>,
-    pub(super) ended: CancellationToken,
-    callbacks: Arc<CallbackRunner>,
+    pub(super) outbox: Outbox,
+    ended: CancellationToken,
     next_id: AtomicU64,
-    /// The calls whose replies a task receives.
     waiting: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
-    /// The objects to release with the next request.
-    released: Mutex<Vec<u64>>,
-    /// The number of messages received on the main connection.
+    /// The number of messages received.
     received: AtomicU64,
     /// A ping was sent after the last of them.
     has_pinged: AtomicBool,
 }
 
 impl Link {
-    /// Makes one attempt to connect; `None` if no owner accepts yet. Sets the versions and the
-    /// process ID of `hello`. Calls `on_position` with each reply's position before delivering it.
+    /// Makes one attempt to connect; `None` if no owner accepts yet. Sets the versions of `hello`.
     pub(crate) async fn connect(
         dir: &Path,
         hello: Hello,
         deadline: Instant,
-        on_position: Box<dyn Fn(u64) + Send + Sync>,
     ) -> Result<Option<Link>> {
         let default_timeout = from_micros(hello.timeout_us);
         let Some(Accepted { stream, reader, welcome }) = handshake(dir, hello, deadline).await?
@@ -84,30 +73,22 @@ impl Link {
             return Ok(None);
         };
         let stream = Arc::new(stream);
-        let outbox = Arc::new(Outbox::new(stream.clone()));
         let shared = Arc::new(Shared {
             owner: welcome.owner.ok_or_else(unexpected)?,
             is_other_user: stream.is_other_user(),
             default_timeout,
             runtime: env::Spawner::current(),
-            callbacks: CallbackRunner::new(outbox.clone()),
-            outbox,
-            pool: Pool::new(dir, welcome.client),
-            on_position,
+            outbox: Outbox::new(stream.clone()),
             ended: CancellationToken::new(),
             next_id: AtomicU64::new(1),
             waiting: Mutex::default(),
-            released: Mutex::default(),
             received: AtomicU64::new(0),
             has_pinged: AtomicBool::new(false),
         });
         // Confirms the handshake: see `Hello.claims`.
         shared.outbox.send(frame(&Request::default()));
         env::spawn(run(CloseOnDrop(shared.clone()), stream, reader));
-        let link = Link(Arc::new(CloseOnDrop(shared)));
-        // With one direct connection, the first synchronous calls do not depend on the runtime.
-        link.shared().pool.grow().await;
-        Ok(Some(link))
+        Ok(Some(Link(Arc::new(CloseOnDrop(shared)))))
     }
 
     pub(super) fn shared(&self) -> &Arc<Shared> {
@@ -123,11 +104,6 @@ impl Link {
         self.shared().is_other_user
     }
 
-    /// Lets the owner invoke `callbacks` until the guard is dropped. It sends nothing.
-    pub(crate) fn register_callbacks(&self, callbacks: &Callbacks) -> (CallbackSet, CallbackGuard) {
-        self.shared().callbacks.register(self.shared().new_id(), callbacks)
-    }
-
     /// Takes ownership of an object that a reply names.
     pub(crate) fn object(&self, id: u64) -> RemoteObject {
         RemoteObject { link: self.clone(), id }
@@ -137,7 +113,7 @@ impl Link {
         self.shared().ended.is_cancelled()
     }
 
-    /// Waits until the main connection has ended.
+    /// Waits until the connection has ended.
     pub(crate) async fn ended(&self) {
         self.shared().ended.cancelled().await;
     }
@@ -160,21 +136,14 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// Drives the main connection until it ends.
+/// Drives the connection until it ends.
 async fn run(link: CloseOnDrop, stream: Arc<Stream>, mut reader: FrameReader) {
     let shared = &link.0;
     let receiving = async {
         while let Ok(reply) = reader.receive::<Reply>(&stream).await {
             shared.has_pinged.store(false, Ordering::SeqCst);
             shared.received.fetch_add(1, Ordering::SeqCst);
-            match reply.body {
-                Some(reply::Body::Callback(callback)) => shared.callbacks.handle(callback),
-                Some(reply::Body::Ping(empty)) => {
-                    let pong = request::Body::Pong(empty);
-                    shared.outbox.send(request_frame(&Request::default(), &pong));
-                }
-                _ => shared.deliver(reply),
-            }
+            shared.deliver(reply);
         }
         // After a malformed reply the owner is still running.
         shared.request_disconnect();
@@ -199,10 +168,8 @@ impl Shared {
         body: &request::Body,
         timeout_us: Option<u64>,
     ) -> Result<(u64, Bytes)> {
-        let released = mem::take(&mut *self.released.lock());
-        let envelope = Request { id: self.new_id(), timeout_us, released, body: None };
+        let envelope = Request { id: self.new_id(), timeout_us, body: None };
         if envelope.encoded_len() + body.encoded_len() > MAX_REQUEST_BYTES {
-            self.released.lock().extend(envelope.released);
             let message = "a request is limited to 64 MB: send it in parts";
             return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message)
                 .with_retryable(false));
@@ -228,27 +195,17 @@ impl Shared {
         }
     }
 
-    pub(super) fn deliver(&self, reply: Reply) {
-        (self.on_position)(reply.position);
-        let Some(caller) = self.waiting.lock().remove(&reply.id) else {
-            return self.discard(&reply);
-        };
-        if let Err(reply) = caller.send(reply) {
-            self.discard(&reply);
+    fn deliver(&self, reply: Reply) {
+        let (caller, created) = (self.waiting.lock().remove(&reply.id), reply.created);
+        if caller.is_none_or(|caller| caller.send(reply).is_err()) {
+            self.release(created);
         }
     }
 
-    /// Releases the objects in a reply that its caller will not see.
-    pub(super) fn discard(&self, reply: &Reply) {
-        if let Some(reply::Body::Cursor(cursor)) = &reply.body {
-            self.release(cursor.id);
-        }
-        self.release(reply.created);
-    }
-
-    fn release(&self, id: u64) {
+    /// Drops the object `id` in the owner, unless that is 0.
+    pub(super) fn release(&self, id: u64) {
         if id != 0 {
-            self.outbox.send(frame(&Request { released: vec![id], ..Request::default() }));
+            self.outbox.send(request_frame(&Request::default(), &request::Body::Release(id)));
         }
     }
 
@@ -275,15 +232,13 @@ impl Shared {
 
     /// Asks the owner to end the link. If this side ended it, the owner would release the client's
     /// locks while they are still in use.
-    pub(super) fn request_disconnect(&self) {
+    fn request_disconnect(&self) {
         self.outbox.send(request_frame(&Request::default(), &request::Body::Disconnect(Empty {})));
     }
 
     fn close(&self) {
         self.ended.cancel();
         self.outbox.close();
-        self.pool.close();
-        self.callbacks.cancel_all();
         let waiting = mem::take(&mut *self.waiting.lock());
         drop(waiting);
     }
@@ -294,14 +249,6 @@ impl Shared {
 pub(crate) struct RemoteObject {
     pub(crate) link: Link,
     pub(crate) id: u64,
-}
-
-impl RemoteObject {
-    /// Releases an object that holds no lock or snapshot with the next request, to save a message.
-    pub(crate) fn release_later(mut self) {
-        let id = mem::take(&mut self.id);
-        self.link.shared().released.lock().push(id);
-    }
 }
 
 impl Drop for RemoteObject {

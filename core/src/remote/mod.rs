@@ -5,9 +5,6 @@
 mod admin;
 mod attachment;
 mod call;
-mod callbacks;
-mod cursor;
-mod direct;
 mod events;
 mod handle;
 mod handshake;
@@ -16,13 +13,8 @@ mod reads;
 mod status;
 mod status_cache;
 mod subscriptions;
-mod write_state;
 mod writes;
 
 pub(crate) use attachment::{Attachment, Dialer};
-pub(crate) use callbacks::CallbackGuard;
-pub use direct::blocking;
-pub(crate) use direct::may_block;
 pub(crate) use handle::RemoteNode;
 pub(crate) use link::{CallError, Link, RemoteObject};
-pub(crate) use write_state::PendingRequest;

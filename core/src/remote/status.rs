@@ -2,7 +2,6 @@
 //! owner, and otherwise return its last answer.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::status::Status;
@@ -10,9 +9,6 @@ use quorumlite_base::status::Status;
 use super::RemoteNode;
 use crate::protocol::admin_call::Call;
 use crate::protocol::{Empty, unexpected};
-
-/// How long a synchronous method waits for the owner.
-pub(super) const MAX_WAIT: Duration = Duration::from_millis(100);
 
 impl RemoteNode {
     /// Fills the cache. It must succeed once before the application gets the handle.
@@ -43,7 +39,7 @@ impl RemoteNode {
     fn update_cache(&self, call: Call) -> Result<()> {
         self.check_open()?;
         let cache = self.status_cache();
-        let reply = self.last_link().call_blocking(&call.into(), None, MAX_WAIT, self.closing());
+        let reply = self.last_link().call_blocking(&call.into());
         let is_fresh = reply.is_some_and(|reply| cache.store(reply.body).is_ok());
         if is_fresh || cache.is_refreshing.swap(true, Ordering::AcqRel) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! A client's questions about locks and feeds, which are repeated after a takeover.
+//! A client's questions about locks, feeds and tables, which are repeated after a takeover.
 
 use std::time::Duration;
 
@@ -7,9 +7,7 @@ use quorumlite_base::error::Result;
 
 use super::RemoteNode;
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{
-    DatabaseSettings, Empty, MAX_POLL_MARGIN, SubscriptionCall, reply, request, unexpected,
-};
+use crate::protocol::{MAX_POLL_MARGIN, SubscriptionCall, reply, request};
 
 impl From<Call> for request::Body {
     fn from(call: Call) -> request::Body {
@@ -34,14 +32,7 @@ impl RemoteNode {
     }
 
     /// Adds time for reaching the owner and for its reads, so that a `wait` of zero works.
-    pub(crate) fn long_poll_timeout(&self, wait: Option<Duration>) -> Duration {
+    fn long_poll_timeout(&self, wait: Option<Duration>) -> Duration {
         wait.unwrap_or(FOREVER).min(FOREVER) + self.timeout(None).min(MAX_POLL_MARGIN)
-    }
-
-    pub(crate) async fn database_settings(&self) -> Result<DatabaseSettings> {
-        match self.look_up(Call::DatabaseSettings(Empty {})).await? {
-            Some(reply::Body::DatabaseSettings(settings)) => Ok(settings),
-            _ => Err(unexpected()),
-        }
     }
 }

@@ -1,121 +1,84 @@
-//! A client's writes. The client creates their request IDs, so a new owner applies none twice.
-//!
-//! After a takeover, a plain write is resent with its ID. A commit or a session's write cannot be
-//! rebuilt, so the new owner proposes a command with the same ID that always fails. Deduplication
-//! then either returns the original's result or prevents it from ever being applied.
+//! A client's writes. The client creates their request IDs, and resends them after a takeover, so a new
+//! owner applies none twice.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
-use quorumlite_base::statement::{ExecuteResult, Statement};
-use quorumlite_cluster::consensus::codec::{key_to_proto, results_from_proto, statement_to_proto};
+use quorumlite_base::statement::Statement;
+use quorumlite_cluster::consensus::codec::{statement_to_proto, step_to_proto};
 use quorumlite_cluster::consensus::stopped_maybe_applied;
-use quorumlite_cluster::{GroupedWrite, check_size, group_from_proto};
-use quorumlite_sqlite::CommandResult;
+use quorumlite_cluster::{RequestId, Write, check_size, group_from_proto, proto};
+use quorumlite_system::proto::{Command, Receipt};
+use quorumlite_system::{Action, CommandResult, Key};
 
-use super::write_state::PendingRequest;
 use super::{CallError, RemoteNode};
-use crate::local::WriteOptions;
 use crate::protocol::write_call::Call;
-use crate::protocol::{
-    Claim, ClaimAction, ClaimWrite, GroupEntry, Write, WriteCall, WriteGroup, reply, request,
-    unexpected,
-};
+use crate::protocol::{WriteCall, WriteGroup, reply, request, unexpected};
 use crate::write_queue::GroupSender;
 
 impl RemoteNode {
-    pub(crate) fn write(
-        &self,
-        statements: Arc<[Statement]>,
-        options: WriteOptions,
-    ) -> Boxed<'_, CommandResult> {
-        let deadline = env::now() + self.timeout(options.timeout);
-        boxed(async move {
-            self.check_open()?;
-            check_size(statements.iter().map(Statement::size).sum(), statements.len())?;
-            let request = self.write_state().begin();
-            let call = Call::Write(Write {
-                request_id: Some(request.id.clone()),
-                statements: statements.iter().map(statement_to_proto).collect(),
-                key: options.key,
-            });
-            written(Delivery::new(self, deadline).send(call).await?)
-        })
+    /// Replicas keep the result of the request until it is dropped.
+    pub(crate) fn begin_request(&self) -> RequestId {
+        self.dialer().request_ids.begin()
     }
 
-    /// Takes, renews or releases a lock. This works while the handle closes.
-    pub(crate) async fn write_claim(
-        &self,
-        claim: Claim,
-        action: ClaimAction,
-        deadline: Instant,
-    ) -> CommandResult {
-        let request = self.write_state().begin();
-        let call = Call::Claim(ClaimWrite {
-            request_id: Some(request.id.clone()),
-            claim: Some(claim.clone()),
-            action: action.into(),
-        });
-        let write = async { written(Delivery::new(self, deadline).send(call).await?) };
-        self.write_state().claims.track(claim, action, write).await
-    }
-
-    /// Returns the outcome of a command that a lost owner may have proposed, or `None` if it will
-    /// never be applied. If no owner answers in time, the error's effect is unknown.
-    pub(crate) async fn resolve(
-        &self,
-        request: &PendingRequest,
-        deadline: Instant,
-    ) -> Result<Option<Vec<ExecuteResult>>> {
-        let mut delivery = Delivery { in_doubt: true, ..Delivery::new(self, deadline) };
-        match delivery.send(Call::Resolve(request.id.clone())).await? {
-            None => Ok(None),
-            body => written(body).map(Some),
-        }
-    }
-
-    async fn write_group(
-        &self,
-        writes: &[GroupedWrite],
-        deadline: Instant,
-    ) -> Result<Vec<CommandResult>> {
-        if let Some(local) = self.promoted() {
-            return Ok(local.core()?.send_group(writes, deadline).await);
-        }
-        // A write that is too large is alone in its group, so this rejects no other.
-        check_size(writes.iter().map(|write| write.statement.size()).sum(), 1)?;
-        let requests: Vec<_> = writes.iter().map(|_| self.write_state().begin()).collect();
-        let entries = (writes.iter().zip(&requests))
-            .map(|(write, request)| GroupEntry {
-                request_id: Some(request.id.clone()),
-                statement: Some(statement_to_proto(&write.statement)),
-                key: write.key.as_ref().map(key_to_proto),
-            })
-            .collect();
-        let mut delivery = Delivery::new(self, deadline);
-        let results = match delivery.send(Call::Group(WriteGroup { entries })).await? {
-            Some(reply::Body::Group(group)) if group.results.len() == writes.len() => {
-                group_from_proto(group).map_err(unconfirmed)?
-            }
-            _ => return Err(unconfirmed(unexpected())),
+    /// Changes a lock or a feed. This works while the handle closes.
+    pub(crate) async fn command(&self, action: Action, deadline: Instant) -> CommandResult {
+        let request = self.begin_request();
+        let command = Command {
+            id: Some(request.to_proto()),
+            action: Some(action.clone()),
+            ..Command::default()
         };
-        Ok(results.into_iter().map(|result| delivery.qualify(result)).collect())
+        let delivery = Delivery { node: self, deadline, in_doubt: false };
+        self.dialer().claims.track(&action, delivery.send_one(Call::Command(command))).await
+    }
+
+    /// The outcome of a commit that a lost owner may have received. Fails with `NOT_APPLIED` if it has
+    /// none. If no owner answers in time, the error's effect is unknown.
+    pub(crate) async fn resolve(&self, request: &RequestId, deadline: Instant) -> CommandResult {
+        Delivery { node: self, deadline, in_doubt: true }
+            .send_one(Call::Resolve(request.to_proto()))
+            .await
     }
 }
 
 impl GroupSender for RemoteNode {
     fn send_group<'a>(
         &'a self,
-        writes: &'a [GroupedWrite],
+        database: &'a str,
+        writes: Vec<Write>,
         deadline: Instant,
     ) -> Boxed<'a, Vec<CommandResult>> {
         boxed(async move {
-            let results = self.write_group(writes, deadline).await;
-            results.unwrap_or_else(|error| vec![Err(error); writes.len()])
+            let count = writes.len();
+            if let Some(core) = self.promoted().and_then(|local| local.core().ok()) {
+                return core.send_group(database, writes, deadline).await;
+            }
+            // A write that is too large is alone in its group, so this rejects no other.
+            if let [Write { statements, .. }] = &writes[..]
+                && let Err(error) =
+                    check_size(statements.iter().map(Statement::size).sum(), statements.len())
+            {
+                return vec![Err(error)];
+            }
+            let requests: Vec<_> = writes.iter().map(|_| self.begin_request()).collect();
+            let writes = writes.into_iter().zip(&requests).map(encode).collect();
+            let call = Call::Group(WriteGroup { database: database.to_owned(), writes });
+            Delivery { node: self, deadline, in_doubt: false }.send(call, count).await
         })
+    }
+}
+
+fn encode((write, request): (Write, &RequestId)) -> proto::Write {
+    let (id, key) = (Some(request.to_proto()), write.key.map(Key::to_bytes).unwrap_or_default());
+    proto::Write {
+        receipt: Some(Receipt { id, key, ..Receipt::default() }),
+        statements: write.statements.iter().map(statement_to_proto).collect(),
+        steps: write.steps.iter().map(step_to_proto).collect(),
+        is_http: false,
     }
 }
 
@@ -127,15 +90,22 @@ struct Delivery<'a> {
     in_doubt: bool,
 }
 
-impl<'a> Delivery<'a> {
-    fn new(node: &'a RemoteNode, deadline: Instant) -> Delivery<'a> {
-        Delivery { node, deadline, in_doubt: false }
+impl Delivery<'_> {
+    async fn send_one(self, call: Call) -> CommandResult {
+        self.send(call, 1).await.swap_remove(0)
     }
 
-    async fn send(&mut self, call: Call) -> Result<Option<reply::Body>> {
+    /// Returns `count` results.
+    async fn send(mut self, call: Call, count: usize) -> Vec<CommandResult> {
         let _in_flight = self.node.writes().token();
-        let result = self.repeat(call).await;
-        self.qualify(result)
+        let results = self.repeat(call).await.and_then(|body| match body {
+            Some(reply::Body::Written(group)) if group.results.len() == count => {
+                group_from_proto(group).map_err(unconfirmed)
+            }
+            _ => Err(unconfirmed(unexpected())),
+        });
+        let results = results.unwrap_or_else(|error| vec![Err(error); count]);
+        results.into_iter().map(|result| self.qualify(result)).collect()
     }
 
     async fn repeat(&mut self, call: Call) -> Result<Option<reply::Body>> {
@@ -167,13 +137,6 @@ impl<'a> Delivery<'a> {
             }
             result => result,
         }
-    }
-}
-
-fn written(body: Option<reply::Body>) -> CommandResult {
-    match body {
-        Some(reply::Body::Written(results)) => results_from_proto(results).map_err(unconfirmed),
-        _ => Err(unconfirmed(unexpected())),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::node::{AdminCommand, Node};
 use crate::protocol;
 use crate::protocol::admin_call::Call;
 use crate::protocol::reply::Body;
-use crate::protocol::{AdminCall, ContentHash, Records, Reply, unsupported};
+use crate::protocol::{AdminCall, ContentHash, Records, Reply, StoredBackups, unsupported};
 
 pub(super) async fn handle(
     client: &Arc<Client>,
@@ -26,31 +26,30 @@ pub(super) async fn handle(
         Call::Members(_) => Some(Body::Records(Records::of(node.members().await?))),
         Call::Metrics(_) => Some(Body::Text(node.metrics_text()?)),
         Call::WaitForLeader(_) => Some(Body::Text(node.wait_for_leader(timeout).await?)),
-        Call::Command(protocol::AdminCommand { name, node_id, index, force }) => {
-            let _delay = client.delay_shutdown();
-            node.admin(AdminCommand { name, node_id, index, force }, timeout).await?;
+        Call::Command(protocol::AdminCommand { name, node_id, force }) => {
+            node.admin(AdminCommand { name, node_id, force }, timeout).await?;
             None
         }
         Call::KeepVoters(call) => {
-            let _delay = client.delay_shutdown();
             node.keep_voters(call.policy.as_ref().map(policy_from_proto), timeout).await?;
             None
         }
         Call::IssueToken(protocol::IssueToken { name, rights, expires_us }) => {
-            let _delay = client.delay_shutdown();
             let expires = expires_us.map(Duration::from_micros);
             Some(Body::Text(node.issue_token(&name, rights.parse()?, expires).await?))
         }
-        Call::RevokeToken(name) => {
-            let _delay = client.delay_shutdown();
-            node.revoke_token(&name).await.map(|()| None)?
-        }
+        Call::RevokeToken(name) => node.revoke_token(&name).await.map(|()| None)?,
         Call::Tokens(_) => Some(Body::Records(Records::of(node.tokens().await?))),
         Call::ContentHash(_) => {
             let content = node.content_hash().await?;
             Some(Body::ContentHash(ContentHash { hash: content.hash, index: content.index }))
         }
         Call::SyncDatabase(_) => node.sync_database().await.map(|()| None)?,
+        Call::StoredBackups(_) => node.stored_backups().await?.map(|backups| {
+            Body::StoredBackups(StoredBackups {
+                backups: backups.into_iter().map(Into::into).collect(),
+            })
+        }),
         Call::Events(_) => {
             created = client.insert(Arc::new(node.events()?));
             None

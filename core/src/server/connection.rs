@@ -1,9 +1,8 @@
-//! The handshake of each connection, and a client's main connection from start to end.
+//! A client's connection, from its handshake to its end.
 //!
-//! A client's locks are released early only when it closes an established main connection. A client
+//! A client's locks are released early only when it closes an established connection. A client
 //! that intends to reconnect asks the owner to close the connection instead.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +12,14 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::local_socket::Stream;
 use quorumlite_base::env::{self, FOREVER};
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::client::{Client, too_many};
+use super::dispatch;
 use super::handover::Handover;
-use super::{direct, dispatch};
 use crate::local::LocalNode;
 use crate::protocol::{
     FrameReader, Hello, MAX_REQUEST_BYTES, Outbox, Owner, PREAMBLE, Request, VERSIONS, Welcome,
@@ -32,8 +30,6 @@ use crate::protocol::{
 pub(super) const MAX_CLIENTS: usize = if cfg!(test) { 32 } else { 512 };
 /// Further connections are dropped, and their clients try again.
 const MAX_HANDSHAKES: usize = 128;
-/// The direct connections of all clients, each of which has a thread.
-const MAX_THREADS: usize = 128;
 /// A client's requests are not read while more bytes than this wait for it.
 const MAX_UNSENT_BYTES: usize = 4 << 20;
 
@@ -48,16 +44,12 @@ pub(super) struct Server {
     pub(super) node: LocalNode,
     pub(super) handover: Arc<Handover>,
     owner: Owner,
-    clients: Mutex<HashMap<u64, Arc<Client>>>,
     client_permits: Arc<Semaphore>,
     handshake_permits: Arc<Semaphore>,
-    thread_permits: Arc<Semaphore>,
 }
 
 /// A client that has passed the handshake. Dropping this disconnects it.
 struct Registration {
-    server: Arc<Server>,
-    id: u64,
     client: Arc<Client>,
     keeps_open: bool,
     stream: Arc<Stream>,
@@ -71,10 +63,8 @@ impl Server {
             node,
             handover: Arc::new(Handover::new(shutdown)),
             owner,
-            clients: Mutex::default(),
             client_permits: Arc::new(Semaphore::new(MAX_CLIENTS)),
             handshake_permits: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
-            thread_permits: Arc::new(Semaphore::new(MAX_THREADS)),
         })
     }
 
@@ -92,8 +82,8 @@ impl Server {
         });
     }
 
-    /// Returns `None` if the connection is refused, or is a direct one.
-    async fn handshake(self: &Arc<Self>, stream: Stream) -> Option<Registration> {
+    /// Returns `None` if the connection is refused.
+    async fn handshake(&self, stream: Stream) -> Option<Registration> {
         if !stream.is_trusted() {
             let message = "only the user who runs the node may connect to it";
             return refuse(&stream, Error::config("CONFIG_PERMISSION", message)).await;
@@ -105,17 +95,10 @@ impl Server {
         if version < hello.min_version.max(*VERSIONS.start()) {
             return refuse(&stream, unsupported().context("cannot connect")).await;
         }
-        let welcome = Welcome { version, client: hello.client, ..Welcome::default() };
-        if hello.client != 0 {
-            let client = self.clients.lock().get(&hello.client).cloned()?;
-            let permit = self.thread_permits.clone().try_acquire_owned().ok()?;
-            direct::start(client, stream.into_blocking().ok()?, reader, frame(&welcome), permit);
-            return None;
-        }
         let Ok(_permit) = self.client_permits.clone().try_acquire_owned() else {
             return refuse(&stream, too_many(MAX_CLIENTS, "clients")).await;
         };
-        let (id, keeps_open) = (env::random::u64().ok()?.max(1), hello.keeps_open);
+        let keeps_open = hello.keeps_open;
         let local = match self.open_handle(&hello).await {
             Ok(local) => local,
             // The client tries again with the next owner.
@@ -123,15 +106,14 @@ impl Server {
             Err(error) => return refuse(&stream, error).await,
         };
         let stream = Arc::new(stream);
-        let outbox = Arc::new(Outbox::new(stream.clone()));
+        let outbox = Outbox::new(stream.clone());
         let client = Arc::new(Client::new(local, hello, outbox, self.handover.clone()));
-        self.clients.lock().insert(id, client.clone());
         client.outbox.send(frame(&Welcome {
-            client: id,
+            error: None,
+            version,
             owner: Some(self.owner.clone()),
-            ..welcome
         }));
-        Some(Registration { server: self.clone(), id, client, keeps_open, stream, reader, _permit })
+        Some(Registration { client, keeps_open, stream, reader, _permit })
     }
 
     async fn open_handle(&self, hello: &Hello) -> Result<LocalNode> {
@@ -168,7 +150,7 @@ impl Registration {
         // A call that is still running could add a claim.
         let _ = env::timeout(CANCEL_TIMEOUT, client.tasks.wait()).await;
         if let Some(_in_flight) = releasing {
-            let release = client.claims.release(&client.local);
+            let release = client.release_claims();
             client.handover.disconnecting.run_until_cancelled(release).await;
         }
         // Closing can fail only if writes are queued, and the client has its own queue.
@@ -197,7 +179,6 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.server.clients.lock().remove(&self.id);
         self.client.disconnect();
     }
 }
@@ -214,9 +195,7 @@ async fn receive(client: &Arc<Client>, stream: &Stream, reader: &mut FrameReader
         };
         was_used = true;
         let client = client.clone();
-        let mut call = boxed(async move {
-            dispatch::answer(&client, request, false, |reply| _ = client.outbox.send(reply)).await;
-        });
+        let mut call = boxed(async move { dispatch::answer(&client, request).await });
         // If tokio made the call yield here, a later one could overtake it.
         if unconstrained(&mut call).now_or_never().is_none() {
             env::spawn(call);

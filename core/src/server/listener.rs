@@ -11,13 +11,12 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::env::local_socket::{Listener, WakeSocket, remove_stale};
-use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::config::Config;
 
 use super::connection::Server;
 use crate::local::LocalNode;
-use crate::node::Node;
 use crate::protocol::{Owner, SOCKET};
 
 /// How long the socket stays after the last wake-up.
@@ -33,7 +32,7 @@ const BIND_ATTEMPTS: u32 = 20;
 /// not keep the node open. Failures are only logged.
 pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner: Owner) {
     let dir = config.dir().to_owned();
-    if MemoryFolder::is_memory_path(&dir) {
+    if TemporaryFolder::contains(&dir) {
         return;
     }
     if let Err(error) = remove_stale(&dir, SOCKET) {
@@ -54,8 +53,7 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
         handover.draining.run_until_cancelled(acceptor.run(wake_socket)).await;
         // The acceptor returns early if it has no socket.
         handover.draining.cancelled().await;
-        let node = Node::new(server.node.clone());
-        handover.run(|| node.status().is_ok_and(|s| s.write_lock_holder == Some(s.node_id))).await;
+        handover.run().await;
         // Closing can fail only if writes are queued.
         let _ = server.node.close().await;
     });

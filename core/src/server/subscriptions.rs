@@ -1,12 +1,12 @@
-//! Answers a client's calls about locks, feeds and live queries.
+//! Answers a client's calls about locks, feeds, keys and tables.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::Result;
-use quorumlite_cluster::consensus::codec::{rows_to_proto, statement_from_proto};
+use quorumlite_cluster::consensus::codec::malformed;
+use quorumlite_system::Key;
 
 use super::client::Client;
 use crate::feed::reader::FeedReader;
@@ -15,24 +15,19 @@ use crate::lock::{LockHolder, release_abandoned, wait_until_free};
 use crate::protocol::reply::Body;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{
-    Commits, FetchFeed, Holder, MAX_POLL_MARGIN, NextResult, OpenWatch, ReadFeed, Records, Reply,
-    SubscriptionCall, WrittenTables, from_micros, unsupported,
+    Commits, FetchFeed, Holder, MAX_POLL_MARGIN, Names, ReadFeed, Records, Reply, SubscriptionCall,
+    from_micros, unsupported,
 };
-use crate::watch::ServedQuery;
+use crate::watch::find_written;
 
 pub(super) async fn handle(
     client: &Arc<Client>,
     call: SubscriptionCall,
     timeout: Option<Duration>,
 ) -> Result<Reply> {
-    // The replica may lack writes that the client made through an earlier owner.
-    if client.is_ahead() {
-        client.catch_up(timeout).await?;
-    }
     let (node, local) = (&client.node, &client.local);
     let wait = local.timeout(timeout).saturating_sub(local.timeout(None).min(MAX_POLL_MARGIN));
     let body = match call.call.ok_or_else(unsupported)? {
-        Call::DatabaseSettings(_) => Some(Body::DatabaseSettings(local.database_settings()?)),
         Call::LockHolder(name) => node.lock_holder(&name).await?.map(holder),
         Call::NextLockHolder(lock) => {
             node.next_lock_holder(&lock.name, lock.known).await?.map(holder)
@@ -47,28 +42,21 @@ pub(super) async fn handle(
             None
         }
         Call::Supervise(report) => Some(Body::SupervisorView(local.answer_supervisor(report)?)),
-        Call::Watch(OpenWatch { statement, resume }) => {
-            let statement = statement_from_proto(statement.unwrap_or_default())?;
-            let query = ServedQuery::open(local, &node.dispatcher, statement, resume).await?;
-            return Ok(Reply { created: client.insert(Arc::new(query)), ..Reply::default() });
-        }
-        Call::NextResult(NextResult { watch, number, received }) => {
-            let query = client.get::<ServedQuery>(watch)?;
-            let rows = query.next(number, received, env::now() + wait).await?;
-            rows.map(|rows| Body::Rows(rows_to_proto(&rows)))
-        }
         Call::WrittenTables(find) => {
-            let written = node.written_tables(find.after, find.wait).await?;
-            let tables = written.tables.into_iter().collect();
-            Some(Body::WrittenTables(WrittenTables { index: written.index, tables }))
+            Some(Body::WrittenTables(find_written(&node.backend, find).await?))
         }
+        Call::CheckKey(check) => {
+            let key = Key::from_bytes(&check.key).ok_or_else(|| malformed("a key"))?;
+            local.check_key(&check.database, key).await.map(|()| None)?
+        }
+        Call::Databases(_) => Some(Body::Names(Names { names: node.databases().await? })),
         Call::Feeds(_) => Some(Body::Records(Records::of(node.feeds().await?))),
         Call::FindFeed(name) => {
             Some(Body::Number(catalog::find_without_webhook(&node.backend, &name).await?.start))
         }
-        Call::ReadFeed(ReadFeed { name, after }) => {
-            Some(Body::Commits(Commits::new(reader::read(local, &name, after, Some(wait)).await?)))
-        }
+        Call::ReadFeed(ReadFeed { name, after }) => Some(Body::Commits(Commits::new(
+            reader::read(&node.backend, local, &name, after, Some(wait)).await?,
+        ))),
         Call::FetchFeed(FetchFeed { feed, token, after }) => {
             let reader = FeedReader::new(local, feed.unwrap_or_default())?;
             Some(Body::Commits(Commits::new(reader.fetch(token, after).await?)))

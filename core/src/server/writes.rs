@@ -1,57 +1,47 @@
 //! Runs a client's writes with its request IDs.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_cluster::consensus::codec::{
-    key_from_proto, malformed, results_to_proto, statement_from_proto, statements_from_proto,
-};
-use quorumlite_cluster::{ExternalId, GroupedWrite, group_to_proto};
-use quorumlite_sqlite::CommandResult;
+use quorumlite_cluster::consensus::codec::{malformed, statements_from_proto, step_from_proto};
+use quorumlite_cluster::{Caller, ExternalId, MAX_GROUP_WRITES, Write, group_to_proto, proto};
+use quorumlite_system::proto::RequestId;
+use quorumlite_system::{CommandResult, Key};
 
 use super::client::Client;
-use crate::lock::check_name;
 use crate::protocol::write_call::Call;
-use crate::protocol::{
-    ClaimAction, ClaimWrite, GroupEntry, Reply, RequestId, Write, WriteCall, reply, unsupported,
-};
-use crate::write_queue::{GroupSender, group_len};
+use crate::protocol::{Reply, WriteCall, claim_of, reply, unsupported};
+use crate::write_queue::GroupSender;
 
 pub(super) async fn handle(
-    client: &Arc<Client>,
+    client: &Client,
     call: WriteCall,
     timeout: Option<Duration>,
 ) -> Result<Reply> {
     let (WriteCall { resent, call }, node) = (call, &client.local);
-    let deadline = node.deadline(timeout);
-    let result = match call.ok_or_else(unsupported)? {
-        Call::Write(Write { request_id, statements, key }) => {
-            let (id, statements) =
-                (decode_id(request_id, resent)?, statements_from_proto(statements)?);
-            node.write_within(statements, key, deadline.into(), Some(id)).await
+    let (deadline, fence) = (node.deadline(timeout), client.node.backend.sql().fence);
+    let results = match call.ok_or_else(unsupported)? {
+        Call::Group(group) if group.writes.len() > MAX_GROUP_WRITES => {
+            return Err(malformed("a group of writes"));
         }
         Call::Group(group) => {
-            let writes = decode_group(client, group.entries, resent)?;
-            let results = node.core()?.send_group(&writes, deadline).await;
-            results.iter().try_for_each(|result| check_handover(client, result))?;
-            return Ok(reply::Body::Group(group_to_proto(results)).into());
+            let writes = group.writes.into_iter().map(|write| decode_write(write, resent, fence));
+            node.core()?.send_group(&group.database, writes.collect::<Result<_>>()?, deadline).await
         }
-        Call::Claim(ClaimWrite { request_id, claim, action }) => {
-            let id = decode_id(request_id, resent)?;
-            let claim = claim.ok_or_else(|| malformed("a claim"))?;
-            check_name(&claim.name)?;
-            let action = ClaimAction::try_from(action).map_err(|_| unsupported())?;
-            let write = node.write_claim(claim.clone(), action, deadline, Some(id));
-            client.claims.0.track(claim, action, write).await
+        Call::Command(command) => {
+            let (id, action) =
+                (decode_id(command.id, resent)?, command.action.ok_or_else(unsupported)?);
+            // A replaced instance can still release its locks.
+            let caller =
+                Caller { id: Some(id), fence: fence.filter(|_| claim_of(&action).is_none()) };
+            vec![client.claims.track(&action, node.command(action.clone(), caller, deadline)).await]
         }
-        Call::Resolve(id) => match node.resolve(decode_id(Some(id), true)?, deadline).await {
-            Some(result) => result,
-            None => return Ok(Reply::default()),
-        },
+        Call::Resolve(id) => {
+            vec![node.core()?.writes.resolve(decode_id(Some(id), true)?, deadline).await]
+        }
     };
-    check_handover(client, &result)?;
-    Ok(reply::Body::Written(results_to_proto(&result?)).into())
+    results.iter().try_for_each(|result| check_handover(client, result))?;
+    Ok(reply::Body::Written(group_to_proto(results)).into())
 }
 
 /// Fails with `Closed` if the owner's shutdown interrupted the write. The client then resends it.
@@ -64,25 +54,21 @@ fn check_handover(client: &Client, result: &CommandResult) -> Result<()> {
 }
 
 fn decode_id(id: Option<RequestId>, resent: bool) -> Result<ExternalId> {
-    Ok(ExternalId { resent, ..ExternalId::try_from(id.unwrap_or_default())? })
+    let id = id.ok_or_else(|| malformed("a request ID"))?;
+    Ok(ExternalId {
+        client: id.client(),
+        sequence: id.sequence,
+        acked_below: id.acked_below,
+        resent,
+    })
 }
 
-fn decode_group(
-    client: &Client,
-    entries: Vec<GroupEntry>,
-    resent: bool,
-) -> Result<Vec<GroupedWrite>> {
-    let mut writes = Vec::new();
-    for GroupEntry { request_id, statement, key } in entries {
-        writes.push(GroupedWrite {
-            caller: client.local.caller(Some(decode_id(request_id, resent)?)),
-            statement: statement_from_proto(statement.unwrap_or_default())?,
-            key: key.as_ref().map(key_from_proto).transpose()?,
-        });
-    }
-    // The group becomes one log entry, whose size is limited.
-    if group_len(writes.iter()) < writes.len() {
-        return Err(malformed("a group of writes"));
-    }
-    Ok(writes)
+fn decode_write(write: proto::Write, resent: bool, fence: Option<i64>) -> Result<Write> {
+    let receipt = write.receipt.unwrap_or_default();
+    Ok(Write {
+        steps: write.steps.into_iter().map(step_from_proto).collect::<Result<_>>()?,
+        key: Key::from_bytes(&receipt.key),
+        caller: Caller { id: Some(decode_id(receipt.id, resent)?), fence },
+        ..statements_from_proto(write.statements)?.into()
+    })
 }

@@ -4,15 +4,17 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{Aggregate, StatementInfo, is_query, mentions};
+use quorumlite_sqlite::{Aggregate, Scope, StatementInfo, is_query, mentions};
 
 use super::options::SessionOptions;
 use super::statements::{self, Streamed};
 use crate::backend::Backend;
-use crate::connection::{Purpose, SharedConnection, TransactionResult};
+use crate::connection::{Purpose, SharedConnection, TransactionResult, query_stream};
+use crate::local::ReadOptions;
 use crate::row_stream::RowStream;
 
 /// A SQLite connection of its own, from [`Node::session`](crate::Node::session).
@@ -34,8 +36,13 @@ pub struct Session {
 impl Session {
     /// See [`Node::session`](crate::Node::session).
     pub(crate) fn new(node: &Backend, options: SessionOptions) -> Result<Session> {
-        let purpose = Purpose::Session { settings: options.settings, is_lossy: options.lossy_text };
-        let connection = SharedConnection::new(node, purpose, options.of_transaction(), options.after)?;
+        let purpose = Purpose::Session {
+            scope: Scope::Session,
+            settings: options.settings,
+            is_lossy: options.lossy_text,
+        };
+        let connection =
+            SharedConnection::new(node, purpose, options.of_transaction(), options.after)?;
         Ok(Session { connection, options })
     }
 
@@ -49,7 +56,11 @@ impl Session {
     ///
     /// [`Transaction::execute`]: crate::Transaction::execute
     /// [`Transaction::commit`]: crate::Transaction::commit
-    pub async fn execute(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<TransactionResult> {
+    pub async fn execute(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<TransactionResult> {
         self.run(Statement::new(sql, params), false).await.map(|(result, _)| result)
     }
 
@@ -61,22 +72,35 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::execute`].
-    pub async fn execute_streaming(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<(TransactionResult, Option<RowStream>)> {
+    pub async fn execute_streaming(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<(TransactionResult, Option<RowStream>)> {
         self.run(Statement::new(sql, params), true).await
     }
 
     async fn run(&self, statement: Statement, streams: bool) -> Result<Streamed> {
         let mode = self.options.transaction_mode;
-        self.connection.call(move |state, limits| statements::execute(state, statement, mode, streams, limits)).await
+        self.connection
+            .call(move |state, limits| statements::execute(state, statement, mode, streams, limits))
+            .await
     }
 
     /// Runs several writes atomically.
     ///
     /// # Errors
     /// As [`Session::execute`]; the message names the statement that failed, counted from 1.
-    pub async fn execute_batch<S: Into<Statement>>(&self, statements: impl IntoIterator<Item = S>) -> Result<Vec<TransactionResult>> {
+    pub async fn execute_batch<S: Into<Statement>>(
+        &self,
+        statements: impl IntoIterator<Item = S>,
+    ) -> Result<Vec<TransactionResult>> {
         let batch: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-self.connection.call(move |state, limits| statements::write(state, limits, |state| state.run_batch(&batch, limits))).await
+        self.connection
+            .call(move |state, limits| {
+                statements::write(state, limits, |state| state.run_batch(&batch, limits))
+            })
+            .await
     }
 
     /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes, the
@@ -84,9 +108,17 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     ///
     /// # Errors
     /// As [`Session::execute_batch`].
-    pub async fn execute_many(&self, sql: impl Into<String>, rows: Vec<Params>) -> Result<TransactionResult> {
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<TransactionResult> {
         let sql = sql.into();
-self.connection.call(move |state, limits| statements::write(state, limits, |state| state.run_many(&sql, &rows, limits))).await
+        self.connection
+            .call(move |state, limits| {
+                statements::write(state, limits, |state| state.run_many(&sql, &rows, limits))
+            })
+            .await
     }
 
     /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction.
@@ -94,8 +126,12 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     ///
     /// # Errors
     /// As [`Node::query`](crate::Node::query).
-    pub fn try_query_blocking(&self, statement: &Statement, cancel: Cancel) -> Result<Option<TransactionResult>> {
-        self.try_query(statement, cancel, true)
+    pub fn try_query_blocking(
+        &self,
+        statement: &Statement,
+        cancel: Cancel,
+    ) -> Result<Option<TransactionResult>> {
+        self.try_query(statement, Some(cancel), true)
     }
 
     /// As [`Session::try_query_blocking`], within the bounds of
@@ -104,12 +140,22 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     /// # Errors
     /// As [`Node::try_query_inline`](crate::Node::try_query_inline).
     pub fn try_query_inline(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
-        self.try_query(statement, self.connection.node().closing().clone(), false)
+        self.try_query(statement, None, false)
     }
 
-    fn try_query(&self, statement: &Statement, cancel: Cancel, may_block: bool) -> Result<Option<TransactionResult>> {
+    fn try_query(
+        &self,
+        statement: &Statement,
+        cancel: Option<Cancel>,
+        may_block: bool,
+    ) -> Result<Option<TransactionResult>> {
         let Some(statement) = self.for_pool(statement) else { return Ok(None) };
-        match self.connection.node().try_query(&statement, &self.options.of_read(cancel), may_block) {
+        // It never waits, and the default timeout limits only waiting.
+        let options = ReadOptions {
+            timeout: self.options.timeout.or(Some(FOREVER)),
+            ..self.options.of_read(cancel)
+        };
+        match self.connection.node().try_query(&statement, &options, may_block) {
             Err(error) if self.options.lossy_text && error.code() == "SQL_INVALID_UTF8" => Ok(None),
             rows => Ok(rows?.map(TransactionResult::of_rows)),
         }
@@ -121,18 +167,30 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     /// # Errors
     /// As [`Node::query_stream`](crate::Node::query_stream).
     pub async fn query_stream(&self, statement: &Statement) -> Result<Option<RowStream>> {
-        let Some(statement) = self.for_pool(statement).filter(|_| !self.options.lossy_text) else { return Ok(None) };
+        let Some(statement) = self.for_pool(statement).filter(|_| !self.options.lossy_text) else {
+            return Ok(None);
+        };
         let node = self.connection.node();
-        node.query_stream(statement, self.options.of_read(node.closing().clone())).await.map(Some)
+        query_stream(node, statement, self.options.of_read(None), self.options.timeout.is_none())
+            .await
+            .map(Some)
     }
 
     /// `statement` with the session's settings, if it is a query that any connection answers alike.
     fn for_pool(&self, statement: &Statement) -> Option<Statement> {
         let (status, node) = (self.connection.status(), self.connection.node());
         let is_own = status.in_transaction || status.has_temporary || status.has_extensions;
-        let needs_state = ["changes", "last_insert_rowid", "pragma_"].iter().any(|it| mentions(&statement.sql, it));
-        (is_query(&statement.sql) && !is_own && !needs_state && node.position() >= self.options.after).then_some(())?;
-        let settings = self.connection.try_call(|state| Some(state.opened().map_or(self.options.settings, |it| it.settings())))?;
+        let needs_state = ["changes", "last_insert_rowid", "pragma_"]
+            .iter()
+            .any(|it| mentions(&statement.sql, it));
+        (is_query(&statement.sql)
+            && !is_own
+            && !needs_state
+            && node.position() >= self.options.after)
+            .then_some(())?;
+        let settings = self.connection.try_call(|state| {
+            Some(state.opened().map_or(self.options.settings, |it| it.settings()))
+        })?;
         Some(statement.clone().with_settings(settings))
     }
 
@@ -142,10 +200,14 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     /// `Sql` if the statement does not compile.
     pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
         let sql = sql.into();
-        self.connection.call(move |state, limits| statements::reporting(state, |state| {
-            state.prepare(limits)?;
-            state.connection()?.describe(&sql, limits)
-        })).await
+        self.connection
+            .call(move |state, limits| {
+                statements::reporting(state, |state| {
+                    state.prepare(limits)?;
+                    state.connection()?.describe(&sql, limits)
+                })
+            })
+            .await
     }
 
     /// Adds a function of `arity` arguments, or of any number. If it `is_deterministic`, SQLite may reuse
@@ -166,27 +228,50 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     ///
     /// # Errors
     /// `Sql` if the name is too long; `Closed`.
-    pub async fn create_function(&self, name: impl Into<String>, arity: Option<u8>, is_deterministic: bool, compute: impl Fn(Vec<Value>) -> Result<Value> + Send + 'static) -> Result<()> {
+    pub async fn create_function(
+        &self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        is_deterministic: bool,
+        compute: impl Fn(Vec<Value>) -> Result<Value> + Send + 'static,
+    ) -> Result<()> {
         let name = name.into();
-        self.connection.call(move |state, _| state.extend(|it| it.create_function(&name, arity, is_deterministic, compute))).await
+        self.connection
+            .call(move |state, _| {
+                state.extend(|it| it.create_function(&name, arity, is_deterministic, compute))
+            })
+            .await
     }
 
     /// Adds an aggregate function. `begin` makes the state for each group.
     ///
     /// # Errors
     /// As [`Session::create_function`].
-    pub async fn create_aggregate<A: Aggregate>(&self, name: impl Into<String>, arity: Option<u8>, begin: impl Fn() -> A + Send + 'static) -> Result<()> {
+    pub async fn create_aggregate<A: Aggregate>(
+        &self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        begin: impl Fn() -> A + Send + 'static,
+    ) -> Result<()> {
         let name = name.into();
-        self.connection.call(move |state, _| state.extend(|it| it.create_aggregate(&name, arity, begin))).await
+        self.connection
+            .call(move |state, _| state.extend(|it| it.create_aggregate(&name, arity, begin)))
+            .await
     }
 
     /// Adds a collation.
     ///
     /// # Errors
     /// As [`Session::create_function`].
-    pub async fn create_collation(&self, name: impl Into<String>, compare: impl Fn(&str, &str) -> Ordering + Send + 'static) -> Result<()> {
+    pub async fn create_collation(
+        &self,
+        name: impl Into<String>,
+        compare: impl Fn(&str, &str) -> Ordering + Send + 'static,
+    ) -> Result<()> {
         let name = name.into();
-        self.connection.call(move |state, _| state.extend(|it| it.create_collation(&name, compare))).await
+        self.connection
+            .call(move |state, _| state.extend(|it| it.create_collation(&name, compare)))
+            .await
     }
 
     /// Loads an [SQLite extension](https://www.sqlite.org/loadext.html) into this session. This runs
@@ -194,9 +279,17 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     ///
     /// # Errors
     /// `Sql` (`SQLITE_ERROR`) if the library cannot be loaded.
-    pub async fn load_extension(&self, path: impl Into<String>, entry_point: Option<String>) -> Result<()> {
+    pub async fn load_extension(
+        &self,
+        path: impl Into<String>,
+        entry_point: Option<String>,
+    ) -> Result<()> {
         let path = path.into();
-        self.connection.call(move |state, _| state.extend(|it| it.load_extension(&path, entry_point.as_deref()))).await
+        self.connection
+            .call(move |state, _| {
+                state.extend(|it| it.load_extension(&path, entry_point.as_deref()))
+            })
+            .await
     }
 
     /// Whether the session has created a temporary object. Names may then resolve differently than in
@@ -236,12 +329,20 @@ self.connection.call(move |state, limits| statements::write(state, limits, |stat
     /// Cancels the running statement, and rolls back any transaction. Later calls fail with `Closed`.
     /// Idempotent.
     pub async fn close(&self) {
-        self.connection.close(Error::new(ErrorKind::Closed, "CLOSED", "the session is closed: open another one")).await;
+        self.connection
+            .close(Error::new(
+                ErrorKind::Closed,
+                "CLOSED",
+                "the session is closed: open another one",
+            ))
+            .await;
     }
 }
 
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session").field("in_transaction", &self.in_transaction()).finish_non_exhaustive()
+        f.debug_struct("Session")
+            .field("in_transaction", &self.in_transaction())
+            .finish_non_exhaustive()
     }
 }

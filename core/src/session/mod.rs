@@ -2,7 +2,7 @@
 
 mod handle;
 mod options;
-mod statements;
+pub(crate) mod statements;
 
 pub use handle::Session;
 pub use options::SessionOptions;

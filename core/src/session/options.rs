@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::Error;
 use quorumlite_base::settings::ConnectionSettings;
 
-use crate::local::{ReadOptions, STREAM_IDLE};
-use crate::connection::{TransactionMode, TransactionOptions};
+use crate::connection::{STREAM_IDLE, TransactionMode, TransactionOptions};
+use crate::local::ReadOptions;
 
 /// The options of a session. Unset fields default to the node's configuration.
 #[derive(Debug, Clone)]
@@ -30,7 +29,7 @@ pub struct SessionOptions {
     pub lossy_text: bool,
     /// The mode of a plain BEGIN; [`TransactionMode::Deferred`] by default, as in SQLite.
     pub transaction_mode: TransactionMode,
-    /// The initial settings, which PRAGMAs can change. Unset ones follow the database's defaults.
+    /// The initial settings, which PRAGMAs can change. Unset ones follow the node's defaults.
     pub settings: ConnectionSettings,
 }
 
@@ -50,11 +49,11 @@ impl Default for SessionOptions {
 }
 
 impl SessionOptions {
-    pub(super) fn of_read(&self, cancel: Cancel) -> ReadOptions {
+    pub(super) fn of_read(&self, cancel: Option<Cancel>) -> ReadOptions {
         ReadOptions {
             consistency: self.consistency,
             timeout: self.timeout,
-            cancel: Some(cancel),
+            cancel,
             idle_timeout: Some(self.idle_timeout.max(STREAM_IDLE)),
             ..ReadOptions::default()
         }

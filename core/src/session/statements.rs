@@ -2,9 +2,12 @@
 //! transactions itself, so that each has its timeouts and reaches the log in the right way.
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{Control, Limits, Verb, after_blanks, first_keyword, mentions, quote, sqlite_error, tokens};
+use quorumlite_sqlite::{
+    Control, Limits, Verb, after_blanks, first_keyword, mentions, pragma, quote, sqlite_error,
+    tokens,
+};
 
 use crate::connection::{State, TransactionMode, TransactionResult, is_conflict};
 use crate::row_stream::RowStream;
@@ -12,27 +15,53 @@ use crate::row_stream::RowStream;
 /// How often a write outside a transaction runs again after a conflict.
 const RETRIES: u32 = 10;
 
-pub(super) type Streamed = (TransactionResult, Option<RowStream>);
+pub(crate) type Streamed = (TransactionResult, Option<RowStream>);
 
 /// Runs one statement of any kind. A plain BEGIN has `mode`.
-pub(super) fn execute(state: &mut State, statement: Statement, mode: TransactionMode, streams: bool, limits: &Limits) -> Result<Streamed> {
-    let is = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(first_keyword(&statement.sql)));
+pub(crate) fn execute(
+    state: &mut State,
+    statement: Statement,
+    mode: TransactionMode,
+    streams: bool,
+    limits: &Limits,
+) -> Result<Streamed> {
+    let is = |words: &[&str]| {
+        words.iter().any(|word| word.eq_ignore_ascii_case(first_keyword(&statement.sql)))
+    };
     if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
-        return control(state, &statement.sql, mode, limits).map(|()| (TransactionResult::default(), None));
+        return control(state, &statement.sql, mode, limits)
+            .map(|()| (TransactionResult::default(), None));
     }
-    let is_stored_pragma = is(&["PRAGMA"]) && statement.sql.contains(['=', '(']) && ["user_version", "application_id"].iter().any(|it| mentions(&statement.sql, it));
+    if is(&["VACUUM"]) && state.has_token() && !mentions(&statement.sql, "into") {
+        let message = "a device with a token cannot VACUUM the database: run that on a member";
+        return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+    }
     let run = |state: &mut State, statement| match streams {
         true => state.run_streaming(statement, limits),
         false => state.run(statement, limits).map(|result| (result, None)),
     };
-    if Verb::of(&statement.sql) == Verb::Change || is(&["CREATE", "ALTER", "DROP", "ANALYZE", "REINDEX"]) || is_stored_pragma {
+    if Verb::of(&statement.sql) == Verb::Change
+        || is(&["CREATE", "ALTER", "DROP", "ANALYZE", "REINDEX"])
+        || is_stored_pragma(&statement.sql)
+    {
         return write(state, limits, |state| run(state, statement.clone()));
     }
     reporting(state, |state| run(state, statement))
 }
 
+/// Whether `sql` is a PRAGMA that writes to the database.
+pub(crate) fn is_stored_pragma(sql: &str) -> bool {
+    pragma(sql).is_some_and(|(name, value)| {
+        value.is_some() && matches!(&*name, "user_version" | "application_id")
+    })
+}
+
 /// Runs `work` in the open transaction, or else in one of its own.
-pub(super) fn write<T>(state: &mut State, limits: &Limits, work: impl Fn(&mut State) -> Result<T>) -> Result<T> {
+pub(super) fn write<T>(
+    state: &mut State,
+    limits: &Limits,
+    work: impl Fn(&mut State) -> Result<T>,
+) -> Result<T> {
     reporting(state, |state| {
         if state.transaction().is_some() {
             return work(state);
@@ -46,7 +75,11 @@ pub(super) fn write<T>(state: &mut State, limits: &Limits, work: impl Fn(&mut St
             match result {
                 Err(error) if is_conflict(&error) && attempts < RETRIES => attempts += 1,
                 // SQLite compiles before it takes the lock, so a new table may be missing here.
-                Err(error) if error.kind() == ErrorKind::Sql && error.message().contains("no ") && std::mem::take(&mut may_be_stale) => {
+                Err(error)
+                    if error.kind() == ErrorKind::Sql
+                        && error.message().contains("no ")
+                        && std::mem::take(&mut may_be_stale) =>
+                {
                     state.catch_up(Some(Consistency::Acknowledged), limits).or(Err(error))?;
                 }
                 result => return result,
@@ -57,7 +90,10 @@ pub(super) fn write<T>(state: &mut State, limits: &Limits, work: impl Fn(&mut St
 
 /// Fails if the transaction has ended without the caller's knowledge, because the caller would
 /// otherwise apply the rest of it without the start. Such a failure is reported once.
-pub(super) fn reporting<T>(state: &mut State, work: impl FnOnce(&mut State) -> Result<T>) -> Result<T> {
+pub(super) fn reporting<T>(
+    state: &mut State,
+    work: impl FnOnce(&mut State) -> Result<T>,
+) -> Result<T> {
     let result = state.check().and_then(|()| work(state));
     state.failure = None;
     state.has_failed_commit = false;
@@ -68,7 +104,9 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
     let second = tokens(after_blanks(sql)).nth(1).unwrap_or_default().to_ascii_uppercase();
     let (mode, sql) = match &*second {
         // SQLite does not know this word.
-        "CONCURRENT" if first_keyword(sql).eq_ignore_ascii_case("BEGIN") => (TransactionMode::Optimistic, &*sql.to_ascii_uppercase().replacen("CONCURRENT", "", 1)),
+        "CONCURRENT" if first_keyword(sql).eq_ignore_ascii_case("BEGIN") => {
+            (TransactionMode::Optimistic, &*sql.to_ascii_uppercase().replacen("CONCURRENT", "", 1))
+        }
         "IMMEDIATE" | "EXCLUSIVE" => (TransactionMode::Immediate, sql),
         "DEFERRED" => (TransactionMode::Deferred, sql),
         _ => (default, sql),
@@ -81,7 +119,12 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
     }
     let mut commits = false;
     let result = reporting(state, |state| {
-        let find = |names: &[String], name: &String| names.iter().rposition(|it| it == name).ok_or_else(|| sqlite_error(format!("no such savepoint: {name}")));
+        let find = |names: &[String], name: &String| {
+            names
+                .iter()
+                .rposition(|it| it == name)
+                .ok_or_else(|| sqlite_error(format!("no such savepoint: {name}")))
+        };
         match (control, state.transaction()) {
             (Some(Control::Begin), None) => state.begin(mode, limits),
             (Some(Control::Savepoint(name)), open) => {
@@ -101,7 +144,9 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
                 open.savepoints.truncate(find(&open.savepoints, &name)? + 1);
                 state.run_own(&format!("ROLLBACK TO {}", quote(&name)))
             }
-            (Some(Control::Release(name)), Some(open)) if !open.is_savepoint || find(&open.savepoints, &name)? > 0 => {
+            (Some(Control::Release(name)), Some(open))
+                if !open.is_savepoint || find(&open.savepoints, &name)? > 0 =>
+            {
                 open.savepoints.truncate(find(&open.savepoints, &name)?);
                 state.run_own(&format!("RELEASE {}", quote(&name)))
             }
@@ -109,7 +154,9 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
                 commits = true;
                 state.commit(limits).map(drop)
             }
-            (Some(Control::Begin), Some(_)) => Err(sqlite_error("cannot start a transaction within a transaction")),
+            (Some(Control::Begin), Some(_)) => {
+                Err(sqlite_error("cannot start a transaction within a transaction"))
+            }
             // SQLite has the right error for each.
             _ => state.connection()?.run(sql, limits).map(drop),
         }

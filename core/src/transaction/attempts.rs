@@ -9,9 +9,8 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 
 use super::handle::Transaction;
-use super::local::is_conflict;
-use super::options::{TransactionMode, TransactionOptions};
 use crate::backend::Backend;
+use crate::connection::{TransactionMode, TransactionOptions, is_conflict};
 
 /// After this many conflicts, attempts take the write lock.
 const OPTIMISTIC_ATTEMPTS: u32 = 2;

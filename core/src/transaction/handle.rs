@@ -9,7 +9,9 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{Limits, Verb, first_keyword, write_in_query};
 
 use crate::backend::Backend;
-use crate::connection::{Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict};
+use crate::connection::{
+    Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict,
+};
 use crate::row_stream::RowStream;
 
 const OVER: &str = "CONFIG_TRANSACTION_OVER";
@@ -40,16 +42,25 @@ pub struct Transaction {
 
 impl Transaction {
     /// As [`Node::begin`](crate::Node::begin), with a snapshot that includes the log index `after`.
-    pub(crate) fn new(node: &Backend, options: TransactionOptions, after: u64) -> Result<Transaction> {
+    pub(crate) fn new(
+        node: &Backend,
+        options: TransactionOptions,
+        after: u64,
+    ) -> Result<Transaction> {
         let is_read_only = options.read_only;
         let connection = SharedConnection::new(node, Purpose::Transaction, options, after)?;
         Ok(Transaction { connection, is_read_only, is_managed: false })
     }
 
     /// Runs `work` on a thread that may block, within the transaction.
-    pub(crate) async fn call<T: Send + 'static>(&self, work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static) -> Result<T> {
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         self.check()?;
-        self.connection.call(|state, limits| state.enter(limits).and_then(|()| work(state, limits))).await
+        self.connection
+            .call(|state, limits| state.enter(limits).and_then(|()| work(state, limits)))
+            .await
     }
 
     /// Runs a read that sees this transaction's writes.
@@ -59,7 +70,9 @@ impl Transaction {
     /// released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
         let statement = only_read(Statement::new(sql, params))?;
-        self.call(|state, limits| state.run(statement, limits)).await.map(|mut result| result.take_rows())
+        self.call(|state, limits| state.run(statement, limits))
+            .await
+            .map(|mut result| result.take_rows())
     }
 
     /// Streams a result of any size. Streams and other statements can be interleaved.
@@ -72,13 +85,21 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
-    pub async fn query_stream(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<RowStream> {
-        let (statement, closing) = (only_read(Statement::new(sql, params))?, self.connection.node().closing());
+    pub async fn query_stream(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<RowStream> {
+        let (statement, closing) =
+            (only_read(Statement::new(sql, params))?, self.connection.node().closing());
         if self.is_read_only {
             return self.connection.open_cursor(statement, closing).await;
         }
-        let (mut result, stream) = self.call(|state, limits| state.run_streaming(statement, limits)).await?;
-        Ok(stream.unwrap_or_else(|| RowStream::new(result.take_rows(), stream::empty().boxed(), closing)))
+        let (mut result, stream) =
+            self.call(|state, limits| state.run_streaming(statement, limits)).await?;
+        Ok(stream.unwrap_or_else(|| {
+            RowStream::new(result.take_rows(), stream::empty().boxed(), closing)
+        }))
     }
 
     /// Runs a write in this transaction.
@@ -86,18 +107,25 @@ impl Transaction {
     /// # Errors
     /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
     /// has no effect, and the transaction stays open.
-    pub async fn execute(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<TransactionResult> {
+    pub async fn execute(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
-self.call(|state, limits| state.run(statement, limits)).await
+        self.call(|state, limits| state.run(statement, limits)).await
     }
 
     /// Runs several writing statements atomically.
     ///
     /// # Errors
     /// As [`Transaction::execute`]; the message names the statement that failed, counted from 1.
-    pub async fn execute_batch<S: Into<Statement>>(&self, statements: impl IntoIterator<Item = S>) -> Result<Vec<TransactionResult>> {
+    pub async fn execute_batch<S: Into<Statement>>(
+        &self,
+        statements: impl IntoIterator<Item = S>,
+    ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-self.call(move |state, limits| state.run_batch(&statements, limits)).await
+        self.call(move |state, limits| state.run_batch(&statements, limits)).await
     }
 
     /// Runs `sql` once for each of `rows`, atomically, and several times faster than
@@ -106,9 +134,13 @@ self.call(move |state, limits| state.run_batch(&statements, limits)).await
     ///
     /// # Errors
     /// As [`Transaction::execute_batch`].
-    pub async fn execute_many(&self, sql: impl Into<String>, rows: Vec<Params>) -> Result<TransactionResult> {
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<TransactionResult> {
         let sql = sql.into();
-self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
+        self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
     }
 
     /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.
@@ -143,12 +175,16 @@ self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
     /// As [`Transaction::query`].
     pub async fn begin_savepoint(&self) -> Result<u64> {
         static NEXT: AtomicU64 = AtomicU64::new(1);
-let number = NEXT.fetch_add(1, Ordering::Relaxed);
-self.call(move |state, _| {
-state.run_own("SAVEPOINT quorumlite_nested")?;
-state.transaction().into_iter().for_each(|open| open.savepoints.push(number.to_string()));
-Ok(number)
-}).await
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        self.call(move |state, _| {
+            state.run_own("SAVEPOINT quorumlite_nested")?;
+            state
+                .transaction()
+                .into_iter()
+                .for_each(|open| open.savepoints.push(number.to_string()));
+            Ok(number)
+        })
+        .await
     }
 
     /// Ends the numbered savepoint, keeping or rolling back its writes.
@@ -170,10 +206,10 @@ Ok(number)
     /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
     pub async fn commit(&self) -> Result<u64> {
         if self.is_managed {
-let message = "a migration must not commit its transaction: it is committed when the function returns";
-return Err(Error::config("CONFIG_MIGRATION", message));
-}
-self.commit_managed().await
+            let message = "a migration must not commit its transaction: it is committed when the function returns";
+            return Err(Error::config("CONFIG_MIGRATION", message));
+        }
+        self.commit_managed().await
     }
 
     /// Forbids `commit` on this handle and its later clones, so a migration function cannot commit
@@ -185,13 +221,16 @@ self.commit_managed().await
     /// Commits even a [managed](Transaction::managed) transaction.
     pub(crate) async fn commit_managed(&self) -> Result<u64> {
         self.check()?;
-let position = self.connection.node().position();
-self.connection.call(move |state, limits| {
-state.check()?;
-let committed = if state.transaction().is_some() { state.commit(limits) } else { Ok(position) };
-state.abort(committed.clone().err().filter(is_conflict).unwrap_or_else(over));
-committed
-}).await
+        let position = self.connection.node().position();
+        self.connection
+            .call(move |state, limits| {
+                state.check()?;
+                let committed =
+                    if state.transaction().is_some() { state.commit(limits) } else { Ok(position) };
+                state.abort(committed.clone().err().filter(is_conflict).unwrap_or_else(over));
+                committed
+            })
+            .await
     }
 
     /// Discards the transaction's writes and ends it. Idempotent.
@@ -203,14 +242,14 @@ committed
     /// did not commit.
     pub(crate) async fn try_rollback(&self) -> Result<()> {
         if self.check().is_err() {
-return Ok(());
-}
-let rolled_back = self.connection.call(|state, _| {
-let result = state.roll_back();
-state.abort(result.clone().err().unwrap_or_else(over));
-result
-});
-rolled_back.await.or_else(|error| if is_conflict(&error) { Err(error) } else { Ok(()) })
+            return Ok(());
+        }
+        let rolled_back = self.connection.call(|state, _| {
+            let result = state.roll_back();
+            state.abort(result.clone().err().unwrap_or_else(over));
+            result
+        });
+        rolled_back.await.or_else(|error| if is_conflict(&error) { Err(error) } else { Ok(()) })
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
@@ -239,20 +278,30 @@ fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<(
     let misuse = |message| Err(Error::config("CONFIG_SAVEPOINT", message));
     let last = state.transaction().and_then(|open| open.savepoints.pop());
     let ended = match number {
-        None if last.is_none() => return misuse("the transaction has no savepoint: create one first"),
-        Some(number) if last != Some(number.to_string()) => {
-            misuse("a later savepoint is still open: await each savepoint block before starting the next")
+        None if last.is_none() => {
+            return misuse("the transaction has no savepoint: create one first");
         }
+        Some(number) if last != Some(number.to_string()) => misuse(
+            "a later savepoint is still open: await each savepoint block before starting the next",
+        ),
         _ if keep => Ok(()),
         _ => state.run_own("ROLLBACK TO quorumlite_nested"),
     };
     // Writes that should have been rolled back must not commit.
-    ended.and_then(|()| state.run_own("RELEASE quorumlite_nested")).inspect_err(|error| state.abort(error.clone()))
+    ended
+        .and_then(|()| state.run_own("RELEASE quorumlite_nested"))
+        .inspect_err(|error| state.abort(error.clone()))
 }
 
 fn only_read(statement: Statement) -> Result<Statement> {
-    let defines = ["CREATE", "ALTER", "DROP"].iter().any(|it| it.eq_ignore_ascii_case(first_keyword(&statement.sql)));
-    if defines || Verb::of(&statement.sql) == Verb::Change { Err(write_in_query()) } else { Ok(statement) }
+    let defines = ["CREATE", "ALTER", "DROP"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(first_keyword(&statement.sql)));
+    if defines || Verb::of(&statement.sql) == Verb::Change {
+        Err(write_in_query())
+    } else {
+        Ok(statement)
+    }
 }
 
 fn over() -> Error {

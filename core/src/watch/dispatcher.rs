@@ -5,43 +5,60 @@
 //! on. That schema change is signalled too: it closes all channels, and every query then subscribes
 //! and reads again.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::ClusterCore;
-use quorumlite_sqlite::{Dependencies, Dependency};
 use tokio::sync::watch;
 
-use crate::local::LocalNode;
+use super::tables::written_after;
+use crate::backend::Backend;
 
-/// Writes that cannot be compiled within this time count as changing everything.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest time between two signals. It bounds what live queries cost under constant writes.
+const INTERVAL: Duration = Duration::from_millis(5);
 
 type Channels = Arc<Mutex<BTreeMap<Dependency, watch::Sender<()>>>>;
 
-/// The dispatcher of a node handle, which exists only while the handle has live queries.
+/// What the result of a query can depend on.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Dependency {
+    Schema,
+    AnyTable,
+    /// In lower case.
+    Table(String),
+}
+
+/// The dispatcher of a handle on one database, which exists only while that has live queries.
 #[derive(Default)]
-pub(crate) struct LazyDispatcher(Mutex<Weak<Dispatcher>>);
+pub(crate) struct LazyDispatcher(tokio::sync::Mutex<Weak<Dispatcher>>);
 
 impl LazyDispatcher {
-    pub(super) fn get_or_start(&self, node: &LocalNode) -> Result<Arc<Dispatcher>> {
-        let mut current = self.0.lock();
-        if let Some(dispatcher) = current.upgrade() {
+    pub(super) async fn get_or_start(&self, node: &Backend) -> Result<Arc<Dispatcher>> {
+        let mut current = self.0.lock().await;
+        if let Some(dispatcher) = current.upgrade().filter(|it| !it.stopped.ended()) {
             return Ok(dispatcher);
         }
-        let dispatcher = Arc::new(Dispatcher::start(node)?);
+        let index = written_after(node, None, false).await?.index;
+        let (channels, stopped) = (Channels::default(), Cancel::child([node.closing()]));
+        let dispatcher =
+            Arc::new(Dispatcher { channels: channels.clone(), stopped: stopped.clone() });
+        let task = dispatch(node.clone(), channels, index);
+        node.runtime().spawn(async move {
+            let Err(cause) = stopped.unless(task).await;
+            stopped.fail(cause);
+        });
         *current = Arc::downgrade(&dispatcher);
         Ok(dispatcher)
     }
 
     #[cfg(test)]
     pub(crate) fn is_running(&self) -> bool {
-        self.0.lock().strong_count() > 0
+        self.0.try_lock().is_ok_and(|current| current.strong_count() > 0)
     }
 }
 
@@ -53,20 +70,6 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    fn start(node: &LocalNode) -> Result<Dispatcher> {
-        let core = node.core()?;
-        let (channels, stopped) = (Channels::default(), Cancel::child([node.closing()]));
-        let task = Task {
-            core: core.clone(),
-            channels: channels.clone(),
-            stopped: stopped.clone(),
-            index: core.consensus.database().applied_index(),
-            compiled: HashMap::new(),
-        };
-        node.runtime().spawn(task.run());
-        Ok(Dispatcher { channels, stopped })
-    }
-
     /// A channel that signals later changes of `dependency`, and closes if anything may have changed.
     pub(super) fn subscribe(&self, dependency: Dependency) -> watch::Receiver<()> {
         self.channels.lock().entry(dependency).or_insert_with(|| watch::channel(()).0).subscribe()
@@ -79,79 +82,21 @@ impl Drop for Dispatcher {
     }
 }
 
-struct Task {
-    core: Arc<ClusterCore>,
-    channels: Channels,
-    stopped: Cancel,
-    /// All writes up to this log index were signalled.
-    index: u64,
-    /// What each SQL text changes. Cleared whenever the write history is, which bounds its size.
-    compiled: HashMap<Arc<str>, Dependencies>,
-}
-
-impl Task {
-    async fn run(mut self) {
-        let (consensus, stopped) = (self.core.consensus.clone(), self.stopped.clone());
-        let work = async {
-            tokio::select! {
-                biased;
-                cause = consensus.stopped() => Ok(cause),
-                cause = self.dispatch() => Ok(cause),
+/// Signals the writes after the log index `index`.
+async fn dispatch(node: Backend, channels: Channels, mut index: u64) -> Result<Infallible> {
+    loop {
+        let written = written_after(&node, Some(index), true).await?;
+        index = written.index;
+        match (written.tables, &mut *channels.lock()) {
+            (Some(tables), channels) => {
+                let changed =
+                    tables.names.into_iter().map(Dependency::Table).chain([Dependency::AnyTable]);
+                changed
+                    .filter_map(|it| channels.get(&it))
+                    .for_each(|channel| channel.send_replace(()));
             }
-        };
-        if let Ok(cause) = stopped.unless(work).await {
-            stopped.fail(cause);
+            (None, channels) => channels.clear(),
         }
-    }
-
-    /// Signals writes until the apply thread exits, and returns the cause.
-    async fn dispatch(&mut self) -> Error {
-        let mut applied = self.core.consensus.apply.applied();
-        applied.mark_changed();
-        while applied.changed().await.is_ok() {
-            if self.signal_new_writes().await.is_none() {
-                self.compiled.clear();
-                self.channels.lock().clear();
-            }
-        }
-        self.core.consensus.stopped().await
-    }
-
-    /// Returns `None` if the writes may have changed anything.
-    async fn signal_new_writes(&mut self) -> Option<()> {
-        let database = self.core.consensus.database();
-        // The index is read first, so a write that is not yet visible is listed again next time.
-        let previous = std::mem::replace(&mut self.index, database.applied_index());
-        let texts = database.written_since(previous)?;
-        self.compile(&texts).await.ok()?;
-        let channels = self.channels.lock();
-        for sql in &texts {
-            for dependency in self.compiled.get(sql)? {
-                if *dependency == Dependency::Schema {
-                    return None;
-                }
-                if let Some(channel) = channels.get(dependency) {
-                    channel.send_replace(());
-                }
-            }
-        }
-        Some(())
-    }
-
-    /// Adds the missing `texts` to `compiled`.
-    async fn compile(&mut self, texts: &[Arc<str>]) -> Result<()> {
-        let missing: Vec<Arc<str>> =
-            texts.iter().filter(|sql| !self.compiled.contains_key(*sql)).cloned().collect();
-        if missing.is_empty() {
-            return Ok(());
-        }
-        let (reads, deadline) = (&self.core.reads, env::now() + COMPILE_TIMEOUT);
-        let compiled = reads
-            .on_reader(deadline, &self.stopped, (), move |readers, cancel, _permit| {
-                readers.write_dependencies(&missing, deadline, cancel)
-            })
-            .await?;
-        self.compiled.extend(compiled);
-        Ok(())
+        env::sleep(INTERVAL).await;
     }
 }

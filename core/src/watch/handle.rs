@@ -16,19 +16,9 @@ use quorumlite_base::sync::Mutex;
 
 use super::dispatcher::LazyDispatcher;
 use super::query::{LiveQuery, is_statement_error, until};
-use super::remote::RemoteQuery;
-use crate::backend::{Backend, Route};
+use crate::backend::Backend;
 
 type Next = Boxed<'static, Result<Option<Rows>>>;
-
-enum Query {
-    Local {
-        query: LiveQuery,
-        /// Keeps a handle open that was promoted from a client.
-        _node: Backend,
-    },
-    Remote(RemoteQuery),
-}
 
 /// A live query, from [`Node::watch`](crate::Node::watch). Dropping it closes it.
 ///
@@ -36,7 +26,7 @@ enum Query {
 /// `Forbidden`, `BUSY_RESULT_TOO_LARGE`), and ends after any other.
 pub struct Watch {
     /// `None` once closed.
-    query: Mutex<Option<Arc<tokio::sync::Mutex<Query>>>>,
+    query: Mutex<Option<Arc<tokio::sync::Mutex<LiveQuery>>>>,
     closed: Cancel,
     /// Cancelled when this is closed, or when the node closes or fails.
     cancel: Cancel,
@@ -51,18 +41,9 @@ impl Watch {
         statement: Statement,
     ) -> Boxed<'a, Result<Watch>> {
         boxed(async move {
-            let (stopped, query) = match node.route() {
-                Route::Local(local) => {
-                    let query = LiveQuery::open(local, dispatcher, statement).await?;
-                    (query.dispatcher.stopped.clone(), Query::Local { query, _node: node.clone() })
-                }
-                Route::Remote(remote) => {
-                    let query = RemoteQuery::open(remote, statement).await?;
-                    (remote.closing().clone(), Query::Remote(query))
-                }
-            };
+            let query = LiveQuery::open(node, dispatcher, statement).await?;
             let closed = Cancel::new();
-            let cancel = Cancel::child([&closed, &stopped]);
+            let cancel = Cancel::child([&closed, &query.dispatcher.stopped]);
             let query = Mutex::new(Some(Arc::new(tokio::sync::Mutex::new(query))));
             Ok(Watch { query, closed, cancel, pending: Mutex::new(None) })
         })
@@ -105,10 +86,7 @@ impl Watch {
             let Some(query) = query else { return Ok(None) };
             let work = async {
                 let Some(mut query) = until(deadline, query.lock()).await else { return Ok(None) };
-                match &mut *query {
-                    Query::Local { query, .. } => query.next(deadline).await,
-                    Query::Remote(query) => query.next(deadline).await,
-                }
+                query.next(deadline).await
             };
             let result = cancel.unless(work).await;
             if closed.ended() { Ok(None) } else { result }

@@ -1,17 +1,15 @@
-//! Live queries. They are local to a node, and add no work to the apply thread.
+//! Live queries, which run in the caller's process.
 //!
-//! One task (`dispatcher`) derives the written tables from the applied SQL, and signals a channel
-//! for each. A live query (`query`) subscribes to the channels of its tables, and runs again only
-//! while its consumer waits in [`Watch::next`]. A client's live query (`remote`) runs in the owner.
+//! One task (`dispatcher`) asks the node which `tables` were written, and signals a channel for each. A
+//! live query (`query`) subscribes to the channels of its tables, and runs again only while its consumer
+//! waits in [`Watch::next`].
 
 mod dispatcher;
 mod handle;
 mod query;
-mod remote;
 mod tables;
 
 pub(crate) use dispatcher::LazyDispatcher;
 pub use handle::Watch;
-pub(crate) use remote::ServedQuery;
 pub use tables::WrittenTables;
-pub(crate) use tables::written_tables;
+pub(crate) use tables::{find_written, written_tables};

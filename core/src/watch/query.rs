@@ -9,26 +9,31 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::Dependency;
 use tokio::sync::watch;
 
-use super::dispatcher::{Dispatcher, LazyDispatcher};
-use crate::local::{LocalNode, ReadOptions};
+use super::dispatcher::{Dependency, Dispatcher, LazyDispatcher};
+use crate::backend::Backend;
+use crate::local::ReadOptions;
 
 /// The errors after which a read is retried automatically.
-const RETRIED: [&str; 4] =
-    ["BUSY_READ_INTERRUPTED", "BUSY_READ_QUEUE", "REPLICA_DAMAGED", "SQLITE_IOERR_DATA"];
+const RETRIED: [&str; 5] = [
+    "BUSY_READ_QUEUE",
+    "REPLICA_DAMAGED",
+    "CORRUPTION_PAGES",
+    "DATABASE_UNAVAILABLE",
+    "NODE_UNREACHABLE",
+];
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(super) struct LiveQuery {
-    node: LocalNode,
+    node: Backend,
     pub(super) dispatcher: Arc<Dispatcher>,
     statement: Statement,
     /// A channel for each dependency. Empty only while `is_stale` is set.
     subscriptions: Vec<watch::Receiver<()>>,
     /// The query must run. Cleared only when its result is stored, which makes `next` cancel safe.
     is_stale: bool,
-    /// The rows of the read that validated the statement, and the applied index before that read.
+    /// The rows of the read that validated the statement, and the node's position before that read.
     initial: Option<(Rows, u64)>,
     last: LastResult,
 }
@@ -36,38 +41,21 @@ pub(super) struct LiveQuery {
 impl LiveQuery {
     /// Runs `statement` once, at the handle's default consistency.
     pub(super) async fn open(
-        node: &LocalNode,
+        node: &Backend,
         dispatcher: &LazyDispatcher,
         statement: Statement,
     ) -> Result<LiveQuery> {
-        let index = node.core()?.consensus.database().applied_index();
+        let index = node.position_upper_bound();
         let rows = node.query_with(statement.clone(), ReadOptions::default()).await?;
         Ok(LiveQuery {
-            initial: Some((rows, index)),
-            ..LiveQuery::new(node, dispatcher, statement)?
-        })
-    }
-
-    /// Does not run `statement` yet.
-    pub(super) fn new(
-        node: &LocalNode,
-        dispatcher: &LazyDispatcher,
-        statement: Statement,
-    ) -> Result<LiveQuery> {
-        Ok(LiveQuery {
             node: node.clone(),
-            dispatcher: dispatcher.get_or_start(node)?,
+            dispatcher: dispatcher.get_or_start(node).await?,
             statement,
             subscriptions: Vec::new(),
             is_stale: true,
-            initial: None,
+            initial: Some((rows, index)),
             last: LastResult::default(),
         })
-    }
-
-    /// Makes the next call return the current result, even if it is unchanged.
-    pub(super) fn forget_result(&mut self) {
-        (self.last, self.is_stale) = (LastResult::default(), true);
     }
 
     /// See [`Watch::next`](super::Watch::next).
@@ -101,11 +89,8 @@ impl LiveQuery {
             let _ = changed.await;
             self.is_stale = true;
         }
-        let (core, position) = (self.node.core()?, self.node.position());
-        if core.consensus.database().applied_index() < position {
-            core.replica.wait_applied(position, env::now() + env::FOREVER).await?;
-        }
-        Ok(())
+        let (consistency, timeout) = (Some(Consistency::Session), Some(env::FOREVER));
+        self.node.catch_up(&ReadOptions { consistency, timeout, ..ReadOptions::default() }, 0).await
     }
 
     async fn read(&mut self) -> Result<Rows> {
@@ -117,7 +102,7 @@ impl LiveQuery {
             subscription.mark_unchanged();
         }
         if let Some((rows, index)) = self.initial.take()
-            && index == self.node.core()?.consensus.database().visible_index()
+            && index == self.node.position_upper_bound()
         {
             return Ok(rows);
         }
@@ -129,13 +114,15 @@ impl LiveQuery {
     async fn subscribe(&self) -> Result<Vec<watch::Receiver<()>>> {
         // Subscribe before compiling, in order to notice a concurrent schema change.
         let mut subscriptions = vec![self.dispatcher.subscribe(Dependency::Schema)];
-        let (sql, deadline) = (self.statement.sql.clone(), self.node.deadline(None));
-        let (reads, guard) = (&self.node.core()?.reads, self.node.reads().token());
-        let dependencies = reads
-            .on_reader(deadline, self.node.closing(), guard, move |readers, cancel, _permit| {
-                readers.query_dependencies(&sql, deadline, cancel)
-            })
-            .await?;
+        let (statement, settings) =
+            (self.statement.clone(), self.statement.settings.or(self.node.sql().settings));
+        let tables = self.node.inspect(move |connection, limits| {
+            connection.configure(settings)?;
+            connection.tables_read(&statement, limits)
+        });
+        let dependencies: Vec<_> = tables.await?.map_or(vec![Dependency::AnyTable], |it| {
+            it.into_iter().map(Dependency::Table).collect()
+        });
         subscriptions.extend(dependencies.into_iter().map(|d| self.dispatcher.subscribe(d)));
         Ok(subscriptions)
     }
@@ -143,10 +130,10 @@ impl LiveQuery {
 
 /// The rows or the error message that the consumer received last.
 #[derive(Default)]
-pub(super) struct LastResult(Option<Result<Rows, String>>);
+struct LastResult(Option<Result<Rows, String>>);
 
 impl LastResult {
-    pub(super) fn store_if_changed(&mut self, result: &Result<Rows>) -> bool {
+    fn store_if_changed(&mut self, result: &Result<Rows>) -> bool {
         let result = result.as_ref().map_err(Error::message);
         let last = self.0.as_ref().map(|last| last.as_ref().map_err(String::as_str));
         let is_changed = last != Some(result);

@@ -163,6 +163,13 @@ impl MembershipService {
         }
     }
 
+    /// Sets log time back to the leader's clock, and returns the log index of that.
+    pub async fn reset_clock(&self, deadline: Instant) -> Result<u64> {
+        let request = codec::encode(&proto::BarrierRequest { timeout_ms: remaining_ms(deadline) });
+        let local = || self.consensus.reset_clock();
+        self.router.member_change(deadline, Method::ResetClock, request, local).await
+    }
+
     /// Sets the voter policy through the leader.
     pub async fn keep_voters(&self, policy: Option<VoterPolicy>, deadline: Instant) -> Result<u64> {
         let request = proto::KeepVotersRequest {

@@ -109,7 +109,7 @@ impl RequestId {
         ExternalId { client, sequence, acked_below, resent: false }
     }
 
-    pub(crate) fn to_proto(&self) -> proto::RequestId {
+    pub fn to_proto(&self) -> proto::RequestId {
         proto::RequestId::new(self.client, self.sequence, self.acked_below)
     }
 }

@@ -1,6 +1,8 @@
 //! Classifies a statement by its text, without a schema.
 
-use super::names::{identifier, is_one_of};
+use quorumlite_base::settings::ConnectionSetting;
+
+use super::names::{is_one_of, unquote};
 use super::tokenizer::{after_blanks, tokens};
 
 /// A statement's kind, judged by its text.
@@ -23,19 +25,24 @@ impl Verb {
     }
 }
 
-/// The table that `sql` drops, if it drops one.
-pub fn dropped_table(sql: &str) -> Option<String> {
-    let mut tokens = tokens(after_blanks(sql)).peekable();
-    tokens.next_if(|t| t.eq_ignore_ascii_case("DROP"))?;
-    tokens.next_if(|t| t.eq_ignore_ascii_case("TABLE"))?;
-    if tokens.next_if(|t| t.eq_ignore_ascii_case("IF")).is_some() {
-        tokens.next();
-    }
-    let mut name = tokens.next()?;
-    if tokens.next_if_eq(&".").is_some() {
-        name = tokens.next()?;
-    }
-    identifier(name)
+/// If `sql` is a PRAGMA, its name and the first token of its argument, without quotes and in lower case.
+pub fn pragma(sql: &str) -> Option<(String, Option<String>)> {
+    let mut tokens =
+        tokens(after_blanks(sql)).map(|it| unquote(it).to_ascii_lowercase()).peekable();
+    tokens.next_if_eq("pragma")?;
+    let first = tokens.next()?;
+    let name = if tokens.next_if_eq(".").is_some() { tokens.next()? } else { first };
+    Some((name, tokens.nth(1)))
+}
+
+/// The setting that the PRAGMA `sql` changes, and its new value.
+pub fn setting_of(sql: &str) -> Option<(ConnectionSetting, bool)> {
+    let (name, value) = pragma(sql)?;
+    let (setting, value) = (ConnectionSetting::named(&name)?, value?);
+    Some((
+        setting,
+        value.parse().map_or(is_one_of(&value, &["on", "yes", "true"]), |n: u64| n != 0),
+    ))
 }
 
 /// The first word, after whitespace, comments and empty statements.
@@ -110,20 +117,11 @@ mod tests {
     }
 
     #[test]
-    fn queries_without_tables_are_independent() {
-        for sql in ["SELECT sqlite_version()", "EXPLAIN SELECT * FROM t"] {
-            assert!(is_independent_of_transaction(sql), "{sql}");
-        }
-        for sql in ["SELECT * FROM t", "SELECT 5 IN t", "VALUES (1)", "DELETE FROM t"] {
-            assert!(!is_independent_of_transaction(sql), "{sql}");
-        }
-    }
-
-    #[test]
-    fn dropped_tables_are_named() {
-        let of = |sql| dropped_table(sql);
-        assert_eq!(of("DROP TABLE IF EXISTS main.\"my t\"").as_deref(), Some("my t"));
-        assert_eq!(of("drop table [t]").as_deref(), Some("t"));
-        assert_eq!(of("DROP INDEX t"), None);
+    fn settings_are_found_in_pragmas() {
+        let keys = |on| Some((ConnectionSetting::ForeignKeys, on));
+        assert_eq!(setting_of("PRAGMA main.\"Foreign_Keys\" = 'Yes'"), keys(true));
+        assert_eq!(setting_of("/* */ pragma foreign_keys(0)"), keys(false));
+        assert_eq!(setting_of("PRAGMA foreign_keys"), None);
+        assert_eq!(setting_of("PRAGMA synchronous = 1"), None);
     }
 }

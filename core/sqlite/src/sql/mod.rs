@@ -1,16 +1,12 @@
 //! Everything that is derived from SQL text without compiling it, built on one tokenizer.
 
 mod classify;
-mod clauses;
-mod literals;
 mod names;
 mod script;
 mod split;
 mod tokenizer;
 
 pub use classify::*;
-pub use clauses::*;
-pub use literals::*;
 pub use names::*;
 pub use script::*;
 pub use split::*;

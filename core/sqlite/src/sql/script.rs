@@ -8,7 +8,7 @@ use super::{after_blanks, split_first};
 
 /// The read size in bytes. It doubles while a statement is incomplete.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The longest statement: one command must hold it.
+/// Bounds the memory for a text that never ends its statement.
 const MAX_STATEMENT_BYTES: usize = 64 << 20;
 
 pub struct Statements<R> {

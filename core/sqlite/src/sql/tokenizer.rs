@@ -113,6 +113,3 @@ fn variable(rest: &[u8]) -> usize {
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || byte >= 0x80
 }
-
-/// SQLite's whitespace characters.
-const BLANKS: [char; 5] = [' ', '\t', '\n', '\x0c', '\r'];

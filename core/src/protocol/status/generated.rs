@@ -37,16 +37,10 @@ pub(crate) struct Status {
     pub waiting_proposals: u64,
     #[prost(uint64, tag = "57662225")]
     pub waiting_entries: u64,
-    #[prost(uint64, tag = "49958375")]
-    pub running_reads: u64,
-    #[prost(uint64, tag = "57823253")]
-    pub waiting_reads: u64,
     #[prost(string, optional, tag = "23264161")]
     pub address: Option<String>,
     #[prost(uint64, tag = "85461411")]
     pub checked_index: u64,
-    #[prost(string, optional, tag = "83055625")]
-    pub divergence: Option<String>,
     #[prost(string, optional, tag = "43135778")]
     pub last_refusal: Option<String>,
     #[prost(string, optional, tag = "92051933")]
@@ -63,22 +57,12 @@ pub(crate) struct Status {
     pub feature_version: u32,
     #[prost(uint32, tag = "54556547")]
     pub cluster_feature_version: u32,
-    #[prost(string, tag = "28629354")]
-    pub fingerprint: String,
-    #[prost(message, optional, tag = "71277085")]
-    pub halted: Option<Halted>,
     #[prost(message, optional, tag = "43269205")]
     pub snapshot: Option<SnapshotProgress>,
     #[prost(uint32, optional, tag = "61478705")]
     pub voters: Option<u32>,
     #[prost(message, repeated, tag = "68187679")]
     pub members: Vec<Member>,
-    #[prost(string, optional, tag = "62888435")]
-    pub write_lock_holder: Option<String>,
-    #[prost(uint64, optional, tag = "81903295")]
-    pub write_lock_held_us: Option<u64>,
-    #[prost(uint64, tag = "37320160")]
-    pub write_lock_waiters: u64,
     #[prost(message, repeated, tag = "12719183")]
     pub feeds: Vec<FeedInfo>,
     #[prost(string, optional, tag = "2552367")]
@@ -89,8 +73,6 @@ pub(crate) struct Status {
     pub space_warning: Option<String>,
     #[prost(string, optional, tag = "98361484")]
     pub damage: Option<String>,
-    #[prost(bool, tag = "20294497")]
-    pub page_checksums: bool,
     #[prost(bool, tag = "25078159")]
     pub suspended: bool,
     #[prost(bool, tag = "48227029")]
@@ -141,11 +123,8 @@ impl From<quorumlite_base::status::Status> for Status {
             log_bytes: from.log_bytes,
             waiting_proposals: from.waiting_proposals,
             waiting_entries: from.waiting_entries,
-            running_reads: from.running_reads,
-            waiting_reads: from.waiting_reads,
             address: from.address,
             checked_index: from.checked_index,
-            divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
             backup_index: from.backup_index,
@@ -154,20 +133,14 @@ impl From<quorumlite_base::status::Status> for Status {
             sqlite_version: Into::into(from.sqlite_version),
             feature_version: from.feature_version,
             cluster_feature_version: from.cluster_feature_version,
-            fingerprint: from.fingerprint,
-            halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
-            write_lock_holder: from.write_lock_holder,
-            write_lock_held_us: from.write_lock_held_us,
-            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
             space_warning: from.space_warning,
             damage: from.damage,
-            page_checksums: from.page_checksums,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
@@ -237,22 +210,6 @@ impl From<quorumlite_base::status::Member> for Member {
             application: from.application,
             has_read_lease: from.has_read_lease,
         }
-    }
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Halted {
-    #[prost(uint64, tag = "55066657")]
-    pub index: u64,
-    #[prost(uint32, tag = "17569156")]
-    pub attempts: u32,
-    #[prost(string, tag = "1969196")]
-    pub reason: String,
-}
-
-impl From<quorumlite_base::status::Halted> for Halted {
-    fn from(from: quorumlite_base::status::Halted) -> Self {
-        Self { index: from.index, attempts: from.attempts, reason: from.reason }
     }
 }
 
@@ -361,11 +318,8 @@ impl From<Status> for quorumlite_base::status::Status {
             log_bytes: from.log_bytes,
             waiting_proposals: from.waiting_proposals,
             waiting_entries: from.waiting_entries,
-            running_reads: from.running_reads,
-            waiting_reads: from.waiting_reads,
             address: from.address,
             checked_index: from.checked_index,
-            divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
             backup_index: from.backup_index,
@@ -374,20 +328,14 @@ impl From<Status> for quorumlite_base::status::Status {
             sqlite_version: intern(from.sqlite_version),
             feature_version: from.feature_version,
             cluster_feature_version: from.cluster_feature_version,
-            fingerprint: from.fingerprint,
-            halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
-            write_lock_holder: from.write_lock_holder,
-            write_lock_held_us: from.write_lock_held_us,
-            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
             space_warning: from.space_warning,
             damage: from.damage,
-            page_checksums: from.page_checksums,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
@@ -425,12 +373,6 @@ impl From<Member> for quorumlite_base::status::Member {
             application: from.application,
             has_read_lease: from.has_read_lease,
         }
-    }
-}
-
-impl From<Halted> for quorumlite_base::status::Halted {
-    fn from(from: Halted) -> Self {
-        Self { index: from.index, attempts: from.attempts, reason: from.reason }
     }
 }
 

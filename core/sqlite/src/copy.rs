@@ -1,0 +1,228 @@
+//! Copies whole databases with SQLite's [backup API](https://www.sqlite.org/backup.html), and prepares
+//! the private files in which backups and loads are staged.
+
+use std::fs::File;
+use std::io::{Seek, SeekFrom, Write};
+use std::path::Path;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::{backup_failed, check_free_space};
+use quorumlite_base::host::files;
+use quorumlite_base::params;
+use quorumlite_base::statement::Params;
+use quorumlite_base::value::Value;
+use rusqlite::backup::{Backup, StepResult};
+use rusqlite::{OpenFlags, ffi};
+
+use crate::authorizer::{Origin, Scope};
+use crate::connection::{Connection, Limits};
+use crate::error::{convert, from_code};
+use crate::settings::sqlite_defaults;
+use crate::sql::{
+    ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, unfinished_script,
+};
+
+/// The pages between two checks for cancellation.
+const STEP_PAGES: i32 = 256;
+/// The offset of the two bytes that say whether a file is in WAL mode
+/// (<https://www.sqlite.org/fileformat2.html#file_format_version_numbers>).
+const FORMAT_VERSIONS: u64 = 18;
+
+impl Connection {
+    /// Opens a file that nothing else uses, or creates it. Nothing is synced.
+    pub fn open_private(path: &Path) -> Result<Connection> {
+        if !path.exists() {
+            files::create(path).map_err(|e| backup_failed("create", path, e))?;
+        }
+        let mut connection = Connection::open_plain(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+        connection.run("PRAGMA synchronous = OFF", &Limits::none())?;
+        Ok(connection)
+    }
+
+    /// Opens the file of another program, and changes neither it nor its WAL.
+    pub fn open_foreign(path: &Path, limits: &Limits) -> Result<Connection> {
+        let has = |suffix: &str| {
+            let mut name = path.as_os_str().to_owned();
+            name.push(suffix);
+            files::len(name.as_ref()).is_ok_and(|bytes| bytes > 0)
+        };
+        let open = |option: &str| {
+            let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+            let mut connection = Connection::open_plain(file_uri(path, option).as_ref(), flags)?;
+            connection.run("PRAGMA schema_version", limits).map(|_| connection)
+        };
+        // SQLite resets a WAL index that no other process has locked, but another copy of SQLite in
+        // this process may be using it.
+        match open(&format!("readonly_shm={}", has("-shm"))) {
+            // In WAL mode, SQLite must be able to create files in the folder.
+            Err(error)
+                if error.code().contains("CANTOPEN") || error.code().contains("READONLY") =>
+            {
+                match has("-wal") {
+                    true => Err(error.with_advice("copy it and its WAL to a writable folder")),
+                    false => open("immutable=true"),
+                }
+            }
+            opened => opened,
+        }
+    }
+
+    /// The value of the PRAGMA `name`.
+    pub fn pragma(&mut self, name: &str, limits: &Limits) -> Result<Value> {
+        let rows = self.run(&format!("PRAGMA {name}"), limits)?;
+        Ok(rows.into_values().into_iter().flatten().next().unwrap_or(Value::Null))
+    }
+
+    /// The size of the database in bytes.
+    pub fn size(&mut self, limits: &Limits) -> Result<u64> {
+        let [pages, bytes] = ["page_count", "page_size"].map(|it| self.pragma(it, limits));
+        Ok((pages?.as_i64().unwrap_or(0) * bytes?.as_i64().unwrap_or(0)).unsigned_abs())
+    }
+
+    /// Writes one snapshot to the new file `path`, which is not in WAL mode. `progress` gets the bytes
+    /// done and their total.
+    ///
+    /// # Errors
+    /// `BACKUP_FAILED`, and those of reading.
+    pub fn copy_to(
+        &mut self,
+        path: &Path,
+        limits: &Limits,
+        progress: impl Fn(u64, u64),
+    ) -> Result<()> {
+        let failed = |e| backup_failed("write", path, e);
+        self.run("BEGIN", limits)?;
+        let total = self.size(limits)?;
+        let mut file = files::create(path).map_err(failed)?;
+        check_free_space(&file, total).map_err(failed)?;
+        let mut copy = Connection::open_private(path)?;
+        copy.run("PRAGMA journal_mode = OFF", limits)?;
+        progress(0, total);
+        let step = |done: u64, of: u64| progress(total / of.max(1) * done, total);
+        self.with_sqlite(limits, |from| copy_pages(from, &mut copy.sqlite, limits, step))
+            .map_err(|error| unwritable(error, path))?;
+        drop(copy);
+        file.seek(SeekFrom::Start(FORMAT_VERSIONS))
+            .and_then(|_| file.write_all(&[1, 1]))
+            .map_err(failed)?;
+        self.roll_back()
+    }
+
+    /// Writes the database without its free pages to the new file `path`. Rowids are kept.
+    ///
+    /// # Errors
+    /// `BACKUP_FAILED`; `Sql` if an index needs a function or a collation of the application.
+    pub fn vacuum_into(&mut self, path: &Path, limits: &Limits) -> Result<()> {
+        let bytes = self.size(limits)?;
+        let created = files::create(path).and_then(|file| check_free_space(&file, bytes));
+        created.map_err(|e| backup_failed("write", path, e))?;
+        let name = params![path.as_os_str().as_encoded_bytes().to_vec()];
+        let done = self.execute("VACUUM INTO CAST(? AS TEXT)", &name, limits);
+        done.map(drop).map_err(|error| unwritable(error, path))
+    }
+
+    /// Replaces the database with that of `source` in one transaction. Both must have the same page size.
+    pub fn replace_with(&mut self, source: &Connection, limits: &Limits) -> Result<()> {
+        self.with_sqlite(limits, |to| copy_pages(&source.sqlite, to, limits, |_, _| {}))
+    }
+
+    /// Fills a private file from the SQL text `file`, with SQLite's own default settings.
+    ///
+    /// # Errors
+    /// That of the first failed statement, with its line; `SQL_SCRIPT`; `SCRIPT_READ`.
+    pub fn run_file(&mut self, file: &Path, limits: &Limits) -> Result<()> {
+        let text = File::open(file).map_err(crate::sql::unreadable_script)?;
+        self.configure(sqlite_defaults())?;
+        self.set_policy(Scope::Script, Origin::Http);
+        let (mut statements, mut has_committed) = (Statements::new(text), false);
+        while let Some(ScriptStatement { sql, line }) = statements.next_statement()? {
+            has_committed |= is_one_of(first_keyword(&sql), &["COMMIT", "END"]);
+            let run = |sql: &str| {
+                self.execute_into(sql, &Params::default(), limits, Some(&mut |_| Ok(())))
+            };
+            with_sequences(&sql, run)
+                .map_err(|error| error.context(format_args!("line {line}")))?;
+        }
+        if self.in_transaction() {
+            return Err(unfinished_script());
+        }
+        self.reload_schema(limits)?;
+        // A dump that was aborted ends in ROLLBACK, and must not stand for an empty database.
+        match has_committed || !self.run("SELECT 1 FROM sqlite_schema LIMIT 1", limits)?.is_empty()
+        {
+            true => Ok(()),
+            false => Err(invalid_script("the script creates nothing")),
+        }
+    }
+
+    /// Parses the schema again, after statements may have written it directly.
+    ///
+    /// # Errors
+    /// `SQL_SCRIPT` if it is invalid.
+    pub fn reload_schema(&mut self, limits: &Limits) -> Result<()> {
+        self.run("PRAGMA writable_schema = RESET", limits)?;
+        self.call(limits, |this| this.check_schema()).map_err(|error| match error.code() {
+            "SQLITE_CORRUPT" => invalid_script(error.message()),
+            _ => error,
+        })
+    }
+}
+
+/// Runs a statement of a script. `sqlite_sequence` comes with the first AUTOINCREMENT column, but a dump
+/// may fill it earlier, so it is created on demand.
+pub fn with_sequences<T>(sql: &str, mut run: impl FnMut(&str) -> Result<T>) -> Result<T> {
+    match run(sql) {
+        Err(error) if error.message() == "no such table: sqlite_sequence" => {
+            run("CREATE TABLE main._quorumlite_sequence(id INTEGER PRIMARY KEY AUTOINCREMENT)")?;
+            run("DROP TABLE main._quorumlite_sequence")?;
+            run(sql)
+        }
+        result => result,
+    }
+}
+
+/// `progress` gets the pages done and their total.
+fn copy_pages(
+    from: &rusqlite::Connection,
+    to: &mut rusqlite::Connection,
+    limits: &Limits,
+    progress: impl Fn(u64, u64),
+) -> Result<()> {
+    let backup = Backup::new(from, to).map_err(convert)?;
+    loop {
+        limits.cancel.reason().map_or(Ok(()), Err)?;
+        // The message of the connection is set only when the backup ends.
+        let step = backup.step(STEP_PAGES).map_err(|error| match error.sqlite_error() {
+            Some(code) => from_code(code.extended_code.get(), code.to_string()),
+            None => convert(error),
+        })?;
+        let (total, left) =
+            (backup.progress().pagecount as u64, backup.progress().remaining as u64);
+        progress(total - left, total);
+        match step {
+            StepResult::More => {}
+            StepResult::Done => return Ok(()),
+            _ => return Err(from_code(ffi::SQLITE_BUSY, "database is locked".into())),
+        }
+    }
+}
+
+/// Tells a failure to write `path` from other errors.
+fn unwritable(error: Error, path: &Path) -> Error {
+    if !matches!(error.code(), "SQLITE_FULL" | "SQLITE_IOERR_WRITE" | "SQLITE_CANTOPEN") {
+        return error;
+    }
+    let message = format!("cannot write {}: {}; free some space", path.display(), error.message());
+    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message).with_source(error)
+}
+
+/// <https://www.sqlite.org/uri.html>. `path` must be absolute.
+fn file_uri(path: &Path, option: &str) -> String {
+    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("%{byte:02x}"),
+    };
+    let path: String = path.as_os_str().as_encoded_bytes().iter().map(escape).collect();
+    // After `//`, a drive letter would be taken for a host.
+    format!("file:{}{path}?{option}", if cfg!(windows) { "" } else { "//" })
+}

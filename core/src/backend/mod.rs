@@ -1,0 +1,208 @@
+//! [`Backend`]: runs a handle's SQL in this process, and sends the rest of its calls to the node, which
+//! may be in another one.
+
+mod reads;
+mod writes;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::Either;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::settings::ConnectionSettings;
+use quorumlite_pages::{MAIN, Shared};
+use quorumlite_sqlite::{Origin, Pool};
+use quorumlite_system::Fence;
+use quorumlite_vfs::Options;
+use tokio_util::task::TaskTracker;
+
+use crate::local::LocalNode;
+use crate::remote::RemoteNode;
+use crate::write_queue::WriteQueue;
+
+/// A handle on one database.
+#[derive(Clone)]
+pub(crate) struct Backend {
+    pub(crate) opened: Opened,
+    sql: Arc<Sql>,
+}
+
+/// How a handle was opened. That variant holds the handle's defaults and lifetime for good.
+#[derive(Clone)]
+pub(crate) enum Opened {
+    Local(LocalNode),
+    Remote(RemoteNode),
+}
+
+/// Where a new call runs. A takeover changes it from remote to local, and nothing changes it back.
+pub(crate) enum Route<'a> {
+    Local(&'a LocalNode),
+    Remote(&'a RemoteNode),
+}
+
+/// What all SQL of a handle has in common.
+#[derive(Clone)]
+pub(crate) struct Sql {
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) database: Arc<str>,
+    pub(crate) origin: Origin,
+    /// For the settings that a statement leaves unset.
+    pub(crate) settings: ConnectionSettings,
+    /// Set if the caller is part of the active instance of `quorumlite run`.
+    pub(crate) fence: Option<Fence>,
+    pub(crate) has_token: bool,
+}
+
+/// Evaluates the same expression for both variants.
+macro_rules! both {
+    ($backend:expr, $node:ident => $value:expr) => {
+        match &$backend.opened {
+            Opened::Local($node) => $value,
+            Opened::Remote($node) => $value,
+        }
+    };
+}
+
+impl Backend {
+    /// A handle on the main database of a node in this process.
+    pub(crate) fn local(node: LocalNode) -> Backend {
+        let sql = Sql::new(node.pool(), node.settings(), node.has_token());
+        Backend { opened: Opened::Local(node), sql }
+    }
+
+    /// A client's handle on the main database.
+    pub(crate) fn remote(node: RemoteNode) -> Backend {
+        let link = node.last_link();
+        let sql = Sql::new(
+            node.pool(),
+            ConnectionSettings::from_bits(link.owner().settings),
+            link.owner().has_token,
+        );
+        Backend { opened: Opened::Remote(node), sql }
+    }
+
+    /// The same handle with other rules for its SQL.
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut Sql)) -> Backend {
+        change(Arc::make_mut(&mut self.sql));
+        self
+    }
+
+    pub(crate) fn sql(&self) -> &Sql {
+        &self.sql
+    }
+
+    /// The options of a connection whose user catches up before each snapshot.
+    pub(crate) fn vfs_options(&self, timeout: Option<Duration>) -> Options {
+        let (timeout, fence) = (self.timeout(timeout), self.sql.fence);
+        Options { timeout, consistency: Consistency::None, fence, ..Options::default() }
+    }
+
+    pub(crate) fn route(&self) -> Route<'_> {
+        match &self.opened {
+            Opened::Local(node) => Route::Local(node),
+            Opened::Remote(node) => node.promoted().map_or(Route::Remote(node), Route::Local),
+        }
+    }
+
+    pub(crate) fn is_dial_out(&self) -> bool {
+        match self.route() {
+            Route::Local(node) => node.is_dial_out(),
+            Route::Remote(node) => node.last_link().owner().is_dial_out,
+        }
+    }
+
+    /// The IDs of the node and of its cluster.
+    pub(crate) fn ids(&self) -> Result<(String, String)> {
+        match self.route() {
+            Route::Local(node) => {
+                let replica = &node.core()?.replica;
+                Ok((replica.node_id().to_owned(), replica.identity.cluster_hex()))
+            }
+            Route::Remote(node) => {
+                let link = node.last_link();
+                Ok((link.owner().node_id.clone(), link.owner().cluster_id.clone()))
+            }
+        }
+    }
+
+    /// Fails with `Closed` once the handle has started closing.
+    pub(crate) fn check_open(&self) -> Result<()> {
+        match &self.opened {
+            Opened::Local(node) => node.core().map(drop),
+            Opened::Remote(node) => node.check_open(),
+        }
+    }
+
+    /// Fails if the node is known to have stopped. Only its own process knows.
+    pub(crate) fn check_running(&self) -> Result<()> {
+        match self.route() {
+            Route::Local(node) => node.core()?.replica.check_running(),
+            Route::Remote(_) => Ok(()),
+        }
+    }
+
+    /// Cancelled when the handle starts closing.
+    pub(crate) fn closing(&self) -> &Cancel {
+        both!(self, node => node.closing())
+    }
+
+    /// A token that is cancelled with `other`, and when the handle starts closing.
+    pub(crate) fn cancel_with(&self, other: &Option<Cancel>) -> Cancel {
+        Cancel::child(std::iter::once(self.closing()).chain(other))
+    }
+
+    /// The work that closing waits for.
+    pub(crate) fn writes(&self) -> &TaskTracker {
+        both!(self, node => node.writes())
+    }
+
+    pub(crate) fn runtime(&self) -> &env::Spawner {
+        both!(self, node => node.runtime())
+    }
+
+    pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
+        both!(self, node => node.timeout(timeout))
+    }
+
+    pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {
+        env::now() + self.timeout(timeout)
+    }
+
+    /// A handle keeps its queue after a takeover, which preserves the order of its writes.
+    pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
+        both!(self, node => node.queue())
+    }
+
+    fn consistency(&self) -> Consistency {
+        both!(self, node => node.consistency())
+    }
+
+    fn shared(&self) -> &Shared {
+        both!(self, node => node.shared())
+    }
+
+    /// See [`Node::close`](crate::Node::close).
+    pub(crate) fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        match &self.opened {
+            Opened::Local(node) => Either::Left(node.close()),
+            Opened::Remote(node) => Either::Right(node.close()),
+        }
+    }
+}
+
+impl Sql {
+    fn new(pool: &Arc<Pool>, settings: ConnectionSettings, has_token: bool) -> Arc<Sql> {
+        let (pool, database, origin) = (pool.clone(), MAIN.into(), Origin::Application);
+        Arc::new(Sql { pool, database, origin, settings, fence: None, has_token })
+    }
+}
+
+/// Runs `work` on a thread that may block. Dropping the future does not stop it.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    env::blocking::run(work).await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
+}

@@ -1,0 +1,215 @@
+//! Reads: waiting until the local files meet a consistency level, and then querying them.
+//!
+//! The files only move forward, so the reads of one machine are monotonic without any bookkeeping.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_sqlite::{Connection, Limits, Read, timed_out};
+
+use super::{Backend, Route};
+use crate::local::ReadOptions;
+
+/// How long after its deadline a query may take to stop. One instruction of SQLite can take longer.
+const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
+
+impl Backend {
+    /// The highest log index that any handle of this node has written or read elsewhere.
+    pub(crate) fn position(&self) -> u64 {
+        self.shared().session_index.load(SeqCst)
+    }
+
+    /// The log index that another node must have applied to keep this node's reads monotonic.
+    pub(crate) fn position_upper_bound(&self) -> u64 {
+        match InjectedBug::StaleSessionIndex.is_active() {
+            true => self.position(),
+            false => self.position().max(self.shared().visible_index.load(SeqCst)),
+        }
+    }
+
+    /// Makes later reads at `session` include the log index `index`.
+    pub(crate) fn advance_to(&self, index: u64) {
+        // A needless store would invalidate the cache line on other cores.
+        if index > self.position() {
+            self.shared().session_index.fetch_max(index, SeqCst);
+        }
+    }
+
+    fn level(&self, options: &ReadOptions) -> Consistency {
+        match options.consistency.unwrap_or_else(|| self.consistency()) {
+            // A token allows neither queries on the leader nor log entries for reads.
+            Consistency::Weak | Consistency::Strong if self.sql.has_token => {
+                Consistency::Linearizable
+            }
+            level => level,
+        }
+    }
+
+    /// Whether a snapshot that begins now meets `options` and includes the log index `after`.
+    pub(crate) fn is_caught_up(&self, options: &ReadOptions, after: u64) -> bool {
+        let (level, shared) = (self.level(options), self.shared());
+        let verdict = match self.route() {
+            Route::Local(node) => node.is_current(level, options.max_staleness),
+            Route::Remote(_) => options.max_staleness.map(|_| false),
+        };
+        let is_current = verdict.unwrap_or_else(|| match level {
+            Consistency::None | Consistency::Session => true,
+            Consistency::Acknowledged => shared.is_fresh(),
+            _ => false,
+        });
+        let is_caught_up = is_current && shared.applied() >= self.required(level, after);
+        // This also keeps the read lease in use.
+        if is_caught_up && level == Consistency::Acknowledged {
+            shared.read_lease.count_read(true);
+        }
+        is_caught_up
+    }
+
+    fn required(&self, level: Consistency, after: u64) -> u64 {
+        let forgets = level == Consistency::None || InjectedBug::ForgetSession.is_active();
+        if forgets { after } else { after.max(self.position()) }
+    }
+
+    /// Waits until a snapshot meets `options` and includes the log index `after`.
+    pub(crate) async fn catch_up(&self, options: &ReadOptions, after: u64) -> Result<()> {
+        self.check_open()?;
+        if self.is_caught_up(options, after) {
+            return Ok(());
+        }
+        let level = self.level(options);
+        let waiting = match self.route() {
+            Route::Local(node) => {
+                let floor = if level == Consistency::Weak {
+                    self.position_upper_bound().max(after)
+                } else {
+                    self.required(level, after)
+                };
+                boxed(node.catch_up(level, options, floor))
+            }
+            Route::Remote(node) => boxed(node.catch_up(level, options, after)),
+        };
+        self.cancel_with(&options.cancel).unless(waiting).await
+    }
+
+    /// As [`Backend::catch_up`], with the handle's timeout, and by default at its level.
+    pub(crate) async fn catch_up_at(&self, consistency: Option<Consistency>) -> Result<()> {
+        self.catch_up(&ReadOptions { consistency, ..ReadOptions::default() }, 0).await
+    }
+
+    /// See [`Node::query_with`](crate::Node::query_with).
+    pub(crate) fn query_with(
+        &self,
+        statement: Statement,
+        options: ReadOptions,
+    ) -> Boxed<'_, Result<Rows>> {
+        boxed(async move {
+            // A task that does nothing but read must let others run.
+            tokio::task::coop::consume_budget().await;
+            if let Some(rows) = self.try_query(&statement, &options, false)? {
+                return Ok(rows);
+            }
+            let cancel = self.cancel_with(&options.cancel);
+            self.counted(
+                cancel.unless(boxed(self.query_slowly(statement, &options, &cancel))).await,
+            )
+        })
+    }
+
+    async fn query_slowly(
+        &self,
+        mut statement: Statement,
+        options: &ReadOptions,
+        cancel: &Cancel,
+    ) -> Result<Rows> {
+        statement.settings = statement.settings.or(self.sql.settings);
+        let (statement, database) = (Arc::new(statement), &self.sql.database);
+        let (level, mut read) = (self.level(options), self.read(options, cancel.clone()));
+        if level == Consistency::Weak && !self.is_caught_up(options, 0) {
+            return match self.route() {
+                Route::Local(node) => {
+                    let (reads, after) = (&node.core()?.reads, self.position_upper_bound());
+                    let (rows, index) =
+                        reads.query_leader(database, &statement, after, &read).await?;
+                    self.advance_to(index);
+                    Ok(rows)
+                }
+                Route::Remote(node) => node.query_leader(database, &statement, options).await,
+            };
+        }
+        self.catch_up(options, 0).await?;
+        // That may have waited beyond the default timeout, for a large commit.
+        if level == Consistency::Acknowledged && options.timeout.is_none() {
+            read.deadline = self.deadline(None);
+        }
+        let answer = env::timeout_at(
+            read.deadline + INTERRUPT_GRACE,
+            self.sql.pool.query(database, statement, read),
+        );
+        answer.await.unwrap_or_else(|_| Err(timed_out()))
+    }
+
+    /// See [`Node::try_query_blocking`](crate::Node::try_query_blocking).
+    pub(crate) fn try_query(
+        &self,
+        statement: &Statement,
+        options: &ReadOptions,
+        may_block: bool,
+    ) -> Result<Option<Rows>> {
+        self.check_open()?;
+        if !self.is_caught_up(options, 0) {
+            // An event loop tries again asynchronously, and an error is counted then.
+            let refusal = match self.route() {
+                Route::Local(node) if may_block => {
+                    node.refusal(self.level(options), options.max_staleness)
+                }
+                _ => None,
+            };
+            return match refusal {
+                Some(error) if InjectedBug::UncountedRefusal.is_active() => Err(error),
+                Some(error) => self.counted(Err(error)),
+                None => Ok(None),
+            };
+        }
+        let cancel = match &options.cancel {
+            Some(_) if may_block => self.cancel_with(&options.cancel),
+            own => own.as_ref().unwrap_or(self.closing()).clone(),
+        };
+        let (sql, read) = (&self.sql, self.read(options, cancel));
+        let settings = statement.settings.or(sql.settings);
+        let answer = sql.pool.try_query(&sql.database, statement, settings, &read, may_block);
+        answer.map(|answer| self.counted(answer)).transpose()
+    }
+
+    /// Runs `work`, which only reads, on the files as they are.
+    pub(crate) async fn inspect<T: Send + 'static>(
+        &self,
+        work: impl Fn(&mut Connection, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let read = self.read(&ReadOptions::default(), self.closing().clone());
+        self.sql.pool.inspect(&self.sql.database, read, work).await
+    }
+
+    fn read(&self, options: &ReadOptions, cancel: Cancel) -> Read {
+        Read {
+            origin: self.sql.origin,
+            deadline: self.deadline(options.timeout),
+            cancel,
+            max_bytes: options.max_bytes,
+        }
+    }
+
+    /// Adds a read to the metrics, which only the owner has.
+    pub(crate) fn counted<T>(&self, answer: Result<T>) -> Result<T> {
+        if let Route::Local(node) = self.route() {
+            node.counters().read(&answer);
+        }
+        answer
+    }
+}

@@ -1,0 +1,177 @@
+//! Writes that the leader runs, and what a transaction's commit needs from the node.
+
+use std::time::Instant;
+
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_cluster::{Caller, RequestId, Write, log_index};
+use quorumlite_sqlite::{Step, first_keyword};
+use quorumlite_system::{Action, CommandResult, Key};
+
+use super::{Backend, Opened, Route};
+use crate::local::WriteOptions;
+use crate::protocol::CheckKey;
+use crate::protocol::subscription_call::Call;
+use crate::write_queue::{GroupSender, PendingAdmission};
+
+impl Backend {
+    /// Applies `statements` atomically and exactly once, even across a takeover.
+    pub(crate) fn write(
+        &self,
+        statements: Vec<Statement>,
+        options: WriteOptions,
+    ) -> Boxed<'_, CommandResult> {
+        boxed(async move {
+            self.check_open()?;
+            let key = options.key.map(|key| Key::of_write(&key, &statements)).transpose()?;
+            if statements.is_empty()
+                || self.is_dial_out() && boxed(self.are_no_ops(&statements)).await
+            {
+                return Ok(vec![
+                    ExecuteResult {
+                        index: self.position(),
+                        ..ExecuteResult::default()
+                    };
+                    statements.len()
+                ]);
+            }
+            self.write_steps(statements, Vec::new(), key, self.deadline(options.timeout)).await
+        })
+    }
+
+    /// Whether `statements` only create objects that exist. Applications run those at every start, and a
+    /// dial-out replica may be offline or lack the right to change the schema.
+    async fn are_no_ops(&self, statements: &[Statement]) -> bool {
+        let creates =
+            |statement: &Statement| first_keyword(&statement.sql).eq_ignore_ascii_case("CREATE");
+        if !statements.iter().all(creates)
+            || self.catch_up_at(Some(Consistency::Session)).await.is_err()
+        {
+            return false;
+        }
+        let all = statements.to_vec();
+        let found = self.inspect(move |connection, limits| {
+            Ok(all.iter().all(|it| connection.is_no_op(it, limits)))
+        });
+        found.await.unwrap_or(false)
+    }
+
+    /// As [`Backend::write`]. An optimistic transaction has a step for each statement.
+    pub(crate) async fn write_steps(
+        &self,
+        statements: Vec<Statement>,
+        steps: Vec<Step>,
+        key: Option<Key>,
+        deadline: Instant,
+    ) -> CommandResult {
+        let write = Write { steps, key, ..self.new_write(statements) };
+        self.send_group(vec![write], deadline).await?.swap_remove(0)
+    }
+
+    /// Applies independent writes that fit in one commit, and returns a result for each.
+    pub(crate) async fn send_group(
+        &self,
+        writes: Vec<Write>,
+        deadline: Instant,
+    ) -> Result<Vec<CommandResult>> {
+        let (_in_flight, database) = (self.writes().token(), &self.sql.database);
+        self.check_open()?;
+        Ok(match &self.opened {
+            Opened::Local(node) => node.core()?.send_group(database, writes, deadline).await,
+            Opened::Remote(node) => node.send_group(database, writes, deadline).await,
+        })
+    }
+
+    /// # Errors
+    /// `Config` (`CONFIG_KEY`) for an invalid idempotency key.
+    pub(crate) fn single_write(&self, statement: Statement, key: Option<&str>) -> Result<Write> {
+        let key =
+            key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
+        Ok(Write { key, ..self.new_write(vec![statement]) })
+    }
+
+    fn new_write(&self, mut statements: Vec<Statement>) -> Write {
+        statements.iter_mut().for_each(|it| it.settings = it.settings.or(self.sql.settings));
+        let (origin, caller) = (self.sql.origin, Caller { id: None, fence: self.sql.fence });
+        Write { statements: statements.into(), steps: Vec::new(), key: None, origin, caller }
+    }
+
+    /// Gives a write its position in the queue.
+    pub(crate) fn enqueue(
+        &self,
+        statement: Statement,
+        key: Option<&str>,
+    ) -> Result<PendingAdmission> {
+        self.check_open()?;
+        let (database, write) = (&self.sql.database, self.single_write(statement, key)?);
+        match &self.opened {
+            Opened::Local(node) => {
+                node.queue().enter(database, write, node.core()?, node.runtime())
+            }
+            Opened::Remote(node) => node.queue().enter(database, write, node, node.runtime()),
+        }
+    }
+
+    /// Changes a feed, or releases an abandoned lock.
+    pub(crate) async fn command(&self, action: Action, deadline: Instant) -> Result<()> {
+        let _in_flight = self.writes().token();
+        self.check_open()?;
+        match self.route() {
+            Route::Local(node) => {
+                node.command(action, Caller { id: None, fence: self.sql.fence }, deadline).await
+            }
+            Route::Remote(node) => node.command(action, deadline).await,
+        }
+        .map(drop)
+    }
+
+    /// The ID for a commit of pages, if this process may outlive the node's.
+    pub(crate) fn begin_request(&self) -> Option<RequestId> {
+        match self.route() {
+            Route::Local(_) => None,
+            Route::Remote(node) => Some(node.begin_request()),
+        }
+    }
+
+    /// The log index of the commit `request`, or `None` if it will never take effect.
+    pub(crate) async fn resolve(
+        &self,
+        request: &RequestId,
+        deadline: Instant,
+    ) -> Result<Option<u64>> {
+        let outcome = match &self.opened {
+            Opened::Local(node) => {
+                node.core()?.writes.resolve(request.to_external(), deadline).await
+            }
+            Opened::Remote(node) => node.resolve(request, deadline).await,
+        };
+        let index = log_index(&outcome);
+        match outcome {
+            Err(error) if error.code() == "NOT_APPLIED" => Ok(None),
+            outcome => outcome.map(|_| Some(index)),
+        }
+    }
+
+    /// Fails if the local replica knows that `key` is used.
+    pub(crate) async fn check_key(&self, key: Key) -> Result<()> {
+        let database = &*self.sql.database;
+        match self.route() {
+            Route::Local(node) => node.check_key(database, key).await,
+            Route::Remote(node) => {
+                let check = CheckKey { database: database.to_owned(), key: key.to_bytes() };
+                node.look_up(Call::CheckKey(check)).await.map(drop)
+            }
+        }
+    }
+
+    /// Adds a commit of pages to the metrics, which only the owner has.
+    pub(crate) fn count_write(&self, began: Instant, result: &Result<u64>) {
+        if let Route::Local(node) = self.route() {
+            node.counters().write_latency.record(env::since(began));
+            node.counters().wrote(result);
+        }
+    }
+}
