@@ -65,6 +65,8 @@ pub(super) fn authorize(
                 decode_writes(body)?;
             let writes = writes.into_iter().map(|write| stamp(device, write, on_client));
             let (writes, run_ms) = (writes.collect::<Result<_>>()?, run_ms.min(MAX_RUN_MS));
+            // Each write from an outbox has its own time to run, for as long as the attempt lasts.
+            let timeout_ms = timeout_ms.min(2 * MAX_RUN_MS);
             Ok(encode(&proto::ExecuteRequest { writes, database, timeout_ms, run_ms }))
         }
         Method::Command => {

@@ -22,8 +22,6 @@ use super::messages::{Identified, MAX_GROUP_BYTES, MAX_GROUP_WRITES};
 const IDLE_TIME: Duration = Duration::from_secs(5);
 /// A write that still runs this long after its deadline is stuck in one of SQLite's instructions.
 const STUCK_TIME: Duration = Duration::from_millis(200);
-/// How long a write from an outbox may run. A timeout rejects it, so its wait in the queue must not count.
-const OUTBOX_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct Queue {
     pub(super) name: String,
@@ -170,10 +168,8 @@ impl Queue {
                 if items.len() == limit || bytes > MAX_GROUP_BYTES && !items.is_empty() {
                     break 'full;
                 }
-                let deadline =
-                    write.receipt.outbox.map_or(job.deadline, |_| env::now() + OUTBOX_TIME);
                 let (writes, verdict) = (job.writes.clone(), job.verdicts.get(&position).cloned());
-                items.push(Item { place: (at, position), writes, deadline, verdict });
+                items.push(Item { place: (at, position), writes, deadline: job.deadline, verdict });
             }
         }
         state.taken = items.last().filter(|_| state.generation == Some(generation))?.place.0 + 1;
@@ -280,7 +276,9 @@ impl Queue {
 impl State {
     /// Returns the jobs that have ended.
     fn settle(&mut self, items: &[Item], ending: Ending) -> Vec<Job> {
-        let (taken, now) = (std::mem::take(&mut self.taken), env::now());
+        // The batch may have ended before some of the jobs that were taken.
+        let (taken, now) = (items.last().map_or(0, |last| last.place.0 + 1), env::now());
+        self.taken = 0;
         let mut jobs = self.jobs.iter_mut().take(taken);
         match ending {
             Ending::Done(results) => {

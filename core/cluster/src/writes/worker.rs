@@ -31,6 +31,9 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(1), Duration::
 /// The stored results of a write may have this many bytes, and those of a transaction or a whole commit
 /// the second number. Larger ones are dropped.
 const MAX_OUTCOME_BYTES: (usize, usize) = (16 << 10, 4 << 20);
+/// How long a write from an outbox may run among others, and alone. Only the second timeout rejects it.
+/// The first is shorter than an attempt, whose job must still be in the queue to run alone.
+const OUTBOX_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
 
 pub(super) struct Worker<'a> {
     replica: &'a Replica,
@@ -79,12 +82,16 @@ impl<'a> Worker<'a> {
             Ok(known) => known,
             Err(error) => return Some(Ending::Fails(error)),
         };
-        let new: Vec<_> = items
+        let mut new: Vec<_> = items
             .iter()
             .zip(&known)
             .filter(|(_, it)| it.is_none())
             .map(|(it, _)| it.clone())
             .collect();
+        let time = if new.len() > 1 { OUTBOX_TIMES.0 } else { OUTBOX_TIMES.1 };
+        for item in new.iter_mut().filter(|item| item.write().receipt.outbox.is_some()) {
+            item.deadline = env::now() + time;
+        }
         let ran = if new.is_empty() { Ok(Vec::new()) } else { self.run_sql(&new)? };
         let committed = ran.map_err(ending_of).and_then(|results| self.commit(&new, results));
         Some(committed.map_or_else(
