@@ -5,7 +5,7 @@
 
 use std::io;
 use std::sync::{Arc, Weak};
-use std::thread;
+use std::{process, thread};
 
 use quorumlite_base::env;
 use quorumlite_pages::proto::request::Call;
@@ -20,6 +20,8 @@ struct LocalLink {
     /// `None` once the node has stopped.
     session: Option<Session>,
     reply: Option<Reply>,
+    /// A forked child must not touch the node, whose threads it lacks and whose shared memory it has.
+    process: u32,
 }
 
 impl Databases {
@@ -29,7 +31,7 @@ impl Databases {
         self.mount.set_local(Box::new(move || {
             running(&databases)?;
             let (databases, session) = (databases.clone(), Some(Session::default()));
-            Ok(Box::new(LocalLink { databases, session, reply: None }))
+            Ok(Box::new(LocalLink { databases, session, reply: None, process: process::id() }))
         }));
     }
 }
@@ -42,6 +44,9 @@ fn running(databases: &Weak<Databases>) -> io::Result<Arc<Databases>> {
 impl Link for LocalLink {
     /// Also waits for the reply.
     fn send(&mut self, request: Request) -> io::Result<()> {
+        if self.process != process::id() {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
         let databases = running(&self.databases)?;
         // The node answers this request before it closes.
         let _token = databases.sessions.0.token();
@@ -82,7 +87,10 @@ impl Link for LocalLink {
 
 impl Drop for LocalLink {
     fn drop(&mut self) {
-        if let (Some(session), Ok(databases)) = (self.session.take(), running(&self.databases)) {
+        let Some(session) = self.session.take() else { return };
+        if self.process != process::id() {
+            std::mem::forget(session);
+        } else if let Ok(databases) = running(&self.databases) {
             databases.end_session(session);
         }
     }
