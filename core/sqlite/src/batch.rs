@@ -12,7 +12,7 @@ use rusqlite::ffi;
 
 use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, Outcome};
-use crate::error::{deferred_violation, locate};
+use crate::error::{deferred_violation, from_code, locate};
 use crate::hooks::timed_out;
 use crate::sql::{Verb, after_blanks, mentions};
 use crate::step::Step;
@@ -37,54 +37,56 @@ impl Connection {
     /// Takes the write lock and runs `requests` in order. `running` gets the position of the current one.
     /// The transaction stays open, and the results, whose index is 0, hold only if it commits.
     ///
+    /// There is at least one result. Requests without one have had no effect, and belong in the next batch.
+    ///
     /// # Errors
     /// `Busy` if the lock is not free by the earliest deadline, or a failure of this node. Nothing has
     /// been done then.
     pub fn run_batch(
         &mut self,
-        requests: &[Request<'_>],
+        mut requests: &[Request<'_>],
         cancel: &Cancel,
         running: &AtomicUsize,
     ) -> Result<Vec<Results>> {
-        // The errors of requests that have rolled the whole transaction back.
-        let mut fatal = vec![None; requests.len()];
+        // The error of the first request, if that has rolled the whole transaction back.
+        let mut first = None;
         let mut uses_savepoints = false;
-        let deadline =
-            requests.iter().map(|request| request.deadline).min().unwrap_or_else(env::now);
+        let deadline = requests.iter().map(|it| it.deadline).min().unwrap_or_else(env::now);
         'again: loop {
             self.run(
                 "BEGIN IMMEDIATE",
                 &Limits { lock_deadline: deadline, cancel: cancel.clone(), ..Limits::none() },
             )?;
-            let mut results = Vec::with_capacity(requests.len());
-            for (position, request) in requests.iter().enumerate() {
-                running.store(position, Ordering::Relaxed);
-                if let Some(error) = fatal[position]
-                    .clone()
-                    .or_else(|| (request.deadline <= env::now()).then(timed_out))
-                {
-                    results.push(Err(error));
+            if !uses_savepoints && deadline <= env::now() {
+                self.roll_back()?;
+                return Err(from_code(ffi::SQLITE_BUSY, "database is locked".into()));
+            }
+            let (mut results, mut bytes) = (Vec::from_iter(first.clone().map(Err)), 0);
+            while let Some(request) =
+                requests.get(results.len()).filter(|_| bytes < MAX_RESULT_BYTES)
+            {
+                running.store(results.len(), Ordering::Relaxed);
+                if request.deadline <= env::now() {
+                    results.push(Err(timed_out()));
                     continue;
                 }
-                // SQLite itself undoes most failures of a single statement, which saves a journal.
+                // Most single statements succeed, and are faster without a savepoint.
                 let is_protected = uses_savepoints
                     || !matches!(request.statements, [only] if Verb::of(&only.sql) == Verb::Change);
-                let changes = self.counters().2;
-                let result =
-                    self.run_request(request, is_protected, cancel).and_then(
-                        |result| match result {
-                            Err(error) if is_local(&error) || cancel.ended() => Err(error),
-                            result => Ok(result),
-                        },
-                    );
+                let result = self.run_request(request, is_protected, cancel, &mut bytes).and_then(
+                    |result| match result {
+                        Err(error) if is_local(&error) || cancel.ended() => Err(error),
+                        result => Ok(result),
+                    },
+                );
                 match result.inspect_err(|_| _ = self.roll_back())? {
-                    Err(error) if !self.in_transaction() => fatal[position] = Some(error),
-                    Err(_)
-                        if !is_protected
-                            && (self.counters().2 != changes || self.violates_deferred()) =>
-                    {
-                        _ = self.roll_back()
+                    Err(error) if !self.in_transaction() && results.is_empty() => {
+                        first = Some(error)
                     }
+                    // Its error may be due to the earlier requests, whose effects are gone.
+                    Err(_) if !self.in_transaction() => requests = &requests[..results.len()],
+                    // SQLite does not undo every failed statement, such as one that violates a STRICT type.
+                    Err(_) if !is_protected => self.roll_back()?,
                     result => {
                         results.push(result);
                         continue;
@@ -97,12 +99,13 @@ impl Connection {
         }
     }
 
-    /// The outer error leaves the transaction in an unknown state.
+    /// Adds the size of the rows to `bytes`. The outer error leaves the transaction in an unknown state.
     fn run_request(
         &mut self,
         request: &Request<'_>,
         is_protected: bool,
         cancel: &Cancel,
+        bytes: &mut usize,
     ) -> Result<Results> {
         let unlimited = Limits::none();
         let mentions = |word| request.statements.iter().any(|it| mentions(&it.sql, word));
@@ -114,9 +117,10 @@ impl Connection {
         if is_protected {
             self.run("SAVEPOINT quorumlite_request", &unlimited)?;
         }
-        let limits =
+        let mut limits =
             Limits { max_bytes: MAX_RESULT_BYTES, ..Limits::new(request.deadline, cancel) };
-        let mut result = self.run_statements(request, limits);
+        let mut result = self.run_statements(request, &mut limits);
+        *bytes += MAX_RESULT_BYTES - limits.max_bytes;
         if result.is_ok() && self.violates_deferred() {
             result = Err(deferred_violation());
         }
@@ -132,14 +136,14 @@ impl Connection {
         Ok(result)
     }
 
-    fn run_statements(&mut self, request: &Request<'_>, mut limits: Limits) -> Results {
+    fn run_statements(&mut self, request: &Request<'_>, limits: &mut Limits) -> Results {
         let Request { statements, steps, origin, .. } = *request;
         self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
         let mut results = Vec::with_capacity(statements.len());
         for (position, statement) in statements.iter().enumerate() {
             self.configure(statement.settings)?;
             let outcome = match steps.get(position) {
-                Some(step) => step.replay(self, position + 1, statement, &limits)?,
+                Some(step) => step.replay(self, position + 1, statement, limits)?,
                 None if statements.len() > 1
                     && after_blanks(&statement.sql).is_empty()
                     && statement.params.is_empty() =>
@@ -147,7 +151,7 @@ impl Connection {
                     Outcome::default()
                 }
                 None => self
-                    .execute(&statement.sql, &statement.params, &limits)
+                    .execute(&statement.sql, &statement.params, limits)
                     .map_err(|error| locate(error, position, statements.len()))?,
             };
             // Short statements never reach the progress handler.

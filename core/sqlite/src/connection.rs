@@ -498,7 +498,9 @@ fn read_rows(
     let (mut values, mut bytes) = (Vec::new(), 0);
     while values.len() < bounds.0 && bytes < bounds.1 {
         let Some(row) = prepared.step(limits.is_lossy)? else {
-            return Ok((prepared.rows(values), bytes, true));
+            let rows = prepared.rows(values);
+            let names = rows.columns().iter().map(String::len).sum::<usize>();
+            return Ok((rows, bytes + names, true));
         };
         bytes +=
             size_of_val(&row) + size_of_val(&row[..]) + row.iter().map(Value::size).sum::<usize>();
