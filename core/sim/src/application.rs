@@ -10,7 +10,7 @@ use crate::identity::{self, name};
 use crate::invariants::{invariants, refused_reads, stays_up};
 use crate::machine::Running;
 use crate::plan::{Fault, MAX_LOG_BYTES};
-use crate::probes::equal_state;
+use crate::probes::{equal_state, live_query};
 use crate::trace::note;
 use crate::workloads::{self, pages};
 use crate::world::world;
@@ -20,9 +20,8 @@ use crate::{kernel, rng};
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The feature versions of the old and the new build. They give commands different times, and
-/// their engines have different IDs.
-const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [8..=8, 8..=9];
+/// The feature versions of the old and the new build.
+const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [1..=1, 1..=2];
 
 pub fn main(machine: usize) {
     identity::enter(machine);
@@ -64,6 +63,8 @@ async fn serve(machine: usize) {
     note!("is open");
     world().machine(machine).has_opened = true;
     running(machine, |running| running.open = Some((Handle::current(), node.clone())));
+    tokio::spawn(equal_state::run(machine, node.clone()));
+    tokio::spawn(live_query::run(machine, node.clone()));
     let clients = tokio::spawn(workloads::run_clients(machine, node.clone()));
     tokio::select! {
         () = watch(machine, &node, &clients) => {}
@@ -77,9 +78,10 @@ async fn serve(machine: usize) {
 }
 
 async fn open(machine: usize) -> quorumlite::Result<Node> {
-    let places = world().plan.has_pages.then(|| pages::prepare(machine)).transpose()?;
-    let node = Node::open(config(machine)).await?;
-    places.map_or(Ok(()), |places| pages::mount(&node, places)).map(|()| node)
+    if world().plan.has_places {
+        pages::prepare(machine)?;
+    }
+    Node::open(config(machine)).await
 }
 
 /// Returns when `node` must be restarted.
@@ -88,7 +90,6 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
     loop {
         let status = node.status().expect("it is open");
         invariants().see_status(&status);
-        equal_state::see_status(&status);
         if !stays_up::is_usable(machine, &status) {
             if status.state == "stopped" {
                 refused_reads::check_stopped(node).await;
@@ -116,20 +117,19 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
 fn config(machine: usize) -> Config {
     let (world, plan) = (world(), &world().plan);
     let address = |machine| world.machine(machine).address.to_string();
-    let build = BUILDS[usize::from(world.machine(machine).has_new_build)].clone();
+    let build =
+        BUILDS[usize::from(plan.is_upgraded && world.machine(machine).has_new_build)].clone();
     let mut config = Config::new(running(machine, |running| running.dir.clone()))
         .node_id(name(machine))
         .insecure(true)
         .socket(false)
+        .pretended_feature_versions(build)
         .max_log_bytes(MAX_LOG_BYTES)
         .check_interval(Duration::from_secs(4));
     if world.is_device(machine) {
         return config.role(Role::Learner).join(rng::order(plan.machines).into_iter().map(address));
     }
     config = config.listen(address(machine));
-    if plan.is_upgraded {
-        config = config.pretended_engine((*build.end()).into()).pretended_feature_versions(build);
-    }
     if plan.has_learner && machine == plan.machines - 1 {
         config = config.role(Role::Learner);
     }

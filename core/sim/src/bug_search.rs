@@ -58,14 +58,12 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         KeepLeadingAfterRestart => {
             can_fail_over && (injects(Fault::PowerCut) || injects(Fault::DiskFailure))
         }
-        FullDiskIsResult | VoidWithoutHold => can_fail_over && injects(Fault::DiskFull),
         NeverResume => injects(Fault::DiskFull),
         ReadIndexWithoutQuorum => can_fail_over && injects(Fault::Isolation),
         ForgetEarlierLeader => can_fail_over && injects(Fault::LaggingLeader),
         ReadLeaseWithoutMargin => can_fail_over && plan.checks_read_leases && plan.drift > 100,
         IgnoreReadLeases
         | RepeatIgnoresReadLeases
-        | CommitIgnoresReadLeases
         | AcknowledgeKeyLocally
         | ReadLeaseWithoutQuorum
         | IgnoreReadLeaseIndex
@@ -73,18 +71,20 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         | ReadLeaseStartsAtGrant
         | ReadLeaseIgnoresSuspension => can_fail_over && plan.checks_read_leases,
         KeepEarlyRead => runs(Workload::Registers) || runs(Workload::Counter),
-        SkipReadSetCheck => runs(Workload::ListAppend),
-        AcknowledgeDirtyRead => runs(Workload::Counter),
+        SkipDigest => runs(Workload::ListAppend),
+        KeepHalfBatch => runs(Workload::Bank),
+        ForgetKeys => runs(Workload::Set),
+        SkipGuardCheck | IgnoreGates => runs(Workload::Locks),
+        AnswerBeforeCommit => can_fail_over && injects(Fault::LateBatch),
+        KeepStuckWrite => plan.checks_write_lock && plan.member_fault.is_none(),
+        ForgetSession | StaleSessionIndex | UncountedRefusal => runs(Workload::Counter),
+        AcknowledgeDirtyRead | SkipReceiptCheck => runs(Workload::Unique),
         StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
-        IgnoreBaseVersion | LeaseNeverExpires => {
-            can_fail_over && plan.checks_write_lock && plan.member_fault.is_none()
-        }
-        CatchUpWithLock => plan.sickness == Some(Sickness::DelayedSnapshot),
-        RetryLockAtOnce => plan.sickness == Some(Sickness::FollowerDisk),
+        LeaseNeverExpires => can_fail_over && plan.checks_write_lock && plan.member_fault.is_none(),
         SlowLeaderKeepsLeading => plan.sickness == Some(Sickness::LeaderDisk),
         SuspendedClientKeepsLock => plan.sickness == Some(Sickness::SuspendedClient),
         NeverPurge | LeakEntries => injects(Fault::Purge),
-        BusyKillsStateMachine => can_fail_over && injects(Fault::Snapshot),
+        TransferIntoLiveFile => can_fail_over && injects(Fault::Snapshot),
         BootstrapWithoutPeers => loses_disk && plan.initial_peers > 1,
         SkipPageChecksum | TruncateDamagedLog | NeverRepair => {
             plan.member_fault == Some(MemberFault::BitFlip)
@@ -93,17 +93,13 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         RejoinedNodeCampaigns => loses_disk && plan.initial_peers == 1,
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
         RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
-        LoseChange | RepeatChange | KeepRolledBackChange => runs(Workload::Feed),
+        LoseChange | SkipAcknowledgementCheck => runs(Workload::Feed),
         ServeUncommitted => can_fail_over && plan.devices > 0,
         ForgetOutboxSequence => plan.devices > 0,
-        SkipBaseCheck | ReuseVersion => {
-            plan.has_pages && can_fail_over && injects(Fault::Isolation)
-        }
-        PurgeUnsyncedPages => {
-            plan.has_pages && plan.machines == 1 && plan.faults.contains(&Fault::Purge)
-        }
+        SkipBaseCheck | ReuseVersion => can_fail_over && injects(Fault::Isolation),
+        PurgeUnsyncedPages => plan.machines == 1 && plan.faults.contains(&Fault::Purge),
         PublishUnverified | AllowPlainWriter | AdoptChangedFile | KeepEarlyLock | LockLate
-        | MoveStaleSnapshot | ReadPendingPages => plan.has_pages && plan.member_fault.is_none(),
+        | MoveStaleSnapshot | ReadPendingPages => plan.has_places && plan.member_fault.is_none(),
         _ => true,
     }
 }

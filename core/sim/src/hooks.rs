@@ -1,11 +1,16 @@
 //! Connects the core's simulation hooks to the network, the trace and the invariants.
 
+use std::ffi::{c_char, c_int};
 use std::io;
 use std::net::SocketAddr;
 use std::thread::sleep;
+use std::time::Duration;
 
-use quorumlite::simulation::{self, Connecting, Listener, Observed, Simulator};
+use quorumlite::simulation::{self, Connecting, Listener, Observed, Simulator, Stage};
 use quorumlite_sim_disk::calls::{BEFORE_SYNC, BEFORE_WRITE};
+use rusqlite::auto_extension::{init_auto_extension, register_auto_extension};
+use rusqlite::functions::FunctionFlags;
+use rusqlite::{Connection, ffi};
 
 use crate::identity::{caller, this_machine};
 use crate::invariants::invariants;
@@ -20,6 +25,31 @@ pub fn install() {
     simulation::install(&Hooks);
     BEFORE_SYNC.get_or_init(|| sync);
     BEFORE_WRITE.get_or_init(|| write);
+    quorumlite_sqlite::initialize().expect("SQLite is unused");
+    // SAFETY: this operation takes a seed and a connection, which may be null. The extension opens no
+    // connection and closes none.
+    unsafe {
+        let (seed, none) =
+            (rng::within(1..=1 << 30) as c_int, std::ptr::null_mut::<ffi::sqlite3>());
+        ffi::sqlite3_test_control(ffi::SQLITE_TESTCTRL_PRNG_SEED, seed, none);
+        register_auto_extension(add_sleep).expect("SQLite takes it");
+    }
+}
+
+/// Gives a connection the function `sleep(ms)`, which returns 1. Computing takes no simulated time.
+unsafe extern "C" fn add_sleep(
+    db: *mut ffi::sqlite3,
+    error: *mut *mut c_char,
+    _: *const ffi::sqlite3_api_routines,
+) -> c_int {
+    let add = |connection: Connection| {
+        connection.create_scalar_function("sleep", 1, FunctionFlags::SQLITE_UTF8, |call| {
+            sleep(Duration::from_millis(call.get::<u32>(0)?.into()));
+            Ok(1)
+        })
+    };
+    // SAFETY: SQLite passes a connection that it is opening.
+    unsafe { init_auto_extension(db, error, add) }
 }
 
 fn write() {
@@ -98,16 +128,15 @@ impl Simulator for Hooks {
         world().notify(machine, &what);
     }
 
-    fn apply(&self) {
-        let takes = world().machine(caller()).next_command_takes.take();
-        if let Some(time) = takes {
-            note!("applies a command that takes {time:.3?}");
-            sleep(time);
+    fn delay(&self, stage: Stage) {
+        let extra = match stage {
+            Stage::Apply => world().machine(caller()).next_apply_takes.take(),
+            Stage::Execute => world().machine(caller()).next_batch_waits.take(),
+            Stage::Publish => None,
+        };
+        if let Some(time) = extra {
+            note!("takes {time:.3?} at {stage:?}");
         }
-        sleep(rng::up_to(world().plan.apply));
-    }
-
-    fn after_commit(&self) {
-        sleep(rng::up_to(world().plan.apply));
+        sleep(extra.unwrap_or_default() + rng::up_to(world().plan.apply));
     }
 }

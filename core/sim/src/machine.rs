@@ -42,7 +42,10 @@ pub struct Machine {
     pub disk_stalls_until: Duration,
     /// Writes and syncs wait until then.
     pub disk_frozen_until: Duration,
-    pub next_command_takes: Option<Duration>,
+    /// How long the next entries take to apply.
+    pub next_apply_takes: Option<Duration>,
+    /// How long the leader's next writes wait after they were looked up.
+    pub next_batch_waits: Option<Duration>,
 }
 
 /// A process on a machine.
@@ -56,6 +59,8 @@ pub struct Running {
     pub status: Option<Status>,
     /// The last reported commit index. A leader repeats it with every message.
     pub committed: Option<u64>,
+    /// The last result of its live query of the counter.
+    pub watched: Option<i64>,
     /// SIGTERM.
     pub terminate: Arc<Notify>,
     /// Its clients have ended.
@@ -73,7 +78,7 @@ impl Machine {
             holds: 0,
             starts: 0,
             has_opened: false,
-            has_new_build: !plan.is_upgraded,
+            has_new_build: !plan.is_upgraded || machine >= plan.machines,
             may_be_removed: false,
             has_replaced_disk: false,
             has_flipped_bits: false,
@@ -81,7 +86,8 @@ impl Machine {
             clock_ahead_ms: 0,
             disk_stalls_until: Duration::ZERO,
             disk_frozen_until: Duration::ZERO,
-            next_command_takes: None,
+            next_apply_takes: None,
+            next_batch_waits: None,
         }
     }
 

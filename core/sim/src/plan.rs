@@ -25,16 +25,13 @@ pub struct Plan {
     pub latency: Duration,
     /// The maximum sync latency of a healthy disk.
     pub sync: Duration,
-    /// The longest that the apply thread takes for a command, and again between SQLite's COMMIT and
-    /// publishing the applied index.
+    /// The longest that a thread takes at each `Stage`.
     pub apply: Duration,
     /// Clients per machine.
     pub clients: usize,
     /// The longest that a client waits between two calls.
     pub think_time: Duration,
     pub workloads: Vec<Workload>,
-    /// Some transactions read for long enough to have these reads left out of their commits.
-    pub has_long_reads: bool,
     pub faults: Vec<Fault>,
     pub member_fault: Option<MemberFault>,
     /// The first fault is that the leader of two removes itself.
@@ -57,8 +54,8 @@ pub struct Plan {
     pub sickness: Option<Sickness>,
     /// After the other faults, [`Fault::ReadLease`] is injected several times.
     pub checks_read_leases: bool,
-    /// Besides the workloads, SQLite connections use two databases that are replicated as pages.
-    pub has_pages: bool,
+    /// Besides the workloads, a driver's connections use two more databases, as under `quorumlite run`.
+    pub has_places: bool,
 }
 
 impl Plan {
@@ -89,8 +86,7 @@ impl Plan {
             apply: Duration::from_millis(pick(random, &[0, 0, 2, 20])),
             clients: pick(random, &[1, 1, 1, 1, 2, 3]),
             think_time: Duration::from_millis(pick(random, &[200, 500, 1000, 1000])),
-            workloads: some_of(random, Workload::ALL, 5),
-            has_long_reads: one_in(random, 12),
+            workloads: some_of(random, Workload::ALL, 7),
             faults: some_of(random, Fault::ALL, 6),
             member_fault: (voters >= 3 && one_in(random, 3))
                 .then(|| pick(random, MemberFault::ALL)),
@@ -104,21 +100,20 @@ impl Plan {
             suspends: one_in(random, 6),
             sickness: one_in(random, 3).then(|| pick(random, Sickness::ALL)),
             checks_read_leases: one_in(random, 4),
-            has_pages: one_in(random, 3),
+            has_places: one_in(random, 4),
         };
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
         let is_steady = voters >= 3 && plan.member_fault.is_none() && plan.latency.as_millis() < 20;
         plan.sickness = plan.sickness.filter(|_| is_steady);
-        // The builds of an upgrade are too old for leases, and the slowest links too slow.
-        plan.checks_read_leases &= !plan.is_upgraded && plan.latency.as_millis() <= 20;
-        plan.has_pages &= !plan.is_upgraded;
+        // The slowest links are too slow for leases.
+        plan.checks_read_leases &= plan.latency.as_millis() <= 20;
+        plan.has_places |= plan.workloads.contains(&Workload::Load);
         if plan.removes_leader {
             // A second member that only joins does not vote.
             plan.initial_peers = 2;
         }
-        // The builds of an upgrade are too old for outboxes.
-        if plan.is_upgraded { Plan { devices: 0, ..plan } } else { plan }
+        plan
     }
 }
 
@@ -150,12 +145,19 @@ pub enum Workload {
     Schema,
     Search,
     Feed,
+    Unique,
+    Locks,
+    Migrations,
+    Load,
 }
 
 impl Workload {
     pub const ALL: &[Workload] = {
         use Workload::*;
-        &[Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search, Feed]
+        &[
+            Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search, Feed, Unique,
+            Locks, Migrations, Load,
+        ]
     };
 }
 
@@ -204,8 +206,12 @@ pub enum Fault {
     LaggingLeader,
     /// The holder of a read lease is slow, cut off or stopped during a write.
     ReadLease,
-    /// A command takes seconds.
-    LongStatement,
+    /// Leadership is transferred between the lookup of a write and its commit.
+    LateBatch,
+    /// An entry takes seconds to apply.
+    SlowApply,
+    /// A write runs beyond its timeout.
+    RunawayWrite,
     /// Heavy writes force log purges.
     Purge,
     /// A machine is offline during a purge and needs a snapshot.
@@ -237,7 +243,9 @@ impl Fault {
             Transfer,
             LaggingLeader,
             ReadLease,
-            LongStatement,
+            LateBatch,
+            SlowApply,
+            RunawayWrite,
             Purge,
             Snapshot,
         ]
@@ -256,7 +264,7 @@ pub enum MemberFault {
     EmptyDisk,
     /// A member restarts with an older copy of its disk.
     OldDisk,
-    /// Bits flip in the database, WAL or log of one member.
+    /// Bits flip in a database, the system database or the log of one member.
     BitFlip,
 }
 
@@ -273,8 +281,8 @@ impl MemberFault {
 /// A fault that leaves a member running, and that must not stop the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sickness {
-    /// A follower needs a snapshot that the leader cannot send yet.
-    DelayedSnapshot,
+    /// A follower and the devices need snapshots while every node has a read transaction open.
+    LongReads,
     /// A follower's disk answers once a second, or hangs.
     FollowerDisk,
     /// The same for the leader.
@@ -288,6 +296,6 @@ pub enum Sickness {
 impl Sickness {
     pub const ALL: &[Sickness] = {
         use Sickness::*;
-        &[DelayedSnapshot, FollowerDisk, LeaderDisk, AllDisks, SuspendedClient]
+        &[LongReads, FollowerDisk, LeaderDisk, AllDisks, SuspendedClient]
     };
 }

@@ -9,7 +9,7 @@ use tracing::Level;
 
 use crate::invariants::bounds;
 use crate::plan::Plan;
-use crate::probes::{equal_state, liveness, pages, write_lock};
+use crate::probes::{equal_state, live_query, liveness, pages, write_lock};
 use crate::trace::{self, note};
 use crate::world::World;
 use crate::{hooks, kernel, nemesis, supervisor, workloads};
@@ -63,6 +63,7 @@ impl Run {
             std::thread::sleep(RECOVERY_TIME);
             liveness::check();
             write_lock::check_commits();
+            write_lock::check_runaway();
             nemesis::interrupt_holder();
         }
         for _ in (0..4).filter(|_| world.plan.checks_read_leases) {
@@ -76,7 +77,8 @@ impl Run {
         }
 
         // Each needs a cluster whose members stay as they are.
-        if world.plan.has_pages && world.plan.member_fault.is_none() && !world.plan.removes_leader {
+        if world.plan.has_places && world.plan.member_fault.is_none() && !world.plan.removes_leader
+        {
             std::thread::sleep(RECOVERY_TIME);
             pages::check_all();
             pages::check_locks();
@@ -86,9 +88,10 @@ impl Run {
         liveness::check_devices();
         note!("CLUSTER IS IDLE");
         liveness::retry_until(world.leader(), Duration::from_secs(60), workloads::verify);
-        if world.plan.has_pages {
+        if world.plan.has_places {
             pages::check_all();
         }
+        live_query::check_all();
         equal_state::check_all();
         bounds::check();
         trace::pass(&format!("{} seconds={}", world.counts(), kernel::now().as_secs()))

@@ -52,11 +52,12 @@ fn supervise(machine: usize) {
     let process = kernel::spawn(rate, this.clock_ahead_ms, move || application::main(machine));
     this.running = Some(Running {
         process,
-        dir: root.join(if world().plan.has_pages { "data/.quorumlite" } else { "data" }),
+        dir: root.join(if world().plan.has_places { "data/.quorumlite" } else { "data" }),
         watch,
         open: None,
         status: None,
         committed: None,
+        watched: None,
         terminate: Arc::default(),
         is_idle: false,
         has_exited: false,
@@ -72,7 +73,7 @@ pub fn stop(machine: usize, loss: Option<Loss>) {
         // A killed process must not run destructors.
         std::mem::forget(running.open);
         this.disk = (running.watch.into_disk(), None);
-        this.next_command_takes = None;
+        (this.next_apply_takes, this.next_batch_waits) = (None, None);
         match loss {
             None => world().network.close_all(running.process),
             Some(_) => world().network.switch_off(machine, running.process),

@@ -90,19 +90,19 @@ bugs! {
     ApplyTwiceAfterRestart,
     /// A failed batch is not rolled back.
     KeepHalfBatch,
-    /// A transaction's speculative results are not validated.
+    /// An optimistic transaction's results are not compared when it runs again.
     SkipDigest,
-    /// A lock holder that wrote nothing commits without waiting for its predecessors.
+    /// An error is reported although it may be due to a pending commit.
     AcknowledgeDirtyRead,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
     /// A leader whose disk hangs keeps leading.
     SlowLeaderKeepsLeading,
-    /// A suspended client keeps the write lock until its idle timeout.
+    /// A suspended client keeps the write lock.
     SuspendedClientKeepsLock,
     /// A feed omits some commits.
     LoseChange,
-    /// The log is purged without making the database durable.
+    /// The log is purged without flushing the system database.
     PurgeWithoutBarrier,
     /// The log is never purged.
     NeverPurge,
@@ -132,13 +132,11 @@ bugs! {
     StaleSessionIndex,
     /// The index of a forwarded read omits a write that was committed during it.
     StaleForwardedIndex,
-    /// A transaction's reads do not raise the session's index.
-    ForgetTransactionReads,
     /// The metrics omit synchronous reads that were refused.
     UncountedRefusal,
     /// A node stays paused after space is freed.
     NeverResume,
-    /// Page checksums are not verified.
+    /// The checksums of the system database are not verified.
     SkipPageChecksum,
     /// A damaged log is treated as a torn one, and the node votes.
     TruncateDamagedLog,

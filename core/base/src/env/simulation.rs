@@ -37,11 +37,19 @@ pub trait Simulator: Sync {
     /// Reports an event on the calling node.
     fn observe(&self, what: Observed);
 
-    /// Called before a command is applied. Blocks to simulate a slow command.
-    fn apply(&self);
+    /// Blocks the calling thread for as long as `stage` is to take.
+    fn delay(&self, stage: Stage);
+}
 
-    /// Called when readers can see a commit whose index is not yet published. Blocks to let them run.
-    fn after_commit(&self);
+/// A point at which a thread may be slow, although it waits for nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// Before committed entries are applied.
+    Apply,
+    /// The files have the entries, and the system database does not.
+    Publish,
+    /// The leader has looked some writes up, and has not run them.
+    Execute,
 }
 
 /// One end of a simulated connection.
@@ -101,7 +109,7 @@ pub enum Observed {
         /// The term of the entry at that index.
         term: u64,
     },
-    /// The node passes an entry to SQLite.
+    /// The node applies an entry.
     Applying(Entry),
     /// The node purges its log.
     Purged {
@@ -136,5 +144,13 @@ pub fn simulator() -> Option<&'static dyn Simulator> {
 pub fn observe(what: impl FnOnce() -> Observed) {
     if let Some(simulator) = simulator() {
         simulator.observe(what());
+    }
+}
+
+/// Lets the simulator delay this thread, if one is installed.
+#[inline(always)]
+pub fn delay(stage: Stage) {
+    if let Some(simulator) = simulator() {
+        simulator.delay(stage);
     }
 }

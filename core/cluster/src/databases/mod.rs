@@ -22,14 +22,14 @@ mod socket;
 mod written;
 
 use self::written::Tracker;
-use crate::consensus::blocking;
+use crate::consensus::{blocking, codec};
 use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
 use bytes::Bytes;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_system::proto::{Receipt, RequestId};
+use quorumlite_system::proto::{Receipt, Receipts, RequestId};
 use quorumlite_system::{Fence, Key};
 use quorumlite_transport::hex;
 use quorumlite_vfs::Mount;
@@ -53,6 +53,7 @@ use tracing::Instrument;
 
 pub(crate) use self::decider::Decider;
 pub(crate) use self::lease_table::LeaseTable;
+pub use self::socket::Channel;
 use self::locks::Locks;
 use crate::config::Config;
 use crate::peers::Peers;
@@ -261,3 +262,9 @@ pub fn transaction_receipt(id: Option<ExternalId>, key: Option<Key>) -> Bytes {
     }
     receipts.into()
 }
+
+/// The receipts for the commit of a load, which undoes the writes that have used idempotency keys.
+pub fn load_receipt() -> Bytes {
+    codec::encode(&Receipts { receipts: Vec::new(), forgets_keys: true })
+}
+

@@ -1,15 +1,14 @@
 //! Accepts the connections of other processes on a socket in the data directory. Only the owner of
 //! that directory can open it.
 
-use quorumlite_base::env::InjectedBug;
-use quorumlite_base::host::is_process_stopped;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::env;
 use quorumlite_base::env::local_socket::{Listener, Stream};
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::host::is_process_stopped;
 use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
 use tokio::io::Interest;
 use tracing::Instrument;
@@ -24,6 +23,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const KEPT_BYTES: usize = 16 << 10;
 /// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The node's end of a connection from another process. The simulation has one without a socket.
+pub trait Channel: Send + 'static {
+    /// Returns `None` once the connection has ended.
+    fn receive(&mut self) -> impl Future<Output = Option<Request>> + Send;
+
+    /// If this fails, so does the next `receive`.
+    fn send(&mut self, reply: Reply) -> impl Future<Output = ()> + Send;
+}
 
 struct Socket {
     stream: Stream,
@@ -43,7 +51,11 @@ impl Databases {
         let accept = async move {
             loop {
                 match listener.accept().await {
-                    Ok(stream) => this.serve(Socket { stream, received: Vec::new() }),
+                    Ok(stream) => {
+                        let process = stream.peer_process();
+                        let stopped = move || process.filter(|it| is_process_stopped(*it));
+                        this.serve(Socket { stream, received: Vec::new() }, stopped);
+                    }
                     Err(_) => env::sleep(RETRY_DELAY).await,
                 }
             }
@@ -51,9 +63,14 @@ impl Databases {
         env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(accept).in_current_span());
     }
 
-    /// Runs a session until its connection ends or the node closes.
-    fn serve(self: &Arc<Self>, mut socket: Socket) {
-        let (this, process) = (self.clone(), socket.stream.peer_process());
+    /// Runs a session until its connection ends or the node closes. `stopped` returns the ID of the
+    /// other process while that is stopped.
+    pub fn serve(
+        self: &Arc<Self>,
+        mut socket: impl Channel,
+        stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
+    ) {
+        let this = self.clone();
         let run = async move {
             let (mut session, mut reply) = (Session::default(), None);
             loop {
@@ -66,7 +83,7 @@ impl Databases {
                 let request = tokio::select! {
                 biased;
                 request = &mut exchange => request,
-                Some(process) = this.find_stopped(process, session.lock.as_ref()) => {
+                Some(process) = this.find_stopped(&stopped, session.lock.as_ref()) => {
                     session.lock = None;
                     this.peers.report_suspended_client(&process);
                     exchange.await
@@ -80,21 +97,28 @@ impl Databases {
         env::spawn_tracked(&self.sessions.0, run.in_current_span());
     }
 
-    /// Returns `process` once it is stopped while it keeps the writers of a cluster from `lock`.
-    async fn find_stopped(&self, process: Option<u32>, lock: Option<&Ticket>) -> Option<Arc<u32>> {
+    /// Returns the process once it is `stopped` while it keeps the writers of a cluster from `lock`.
+    async fn find_stopped(
+        &self,
+        stopped: impl Fn() -> Option<u32>,
+        lock: Option<&Ticket>,
+    ) -> Option<Arc<u32>> {
         let is_revocable =
             self.locks.needs_lease && !InjectedBug::SuspendedClientKeepsLock.is_active();
-        let ((process, lock), mut checks) = (process.zip(lock).filter(|_| is_revocable)?, 0);
-        while checks < 2 {
+        let (lock, mut before) = (lock.filter(|_| is_revocable)?, None);
+        let process = loop {
             env::sleep(STOP_CHECK_INTERVAL).await;
-            checks = if lock.is_wanted() && is_process_stopped(process) { checks + 1 } else { 0 };
-        }
+            let now = lock.is_wanted().then(&stopped).flatten();
+            if let Some(process) = std::mem::replace(&mut before, now).and(now) {
+                break process;
+            }
+        };
         tracing::warn!(process, database = lock.name, "a stopped process has lost the write lock");
         Some(Arc::new(process))
     }
 }
 
-impl Socket {
+impl Channel for Socket {
     async fn receive(&mut self) -> Option<Request> {
         loop {
             if let Some(request) = take_frame(&mut self.received).ok()? {
@@ -109,7 +133,6 @@ impl Socket {
         }
     }
 
-    /// If this fails, so does the next `receive`.
     async fn send(&mut self, reply: Reply) {
         let frame = frame(&reply);
         let mut rest = &frame[..];

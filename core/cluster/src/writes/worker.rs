@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::simulation::{self, Stage};
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
@@ -92,6 +93,7 @@ impl<'a> Worker<'a> {
         for item in new.iter_mut().filter(|item| item.write().receipt.outbox.is_some()) {
             item.deadline = env::now() + time;
         }
+        simulation::delay(Stage::Execute);
         let ran = if new.is_empty() { Ok(Vec::new()) } else { self.run_sql(&new)? };
         let committed = ran.map_err(ending_of).and_then(|results| self.commit(&new, results));
         Some(committed.map_or_else(

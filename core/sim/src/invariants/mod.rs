@@ -10,6 +10,7 @@ mod committed;
 pub mod exactly_once;
 pub mod feed_replay;
 pub mod fresh_reads;
+pub mod guards;
 pub mod linearizable;
 mod log_matching;
 mod one_cluster;

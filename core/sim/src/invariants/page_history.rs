@@ -1,4 +1,4 @@
-//! The transactions on a database that is replicated as pages form one chain (`docs/pages.md`).
+//! The transactions of a driver's connections form one chain (`docs/existing-applications.md`).
 //!
 //! Each appends its own ID at the position after the last that it has read. So the chain must have
 //! every acknowledged ID where its writer put it, no ID of a failed commit, and all that readers saw.
@@ -15,8 +15,6 @@ pub struct Chain {
     /// The highest acknowledged position.
     pub acknowledged: i64,
     failed: BTreeSet<i64>,
-    /// A hash of all pages, by the last position in them.
-    hashes: BTreeMap<i64, u64>,
     last_id: i64,
 }
 
@@ -40,12 +38,6 @@ impl Chain {
     pub fn see_read(&mut self, floor: i64, position: i64, id: i64) {
         require!(position >= floor, "{} reads position {position} after {floor}", current_node());
         self.see(position, id);
-    }
-
-    /// Plain SQLite has read a replica's live file.
-    pub fn see_pages(&mut self, position: i64, hash: u64) {
-        let first = *self.hashes.entry(position).or_insert(hash);
-        require!(first == hash, "{} has other pages at position {position}", current_node());
     }
 
     /// Checks the whole `chain`, from position 0 on.

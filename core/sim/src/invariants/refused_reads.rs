@@ -16,18 +16,19 @@ pub async fn check_stopped(node: &Node) {
             timeout: Some(Duration::from_millis(100)),
             ..Default::default()
         };
-        let is_refused = node.try_query_blocking(&"SELECT 1".into(), &options).is_err()
-            && node.query_with("SELECT 1".into(), options).await.is_err();
+        let is_refused =
+            !matches!(node.try_query_blocking(&"SELECT 1".into(), &options), Ok(Some(_)))
+                && node.query_with("SELECT 1".into(), options).await.is_err();
         require!(is_refused, "{} has stopped, but reads at {}", current_node(), level.as_str());
     }
 }
 
-/// Makes a synchronous read with a staleness limit that no follower meets, and checks that a
-/// refusal is counted. `None` if the node is closed.
+/// Makes a synchronous read that fails, and checks that this is counted. `None` if the node is closed.
 pub fn check_counted(node: &Node) -> Option<()> {
-    let options = ReadOptions { max_staleness: Some(Duration::ZERO), ..Default::default() };
     let before = read_errors(node)?;
-    if let Err(error) = node.try_query_blocking(&"SELECT 1".into(), &options) {
+    if let Err(error) =
+        node.try_query_blocking(&"SELECT * FROM missing".into(), &ReadOptions::default())
+    {
         let after = read_errors(node)?;
         require!(after > before, "{} does not count {}", current_node(), error.code());
     }

@@ -14,9 +14,10 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     let has_disk_failed = world().machine(machine).has_disk_failed();
     let is_allowed = match (error.kind(), error.code()) {
         // The read may have been forwarded to the damaged node.
-        (Corruption, "SQLITE_IOERR_DATA" | "CORRUPTION_DATABASE" | "CORRUPTION_LOG") => {
-            world().all().any(|machine| world().machine(machine).has_flipped_bits)
-        }
+        (
+            Corruption,
+            "SQLITE_IOERR_DATA" | "CORRUPTION_PAGES" | "CORRUPTION_DATABASE" | "CORRUPTION_LOG",
+        ) => world().all().any(|machine| world().machine(machine).has_flipped_bits),
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
         // While it was removed, the others could raise their feature version. Upgrade it, as the error advises.
@@ -25,12 +26,8 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
             machine.has_new_build |= machine.may_be_removed;
             machine.may_be_removed
         }
-        // A new cluster raises its feature version only once the leader has reached every member.
-        (_, "CONFIG_FEATURE") if world().plan.faults_during_bootstrap => true,
         (_, "CONFIG_NODE_ID") => world().machine(machine).has_replaced_disk,
-        (_, "SQLITE_FULL" | "COMMAND_VOIDED") if world().plan.faults.contains(&Fault::DiskFull) => {
-            true
-        }
+        (_, "SQLITE_FULL") if world().plan.faults.contains(&Fault::DiskFull) => true,
         (_, "START_FAILED") => has_disk_failed,
         (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,
         (kind, _) => expected.contains(&kind) || has_disk_failed,
@@ -48,7 +45,6 @@ pub fn is_usable(machine: usize, status: &Status) -> bool {
         let machine = world().machine(machine);
         machine.may_be_removed || machine.has_replaced_disk
     } else {
-        require!(status.halted.is_none(), "{} has halted: {reason}", status.node_id);
         return true;
     };
     require!(is_allowed, "{} has stopped: {reason}", status.node_id);

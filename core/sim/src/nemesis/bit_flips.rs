@@ -1,6 +1,6 @@
 //! Flips bits in the files of one member, which must give no wrong answer and recover by itself.
 
-use quorumlite::{Consistency, Node, params};
+use quorumlite::{Consistency, Node, SessionOptions, Statement, WriteOptions, params};
 
 use super::admin::{TIMEOUT, admin_call, is_healthy};
 use super::processes::keep_down;
@@ -23,15 +23,21 @@ pub fn flip() {
     }
     let earlier = world().all().find(|machine| world().machine(*machine).has_flipped_bits);
     let machine = earlier.unwrap_or_else(victim);
-    let file = match world().plan.has_pages {
-        true => rng::pick(&[".replica", ".log", "0.db", "0.db", "0.db-wal", ".checksums"]),
-        false => rng::pick(&[".replica", ".replica", "-wal", ".log"]),
+    let file = match world().plan.has_places && rng::one_in(2) {
+        true => rng::pick(&["0.db", "0.db", "0.db-wal", ".checksums"]),
+        false => {
+            rng::pick(&[".system", ".system", "main.db", "main.db", "main.db-wal", ".log", ".log"])
+        }
     };
-    if file == ".replica" {
-        // A small database is otherwise entirely in its WAL.
+    if [".system", "main.db"].contains(&file) {
+        // The system database keeps the result under its key. Both are otherwise in no file yet.
         admin_call(machine, "store a known value", |node| async move {
-            node.execute("REPLACE INTO ballast VALUES (9, ?)", params!["~".repeat(12_000)]).await?;
-            node.execute("VACUUM", ()).await.map(drop)
+            let sql = "REPLACE INTO ballast VALUES (9, ?) RETURNING bytes";
+            let options = WriteOptions { key: Some("known".to_owned()), timeout: None };
+            node.execute_with(Statement::new(sql, params!["~".repeat(12_000)]), options).await?;
+            let session = node.session(SessionOptions::default())?;
+            session.execute("PRAGMA wal_checkpoint(TRUNCATE)", ()).await?;
+            node.sync_database().await
         });
         liveness::check();
     }

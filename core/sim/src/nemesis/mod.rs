@@ -12,6 +12,7 @@ mod sickness;
 mod snapshots;
 
 use std::sync::RwLock;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
@@ -54,7 +55,9 @@ impl Fault {
             Fault::Transfer => members::transfer_to(members::any_machine()),
             Fault::LaggingLeader => scenarios::elect_lagging_node(),
             Fault::ReadLease => disturb_holder(),
-            Fault::LongStatement => snapshots::long_statement(),
+            Fault::LateBatch => scenarios::delay_batch(),
+            Fault::SlowApply => snapshots::slow_apply(),
+            Fault::RunawayWrite => scenarios::run_away(),
             Fault::Purge => snapshots::purge(),
             Fault::Snapshot => snapshots::snapshot(),
         }
@@ -81,9 +84,7 @@ pub fn run() {
     };
     let any_fault = || {
         let fault = rng::pick(&plan.faults);
-        // A member that misses a void may apply the entry and need a repair.
-        let _exclusive = (fault == Fault::DiskFull).then(|| FAULTS.write());
-        let _shared = (fault != Fault::DiskFull).then(|| FAULTS.read());
+        let _shared = FAULTS.read();
         if plan.suspends && rng::one_in(2) { processes::suspend(victim()) } else { fault.inject() }
     };
     scope(|threads| {
@@ -102,8 +103,7 @@ pub fn run() {
 /// Often the leader or the holder of the write lock, otherwise a random machine.
 fn victim() -> usize {
     let leader = world().leader();
-    let holder = world().status(leader).and_then(|status| status.write_lock_holder);
-    match world().all().find(|machine| Some(name(*machine)) == holder) {
+    match world().all().find(|machine| *machine == world().last_writer.load(Relaxed)) {
         Some(holder) if rng::one_in(3) => holder,
         _ if rng::one_in(2) => leader,
         _ => members::any_machine(),

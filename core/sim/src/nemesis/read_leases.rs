@@ -72,7 +72,7 @@ pub fn disturb_holder() {
             read_repeatedly(holder);
         }
     }
-    world().machine(holder).next_command_takes = None;
+    world().machine(holder).next_apply_takes = None;
 }
 
 /// Reads on `machine` until it has a lease. Returns false if it gets none.
@@ -86,8 +86,8 @@ fn acquire(machine: usize) -> bool {
 
 fn slow_down(machine: usize) {
     let time = rng::millis(700..=2000);
-    note!("FAULT the next command takes {time:.3?} on {}", name(machine));
-    world().machine(machine).next_command_takes = Some(time);
+    note!("FAULT the next entry takes {time:.3?} on {}", name(machine));
+    world().machine(machine).next_apply_takes = Some(time);
 }
 
 /// Checks and returns the counter, if `machine` answers without the network.

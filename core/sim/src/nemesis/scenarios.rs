@@ -8,7 +8,7 @@ use quorumlite::Consistency;
 use quorumlite::simulation::Observed;
 
 use super::admin::{TIMEOUT, admin_call, is_healthy};
-use super::members::transfer_to;
+use super::members::{any_machine, transfer_to};
 use super::{links, processes};
 use crate::identity::name;
 use crate::invariants::fresh_reads;
@@ -16,7 +16,7 @@ use crate::probes::liveness::BOUND;
 use crate::probes::{liveness, write_lock};
 use crate::rng;
 use crate::trace::note;
-use crate::workloads::{self, Client, counter};
+use crate::workloads::{self, Client, counter, tally};
 use crate::world::{EventFilter, world};
 
 /// A leader does not transfer leadership to a voter whose responses take over 500 ms. It still
@@ -64,12 +64,37 @@ pub fn elect_lagging_node() {
     let leader = world().leader();
     let Some(next) = other_than(leader) else { return };
     let time = rng::millis(500..=3000);
-    note!("FAULT the next command takes {time:.3?} on {}", name(next));
-    world().machine(next).next_command_takes = Some(time);
+    note!("FAULT the next entry takes {time:.3?} on {}", name(next));
+    world().machine(next).next_apply_takes = Some(time);
     increment(leader);
     transfer_to(next);
     read(next, Consistency::Acknowledged);
-    world().machine(next).next_command_takes = None;
+    world().machine(next).next_apply_takes = None;
+}
+
+/// Lets the leader look a write up, and run it only after its successor has been sent the same write.
+pub fn delay_batch() {
+    let (leader, writer) = (world().leader(), any_machine());
+    let Some(next) = other_than(leader) else { return };
+    let time = rng::millis(rng::pick(&[0..=50, 200..=1500])) + world().plan.latency * 10;
+    note!("FAULT the next writes wait {time:.3?} on {}", name(leader));
+    world().machine(leader).next_batch_waits = Some(time);
+    scope(|threads| {
+        threads.spawn(|| {
+            world().call(writer, TIMEOUT * 2, move |node| tally::add(writer, node, TIMEOUT))
+        });
+        if world().wait_until(TIMEOUT, || world().machine(leader).next_batch_waits.is_none()) {
+            world().count("late-batches");
+            transfer_to(next);
+        }
+    });
+    world().machine(leader).next_batch_waits = None;
+}
+
+pub fn run_away() {
+    let (writer, timeout) = (any_machine(), rng::millis(100..=2000));
+    note!("FAULT {} sends a write that runs away", name(writer));
+    world().call(writer, TIMEOUT * 2, move |node| tally::run_away(writer, node, timeout));
 }
 
 /// Makes the leader of two commit its own removal, usually isolates it just before or after it

@@ -1,14 +1,21 @@
 //! One slow or hanging member on an otherwise healthy and idle cluster. The sound majority must
 //! keep committing, and must name that member.
 
-use std::sync::mpsc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, mpsc};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use quorumlite::SessionOptions;
-use quorumlite::simulation::{ClientProbe, client_handle};
+use quorumlite::{Node, Session, SessionOptions, simulation};
+use quorumlite_cluster::Channel;
+use quorumlite_pages::MAIN;
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Change, Commit, Lock, Open, Reply, Request};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::admin::is_healthy;
+use super::links::isolate_during;
 use super::processes::{freeze_disks, keep_down};
 use super::snapshots::overflow;
 use crate::identity::name;
@@ -16,10 +23,9 @@ use crate::plan::Sickness;
 use crate::probes::liveness::{self, BOUND};
 use crate::probes::sound_majority::{self, FAULT_TIME, Rate};
 use crate::probes::write_lock;
-use crate::trace::{note, require};
-use crate::workloads::{Client, counter};
+use crate::rng;
+use crate::trace::{broken, note, require};
 use crate::world::world;
-use crate::{kernel, rng};
 
 /// How often a slow disk answers.
 const SLOW_DISK_PERIOD: Duration = Duration::from_secs(1);
@@ -39,7 +45,7 @@ impl Sickness {
             (leader + rng::within(1..=world().plan.machines - 1)) % world().plan.machines;
         let period = rng::pick(&[SLOW_DISK_PERIOD, FAULT_TIME + HANDOVER_TIME]);
         match self {
-            Sickness::DelayedSnapshot => delay_snapshot(leader, follower),
+            Sickness::LongReads => read_beside_snapshots(follower),
             Sickness::FollowerDisk => slow_disk(follower, period, Duration::ZERO),
             Sickness::LeaderDisk => slow_disk(leader, period, HANDOVER_TIME),
             Sickness::AllDisks => slow_all_disks(leader),
@@ -60,30 +66,39 @@ fn slow_disk(sick: usize, period: Duration, grace: Duration) {
     });
 }
 
-/// A follower returns after a purge, while a read transaction keeps the leader from sending it a
-/// snapshot.
-fn delay_snapshot(leader: usize, sick: usize) {
-    let before = Rate::measure(sick);
-    let reader = world().call(leader, BOUND, |node| async move {
-        let reader = node.session(SessionOptions::default()).ok()?;
-        reader.execute("BEGIN", ()).await.ok()?;
-        reader.execute("SELECT n FROM counter", ()).await.ok().map(|_| reader)
-    });
-    keep_down(&[sick], false, || (0..2).for_each(|_| overflow()));
-    world().wait_until(BOUND, || world().status(sick).is_some());
-    before.check_kept(Duration::ZERO, || {
-        let applied = |machine| world().status(machine).map(|status| status.applied_index);
-        if applied(sick) < world().status(leader).map(|status| status.purged_index) {
-            sound_majority::check_named(sick);
-        }
-    });
-    world().call(leader, BOUND, |_| async move { drop(reader) });
+/// `away` and the devices return after a purge, while every member has a read transaction open. They must
+/// catch up, and every transaction must keep its snapshot.
+fn read_beside_snapshots(away: usize) {
+    let read = |session: Session| async move {
+        let sql = "SELECT n, (SELECT sum(length(bytes)) FROM ballast) FROM counter";
+        session.execute(sql, ()).await.ok().map(|result| (result.rows().clone(), session))
+    };
+    let begin = move |node: Node| async move {
+        let options = SessionOptions { idle_timeout: Duration::MAX, ..Default::default() };
+        let session = node.session(options).ok()?;
+        session.execute("BEGIN", ()).await.ok()?;
+        read(session).await
+    };
+    let readers: Vec<_> = (world().all())
+        .filter_map(|machine| Some((machine, world().call(machine, BOUND, begin)??)))
+        .collect();
+    let devices: Vec<_> = world().devices().collect();
+    keep_down(&devices, false, || isolate_during(away, || (0..2).for_each(|_| overflow())));
+    liveness::check_on(&[&[away], &devices[..]].concat());
+    for (machine, (before, session)) in readers {
+        let now =
+            world().call(machine, BOUND, move |_| async move { Some(read(session).await?.0) });
+        require!(
+            now == Some(Some(before)),
+            "a transaction on {} has lost its snapshot",
+            name(machine)
+        );
+    }
 }
 
 fn slow_all_disks(leader: usize) {
     let term = || world().status(leader).map(|status| status.term);
     let (all, before) = (world().all().collect::<Vec<_>>(), term());
-    // A transaction with three chunks is four entries, and each takes over two periods to commit.
     let time = FAULT_TIME * 2;
     let commits = scope(|threads| {
         threads.spawn(|| freeze_disks(&all, SLOW_DISK_PERIOD, time));
@@ -93,42 +108,55 @@ fn slow_all_disks(leader: usize) {
     require!(commits > 0, "nothing was committed while all disks were slow");
 }
 
-/// A client process of the node on `holder` keeps the lock while it is idle, and loses it when it
-/// is suspended. Its calls are made in the owner; only its answers to pings come from its process.
+/// The node's end of the connection of a client process.
+struct Pipe(UnboundedReceiver<Request>, mpsc::Sender<Reply>);
+
+impl Channel for Pipe {
+    async fn receive(&mut self) -> Option<Request> {
+        self.0.recv().await
+    }
+
+    async fn send(&mut self, reply: Reply) {
+        _ = self.1.send(reply);
+    }
+}
+
+/// A client process of the node on `holder` keeps the write lock while it is idle, and loses it when it
+/// is suspended.
 fn suspend_client((holder, writer): (usize, usize)) {
-    let (ping, pings) = mpsc::channel();
-    let probe = ClientProbe::new(1, move || _ = ping.send(()));
-    let answers = std::sync::Arc::downgrade(&probe);
-    let client = kernel::spawn(1_000_000, 0, move || {
-        pings.iter().filter_map(|()| answers.upgrade()).for_each(|probe| probe.answered());
+    let ((requests, received), (replies, answers)) = (unbounded_channel(), mpsc::channel());
+    let is_stopped = Arc::new(AtomicBool::new(false));
+    let flag = is_stopped.clone();
+    world().call(holder, BOUND, |node| async move {
+        let stopped = move || flag.load(Relaxed).then_some(1);
+        simulation::core(&node).map(|core| core.databases.serve(Pipe(received, replies), stopped))
     });
+    let call = |call| {
+        _ = requests.send(Request { timeout_ms: BOUND.as_millis() as u64, call: Some(call) });
+        answers.recv_timeout(BOUND).unwrap_or_else(|_| broken!("a client gets no answer"))
+    };
+    call(Call::Open(Open { database: MAIN.to_owned(), ..Open::default() }));
     for is_suspended in [false, true] {
-        let ((ready, is_ready), probe) = (mpsc::channel(), probe.clone());
-        let before_commit = async move {
-            _ = ready.send(());
-            tokio::time::sleep(IDLE_TIME).await;
-        };
-        let transaction = move |node| async move {
-            let client = Client::new(holder, client_handle(&node, probe)?);
-            counter::increment_with_lock(&client, BOUND / 3, before_commit).await.ok()
-        };
+        let lock = Lock { is_early: false, wait_us: BOUND.as_micros() as u64 };
+        let head = call(Call::Lock(lock)).grant.and_then(|grant| grant.head);
+        let head = head.unwrap_or_else(|| broken!("the client did not get the lock"));
+        if is_suspended {
+            note!("FAULT a client of {} is suspended", name(holder));
+            is_stopped.store(true, Relaxed);
+        }
         let has_committed = scope(|threads| {
-            let transaction = threads.spawn(|| world().call(holder, BOUND, transaction).flatten());
-            require!(is_ready.recv_timeout(BOUND).is_ok(), "the client did not get the lock");
+            threads.spawn(|| write_lock::check_released(writer, !is_suspended));
+            sleep(if is_suspended { FAULT_TIME } else { IDLE_TIME });
             if is_suspended {
-                kernel::settle();
-                kernel::pause(client);
-                note!("FAULT a client of {} is suspended", name(holder));
+                sound_majority::check_named(holder);
             }
-            write_lock::check_released(writer, !is_suspended);
-            transaction.join().expect("no panic").is_some()
+            let (database, base_version) = (MAIN.to_owned(), head.version);
+            let change = Some(Change { database, base_version, ..Change::default() });
+            call(Call::Commit(Commit { change, ..Commit::default() })).failure.is_none()
         });
         require!(
             has_committed != is_suspended,
             "committed: {has_committed}; suspended: {is_suspended}"
         );
     }
-    sleep(FAULT_TIME);
-    sound_majority::check_named(holder);
-    kernel::resume(client);
 }

@@ -16,12 +16,12 @@ use crate::{kernel, rng};
 /// How long a purge, or a snapshot, is waited for.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-pub fn long_statement() {
+pub fn slow_apply() {
     let time = rng::millis(500..=6000);
-    note!("FAULT the next command takes {time:.3?}");
-    world().all().for_each(|machine| world().machine(machine).next_command_takes = Some(time));
+    note!("FAULT the next entry takes {time:.3?}");
+    world().all().for_each(|machine| world().machine(machine).next_apply_takes = Some(time));
     sleep(time);
-    world().all().for_each(|machine| world().machine(machine).next_command_takes = None);
+    world().all().for_each(|machine| world().machine(machine).next_apply_takes = None);
 }
 
 /// Writes more than a log keeps, and waits until the leader has purged some.
@@ -70,7 +70,7 @@ pub fn snapshot() {
     let began = kernel::now();
     match rng::below(3) {
         0 => crash_after(installs, 10),
-        1 => long_statement(),
+        1 => slow_apply(),
         _ => _ = world().wait_for_event(installs, TIMEOUT),
     }
     note!("REPAIRED snapshot fault after {:.3?}", kernel::now() - began);

@@ -1,5 +1,5 @@
-//! On a healthy cluster every IMMEDIATE transaction gets the write lock and commits, and a holder
-//! that is unreachable loses the lock within 3 s (`docs/transactions.md`).
+//! On a healthy cluster every IMMEDIATE transaction gets the write lock and commits. A holder that
+//! is unreachable loses the lock within 3 s, and a write that runs away loses it at its timeout (`docs/transactions.md`).
 
 use std::thread::scope;
 use std::time::Duration;
@@ -9,12 +9,42 @@ use tokio::time::sleep;
 use super::liveness::{self, BOUND};
 use crate::identity::name;
 use crate::trace::{broken, note, require};
-use crate::workloads::{Client, counter};
+use crate::workloads::{Client, counter, tally};
 use crate::world::world;
 use crate::{kernel, rng};
 
 /// The 3 s, measured by the slowest clock.
 const RELEASE_TIME: Duration = Duration::from_millis(3160);
+
+/// How long the leader takes to give up a write that is stuck.
+const STUCK_TIME: Duration = Duration::from_millis(300);
+
+/// The time for a write, and for a retry after its timeout.
+fn allowance() -> Duration {
+    let plan = &world().plan;
+    (plan.latency + plan.sync + plan.apply) * 12 + Duration::from_millis(100)
+}
+
+/// Checks that a write that runs away delays the next one until its own timeout, and no longer. The
+/// cluster must be idle.
+pub fn check_runaway() {
+    let [first, second] = [(); 2].map(|()| rng::below(world().plan.machines));
+    let (began, timeout) = (kernel::now(), Duration::from_secs(1) + allowance());
+    scope(|threads| {
+        threads.spawn(|| {
+            world().call(first, BOUND, move |node| tally::run_away(first, node, timeout))
+        });
+        std::thread::sleep(rng::up_to(timeout / 2));
+        let has_written = world().call(second, BOUND, move |node| tally::add(second, node, BOUND));
+        let waited = kernel::now() - began;
+        require!(
+            has_written == Some(true) && waited <= timeout * 11 / 10 + STUCK_TIME + allowance(),
+            "{} waited {waited:.3?} for a write with a timeout of {timeout:.3?}",
+            name(second)
+        );
+    });
+    world().count("runaway-writes");
+}
 
 /// Runs two IMMEDIATE transactions and a single write on every node, all at once. No fault may be
 /// active or recent.
@@ -52,15 +82,13 @@ fn check_commits_on(machine: usize) {
 /// the cluster is otherwise idle. If that `needs_election`, only the liveness bound applies,
 /// because votes can split any number of times.
 pub fn check_released(writer: usize, needs_election: bool) {
-    let (began, plan) = (kernel::now(), &world().plan);
+    let began = kernel::now();
     liveness::retry_until(writer, BOUND, |machine, node| async move {
         counter::increment(&Client::new(machine, node)).await
     });
     let waited = kernel::now() - began;
-    // Allow for the write itself, and for a retry after its timeout.
-    let allowance = (plan.latency + plan.sync + plan.apply) * 12 + Duration::from_millis(100);
     require!(
-        needs_election || waited <= RELEASE_TIME + allowance,
+        needs_election || waited <= RELEASE_TIME + allowance(),
         "{} waited {waited:.3?} for an unreachable holder",
         name(writer)
     );

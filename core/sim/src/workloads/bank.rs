@@ -12,7 +12,7 @@ pub const SCHEMA: &[&str] = &[
     "INSERT OR IGNORE INTO accounts VALUES (0, 100), (1, 100), (2, 100), (3, 100)",
 ];
 
-const ALL: &str = "SELECT balance FROM accounts";
+pub const ALL: &str = "SELECT balance FROM accounts";
 
 fn balance_of(account: usize) -> String {
     format!("{ALL} WHERE id = {account}")

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorumlite::{
     Consistency, ErrorKind, ExecuteResult, Node, ReadOptions, Result, Rows, Statement,
-    TransactionMode, TransactionOptions, Value, WriteOptions,
+    TransactionMode, TransactionOptions, WriteOptions,
 };
 
 use crate::invariants::session::Seen;
@@ -20,7 +20,7 @@ use crate::world::world;
 pub struct Client {
     pub node: Node,
     pub seen: Arc<Seen>,
-    machine: usize,
+    pub machine: usize,
     expected: &'static [ErrorKind],
 }
 
@@ -38,11 +38,6 @@ pub fn consistency() -> Consistency {
 /// A random transaction mode.
 pub fn mode() -> TransactionMode {
     rng::pick(&[TransactionMode::Optimistic, TransactionMode::Deferred, TransactionMode::Immediate])
-}
-
-/// A large parameter. Two of them exceed a transaction chunk, which is 2 KiB in the simulation.
-pub fn padding() -> Value {
-    rng::bytes(rng::within(1500..=5000)).into()
 }
 
 /// Random options for a read-write transaction.

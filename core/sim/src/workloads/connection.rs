@@ -1,18 +1,20 @@
 //! [`Connection`]: an open transaction, begun through the native API or with SQL in a session.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use quorumlite::{
-    Callbacks, Consistency, Params, Result, Rows, Session, SessionOptions, Transaction,
-    TransactionMode, TransactionOptions,
+    Consistency, Params, Result, Rows, Session, SessionOptions, Transaction, TransactionMode,
+    TransactionOptions,
 };
 
 use super::client::{self, Client};
+use crate::identity::caller;
 use crate::rng;
 use crate::world::world;
 
 pub enum Connection {
     Native(Transaction),
-    /// The session defines the SQL function `identity(x)`. It may have an empty temporary table
-    /// named `scratch`.
+    /// The session may have both an empty temporary table `scratch` and the function `identity(x)`.
     Sql(Session),
 }
 
@@ -45,18 +47,11 @@ impl Connection {
             idle_timeout: rng::millis(rng::pick(&[200..=500, 5000..=60_000])),
             ..Default::default()
         })?;
-        session.set_callbacks(
-            Callbacks::default().function(
-                "identity",
-                Some(1),
-                true,
-                |values| Ok(values[0].clone()),
-            ),
-        );
         let busy_timeout = rng::pick(&[0, 50, 5000, 5000, 5000]);
         session.execute(format!("PRAGMA busy_timeout = {busy_timeout}"), ()).await?;
         if rng::one_in(8) {
             session.execute("CREATE TEMP TABLE scratch(a)", ()).await?;
+            session.create_function("identity", Some(1), true, |it| Ok(it[0].clone())).await?;
         }
         session.execute(begin, ()).await?;
         Ok(Connection::Sql(session))
@@ -88,7 +83,7 @@ impl Connection {
             (Connection::Sql(session), 1) => session.execute(sql, rows.remove(0)).await,
             (Connection::Sql(session), _) => session.execute_many(sql, rows).await,
         };
-        result.map(drop)
+        result.map(|_| world().last_writer.store(caller(), Relaxed))
     }
 
     pub async fn savepoint(&self) -> Result<()> {

@@ -1,9 +1,10 @@
 //! A monotonic counter, which shows how recent each read is. Every run has its table, because
 //! faults and invariants use it too.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorumlite::{Consistency, Node, Params, ReadOptions, Result, SessionOptions};
+use quorumlite::{Consistency, Node, ReadOptions, Result, SessionOptions};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -19,7 +20,7 @@ pub const SCHEMA: &[&str] = &[
     "INSERT OR IGNORE INTO counter VALUES (0, 0)",
 ];
 
-const READ: &str = "SELECT n FROM counter";
+pub const READ: &str = "SELECT n FROM counter";
 pub const INCREMENT: &str = "UPDATE counter SET n = n + 1 RETURNING n";
 
 pub(super) async fn step(client: &Client) -> Option<()> {
@@ -46,8 +47,8 @@ pub async fn increment(client: &Client) -> Option<i64> {
     Some(count)
 }
 
-/// Reads the counter and writes the next value in an IMMEDIATE transaction, which sometimes spans
-/// several chunks. Each statement may wait for `timeout`. The table must exist on this node.
+/// Reads the counter and writes the next value in an IMMEDIATE transaction. Each statement may wait
+/// for `timeout`. The table must exist on this node.
 pub async fn increment_with_lock(
     client: &Client,
     timeout: Duration,
@@ -60,10 +61,7 @@ pub async fn increment_with_lock(
         session.execute("BEGIN IMMEDIATE", ()).await?;
         let count = client::numbers(session.execute(READ, ()).await?.rows())[0] + 1;
         session.execute(format!("UPDATE counter SET n = {count}"), ()).await?;
-        for _ in 0..rng::pick(&[0, 0, 3]) {
-            let rows = vec![Params::from([client::padding()]); 2];
-            session.execute_many("REPLACE INTO ballast VALUES (5, length(?))", rows).await?;
-        }
+        world().last_writer.store(client.machine, Relaxed);
         before_commit.await;
         session.execute("COMMIT", ()).await.map(|_| count)
     };

@@ -7,13 +7,12 @@ mod generator;
 use std::time::Duration;
 
 pub use generator::SCHEMA;
-use quorumlite::{Consistency, ErrorKind, Feed, FeedOptions, Result, Statement, params};
+use quorumlite::{Consistency, ErrorKind, Feed, FeedOptions, Result, Statement};
 
 use super::client::{self, Client};
 use super::connection::Connection;
 use super::histories;
 use crate::invariants::feed_replay::{check_effects, content_queries};
-use crate::plan::Fault;
 use crate::rng;
 use crate::world::world;
 
@@ -38,15 +37,11 @@ async fn write(client: &Client) {
     _ = client.write_all(&what, batch.into_iter().map(Statement::from).collect()).await;
 }
 
-/// Runs a transaction with failed statements and savepoints, which may need several chunks.
+/// Runs a transaction with failed statements and savepoints.
 async fn transact(client: &Client) -> Result<()> {
     let connection = Connection::begin(client, client::mode()).await?;
     for _ in 0..rng::within(1..=4) {
         connection.savepoint().await?;
-        if rng::one_in(3) {
-            let sql = "INSERT INTO audit(what) VALUES (length(?))";
-            connection.write(sql, vec![params![client::padding()]]).await?;
-        }
         let sql = generator::statement(&mut rng::below);
         match client.call(&sql, connection.write(&sql, vec![().into()])).await {
             Err(error) if !REFUSALS.contains(&error.kind()) => return Err(error),
@@ -90,7 +85,8 @@ async fn consume(client: &Client) -> Option<()> {
     Some(())
 }
 
-/// Acknowledges alone, or twice at once with an effect that must apply only once.
+/// Acknowledges alone, or twice at once with an effect that must apply only once: in batches, which may
+/// share a commit, or in transactions.
 async fn acknowledge(client: &Client, feed: &Feed, position: u64) -> Option<()> {
     histories().feed.begin_acknowledgement(position);
     let what = format!("acknowledge {position}");
@@ -99,10 +95,18 @@ async fn acknowledge(client: &Client, feed: &Feed, position: u64) -> Option<()> 
     } else {
         let effect = format!("INSERT INTO effects VALUES ({position})");
         let batch = [CREATE_EFFECTS.into(), effect.into(), feed.ack_statement(position).ok()?];
-        let (first, second) = tokio::join!(
-            client.write_all(&what, batch.to_vec()),
-            client.write_all(&what, batch.to_vec())
-        );
+        let attempt = || async {
+            if rng::one_in(2) {
+                return client.write_all(&what, batch.to_vec()).await.map(drop);
+            }
+            let transaction = client.node.begin(client::transaction())?;
+            let work = async {
+                transaction.execute_batch(batch.clone()).await?;
+                transaction.commit().await.map(drop)
+            };
+            client.call(&what, work).await
+        };
+        let (first, second) = tokio::join!(attempt(), attempt());
         first.or(second).ok()?;
     }
     let deliveries = &mut histories().feed;
@@ -117,11 +121,6 @@ async fn newest_position(client: &Client) -> Option<u64> {
 
 /// Acknowledges nothing, so that the final comparison of the replicas includes records.
 pub async fn verify(client: &Client) -> Option<()> {
-    if world().plan.is_upgraded && world().plan.faults.contains(&Fault::ClockJump) {
-        // In the builds of an upgrade, a dead consumer's lock expires by log time.
-        let reset = client.node.reset_clock(None);
-        _ = client.expecting(&[ErrorKind::Config]).call("reset the clock", reset).await;
-    }
     let (feed, mut position) = open(client).await?;
     let newest = newest_position(client).await?;
     while histories().feed.position() < newest {

@@ -17,9 +17,8 @@ use crate::world::world;
 pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS lists(id INTEGER PRIMARY KEY, items TEXT)"];
 
-/// Takes a list, a number, and padding that only makes the transaction's record longer.
-const APPEND: &str = "INSERT INTO lists SELECT ?1, ' ' || ?2 WHERE length(?3) IS NOT -1 \
-                      ON CONFLICT DO UPDATE SET items = items || excluded.items";
+/// Takes a list and a number.
+const APPEND: &str = "INSERT INTO lists VALUES (?1, ' ' || ?2) ON CONFLICT DO UPDATE SET items = items || excluded.items";
 
 /// The number of active lists, and the number of appends after which one is replaced.
 const IN_USE: usize = 3;
@@ -95,7 +94,7 @@ enum Kind {
 
 async fn single_write(client: &Client, list: i64) -> Option<()> {
     let id = histories().lists.begin();
-    let statement = Statement::new(APPEND, append_params(id, list, Value::Null));
+    let statement = Statement::new(APPEND, append_params(id, list));
     commit(id, client.write(statement)).await
 }
 
@@ -152,9 +151,9 @@ async fn run_statements(connection: &Connection, id: usize, kind: Kind, first: i
         let list = if step == 0 { first } else { histories().lists.any_list() };
         let writes = kind == Kind::Writer && (step == must_write || rng::one_in(3));
         if writes && rng::one_in(2) {
-            connection.write(APPEND, vec![append_params(id, list, Value::Null)]).await?;
+            connection.write(APPEND, vec![append_params(id, list)]).await?;
         } else {
-            let rows = connection.read(&select(connection, list, step == 0)).await?;
+            let rows = connection.read(&select(connection, list)).await?;
             let items = rows.values().first().and_then(|row| row[0].as_str()).unwrap_or_default();
             histories().lists.transactions[id].steps.push(Step::Read(list, parse(items)));
             if writes {
@@ -164,7 +163,7 @@ async fn run_statements(connection: &Connection, id: usize, kind: Kind, first: i
             }
         }
         if kind == Kind::Writer && rng::one_in(10) {
-            append_chunks(connection, id, list).await?;
+            append_many(connection, id, list).await?;
         }
         if rng::one_in(40) {
             // This exceeds the idle timeout of half of the sessions.
@@ -176,8 +175,8 @@ async fn run_statements(connection: &Connection, id: usize, kind: Kind, first: i
     Ok(())
 }
 
-/// Appends enough to fill several chunks, within nested savepoints that may be rolled back.
-async fn append_chunks(connection: &Connection, id: usize, list: i64) -> Result<()> {
+/// Appends several numbers at once, within nested savepoints that may be rolled back.
+async fn append_many(connection: &Connection, id: usize, list: i64) -> Result<()> {
     let mut savepoints = Vec::new();
     for _ in 0..3 {
         if rng::one_in(3) {
@@ -185,7 +184,7 @@ async fn append_chunks(connection: &Connection, id: usize, list: i64) -> Result<
             savepoints.push(histories().lists.transactions[id].steps.len());
         }
         let count = rng::within(1..=3);
-        let rows = (0..count).map(|_| append_params(id, list, client::padding())).collect();
+        let rows = (0..count).map(|_| append_params(id, list)).collect();
         connection.write(APPEND, rows).await?;
     }
     while let Some(steps) = savepoints.pop() {
@@ -195,32 +194,24 @@ async fn append_chunks(connection: &Connection, id: usize, list: i64) -> Result<
             histories().lists.transactions[id].steps.truncate(steps);
         }
     }
-    world().count("large-transactions");
     Ok(())
 }
 
 /// Records an append by transaction `id`, and returns the parameters of [`APPEND`].
-fn append_params(id: usize, list: i64, padding: Value) -> Params {
+fn append_params(id: usize, list: i64) -> Params {
     let number = histories().lists.append(id, list);
-    [Value::Integer(list), Value::Integer(number), padding].into()
+    [Value::Integer(list), Value::Integer(number)].into()
 }
 
-/// A query for `list`. All but the last form are validated by table instead of by value.
-fn select(connection: &Connection, list: i64, is_first: bool) -> String {
+/// A query for `list`. The leader cannot run one that needs the session's table or function.
+fn select(connection: &Connection, list: i64) -> String {
     match connection {
-        // A statement that uses a temporary table cannot read what its transaction has written.
-        Connection::Sql(session) if is_first && session.has_temporary() => {
-            format!(
-                "SELECT items FROM lists WHERE id = {list} AND id NOT IN (SELECT a FROM scratch)"
-            )
-        }
-        Connection::Sql(_) if rng::one_in(4) => {
+        Connection::Sql(session) if session.has_temporary() && rng::one_in(2) => {
             format!("SELECT identity(items) FROM lists WHERE id = {list}")
         }
-        _ if world().plan.has_long_reads && rng::one_in(4) => format!(
-            "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 20000) \
-             SELECT max(items) FROM c LEFT JOIN lists ON id = {list}"
-        ),
+        Connection::Sql(session) if session.has_temporary() => {
+            format!("SELECT items FROM lists WHERE id = {list} AND id NOT IN scratch")
+        }
         _ => format!("SELECT items FROM lists WHERE id = {list}"),
     }
 }

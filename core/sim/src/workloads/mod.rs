@@ -1,4 +1,5 @@
-//! Client workloads, which use only the public API. Each has a `SCHEMA`, a `step` that makes a few
+//! Client workloads, which use the public API, or else act as a client process does.
+//! Each has a `SCHEMA`, a `step` that makes a few
 //! calls, and a final `verify`.
 
 pub mod ballast;
@@ -8,14 +9,20 @@ mod connection;
 pub mod counter;
 mod feed;
 mod list_append;
+mod load;
+mod locks;
+mod migrations;
 mod names;
 pub mod outbox;
 pub mod pages;
+mod process;
 mod queue;
 mod registers;
 mod schema;
 mod search;
 mod set;
+pub mod tally;
+mod unique;
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, MutexGuard};
@@ -28,6 +35,7 @@ use tokio::time::sleep;
 use crate::invariants::exactly_once::Ledger;
 use crate::invariants::feed_replay::Deliveries;
 use crate::invariants::fresh_reads::Increments;
+use crate::invariants::guards::Tenures;
 use crate::invariants::page_history::Chain;
 use crate::invariants::session_index::Indexes;
 use crate::lock::Locked;
@@ -45,6 +53,11 @@ struct Histories {
     names: names::Names,
     shapes: Ledger,
     documents: Ledger,
+    tally: Ledger,
+    unique: unique::Claims,
+    tenures: [Tenures; 2],
+    /// The number of migrations that the application has.
+    migrations: u64,
     increments: Increments,
     indexes: Indexes,
     feed: Deliveries,
@@ -66,10 +79,13 @@ impl Workload {
             Workload::Bank => bank::SCHEMA,
             Workload::Queue => queue::SCHEMA,
             Workload::Names => names::SCHEMA,
-            Workload::Counter => &[],
+            Workload::Counter | Workload::Load => &[],
             Workload::Schema => schema::SCHEMA,
             Workload::Search => search::SCHEMA,
             Workload::Feed => feed::SCHEMA,
+            Workload::Unique => unique::SCHEMA,
+            Workload::Locks => locks::SCHEMA,
+            Workload::Migrations => migrations::SCHEMA,
         }
     }
 
@@ -85,6 +101,10 @@ impl Workload {
             Workload::Schema => schema::step(client).await,
             Workload::Search => search::step(client).await,
             Workload::Feed => feed::step(client).await,
+            Workload::Unique => unique::step(client).await,
+            Workload::Locks => locks::step(client).await,
+            Workload::Migrations => migrations::step(client).await,
+            Workload::Load => load::step(client).await,
         }
     }
 
@@ -100,6 +120,10 @@ impl Workload {
             Workload::Schema => schema::verify(client).await,
             Workload::Search => search::verify(client).await,
             Workload::Feed => feed::verify(client).await,
+            Workload::Unique => unique::verify(client).await,
+            Workload::Locks => locks::verify(client).await,
+            Workload::Migrations => migrations::verify(client).await,
+            Workload::Load => load::verify(client).await,
         }
     }
 }
@@ -114,7 +138,7 @@ pub async fn run_clients(machine: usize, node: Node) {
     if world().is_device(machine) {
         clients.spawn(outbox::run(machine, client.clone()));
     }
-    for _ in (0..=plan.clients).filter(|_| plan.has_pages) {
+    for _ in (0..=plan.clients).filter(|_| plan.has_places) {
         clients.spawn(pages::run());
     }
     for client in std::iter::repeat_n(client, plan.clients) {
@@ -137,8 +161,11 @@ pub async fn create_schema(client: &Client) -> Option<()> {
     while client.numbers(look, Consistency::Session).await? == [0] {
         let all = world().plan.workloads.iter().flat_map(|workload| workload.schema());
         let all = all.chain(outbox::SCHEMA.iter().filter(|_| world().plan.devices > 0));
-        let all =
-            all.chain(counter::SCHEMA).chain(ballast::SCHEMA).map(|sql| Statement::from(*sql));
+        let all = all
+            .chain(counter::SCHEMA)
+            .chain(tally::SCHEMA)
+            .chain(ballast::SCHEMA)
+            .map(|sql| Statement::from(*sql));
         client.write_all("the schema", all.collect()).await.ok()?;
     }
     Some(())
@@ -163,5 +190,5 @@ pub async fn verify(machine: usize, node: Node) -> Option<()> {
     for workload in &world().plan.workloads {
         workload.verify(&client).await?;
     }
-    Some(())
+    tally::verify(&client).await
 }

@@ -1,14 +1,12 @@
 //! SQLite connections on the VFS, in threads of their own. Each transaction extends the chain of one of
 //! two databases: see `invariants/page_history.rs`.
 
-use std::hash::{DefaultHasher, Hasher};
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
 use quorumlite::pages::{Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places};
-use quorumlite::{Consistency, Node};
-use rusqlite::{Connection, ErrorCode, OpenFlags, Result, ffi};
+use rusqlite::{Connection, ErrorCode, OpenFlags, Result};
 
 use super::histories;
 use crate::identity::{caller, current_node};
@@ -34,26 +32,20 @@ pub struct Client {
 }
 
 /// Gives the node of `machine` its places, before it opens.
-pub fn prepare(machine: usize) -> quorumlite::Result<Places> {
+pub fn prepare(machine: usize) -> quorumlite::Result<()> {
     if std::mem::take(&mut world().machine(machine).edits_database) {
         let edit =
             |it: Connection| it.execute_batch("UPDATE head SET id = -1; UPDATE chain SET id = -1");
         note!("edits a database: {:?}", plain(0, OpenFlags::SQLITE_OPEN_READ_WRITE).and_then(edit));
     }
-    set_places(Places::parse(&[path(machine, "*.db")])?)
-}
-
-pub fn mount(node: &Node, places: Places) -> quorumlite::Result<()> {
-    let (consistency, early_unlock) = (Consistency::Acknowledged, !rng::one_in(8));
-    let options = Options { timeout: timeout(), consistency, early_unlock, fence: None };
-    quorumlite::pages::mount(node, places, options).map(drop)
+    set_places(Places::parse(&[path(machine, "*.db")])?).map(drop)
 }
 
 fn timeout() -> Duration {
     Duration::from_secs(3) + world().plan.latency * 20
 }
 
-fn path(machine: usize, name: &str) -> PathBuf {
+pub fn path(machine: usize, name: &str) -> PathBuf {
     world().machine(machine).running.as_ref().expect("this process").dir.with_file_name(name)
 }
 
@@ -104,6 +96,9 @@ impl Client {
         let path = path(caller(), &format!("{database}.db"));
         let connection = Connection::open_with_flags_and_vfs(path, OpenFlags::default(), VFS_NAME)?;
         connection.busy_timeout(timeout())?;
+        let options =
+            Options { timeout: timeout(), early_unlock: !rng::one_in(8), ..Options::default() };
+        connection.pragma_update(None, "quorumlite_options", options.to_string())?;
         if !connection.table_exists(None, "head")? {
             connection.execute_batch(SCHEMA)?;
         }
@@ -193,24 +188,9 @@ impl Client {
         self.read(|_| self.use_plain_sqlite())
     }
 
-    /// The last position in the live file, as plain SQLite reads it. This also compares its pages with
-    /// those that other replicas had there.
+    /// The last position in the live file, as plain SQLite reads it.
     pub fn position_in_file(&self) -> Result<i64> {
-        let plain = plain(self.database, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-        plain.execute_batch("BEGIN")?;
-        let ((position, _), mut size, mut hasher) = (head(&plain, HEAD)?, 0, DefaultHasher::new());
-        // SAFETY: the connection is open, and SQLite allocates `size` bytes for the caller.
-        unsafe {
-            let pages = ffi::sqlite3_serialize(plain.handle(), c"main".as_ptr(), &raw mut size, 0);
-            require!(!pages.is_null(), "plain SQLite cannot read the file of {}", current_node());
-            let bytes = std::slice::from_raw_parts_mut(pages, size as usize);
-            // A change of the journal mode is a commit that adds no position.
-            (bytes[24], bytes[92]) = (0, 0);
-            hasher.write(bytes);
-            ffi::sqlite3_free(pages.cast());
-        }
-        histories().pages[self.database].see_pages(position, hasher.finish());
-        Ok(position)
+        Ok(head(&plain(self.database, OpenFlags::SQLITE_OPEN_READ_ONLY)?, HEAD)?.0)
     }
 
     /// While the node has the database open, plain SQLite can read it and cannot write it.

@@ -1,6 +1,6 @@
 //! A table whose schema changes while it is written and read.
 
-use quorumlite::{Consistency, ErrorKind, Statement};
+use quorumlite::{Consistency, ErrorKind, Result, SessionOptions, Statement};
 
 use super::client::{self, Client};
 use super::histories;
@@ -19,8 +19,6 @@ const CHANGES: &[&[&str]] = &[
          UPDATE shapes SET luck = random() WHERE rowid = (SELECT rowid FROM shapes WHERE luck > 0 LIMIT 1);
        END"],
     &["ANALYZE shapes"],
-    &["VACUUM"],
-    &["PRAGMA auto_vacuum = FULL"],
     &[
         "CREATE TABLE rebuilt(number, luck DEFAULT (random()))",
         "INSERT INTO rebuilt SELECT number, luck FROM shapes",
@@ -31,6 +29,7 @@ const CHANGES: &[&[&str]] = &[
 
 pub async fn step(client: &Client) -> Option<()> {
     match rng::below(5) {
+        0 if rng::one_in(4) => client.call("VACUUM", vacuum(client)).await.ok()?,
         0 => {
             let change = rng::pick(CHANGES);
             let statements = change.iter().map(|sql| Statement::from(*sql)).collect();
@@ -50,6 +49,12 @@ pub async fn step(client: &Client) -> Option<()> {
         }
     }
     Some(())
+}
+
+async fn vacuum(client: &Client) -> Result<()> {
+    let session = client.node.session(SessionOptions::default())?;
+    session.execute(format!("PRAGMA auto_vacuum = {}", rng::pick(&["NONE", "FULL"])), ()).await?;
+    session.execute("VACUUM", ()).await.map(drop)
 }
 
 pub async fn verify(client: &Client) -> Option<()> {

@@ -1,17 +1,16 @@
 //! Inserts numbers into a table that allows duplicates. Some inserts have idempotency keys and are retried by
-//! any client. Each row also stores the time and a random number, on which replicas must agree.
+//! any client. Others fail halfway, which must not affect the writes that share their commit.
 
 use std::collections::BTreeMap;
 
-use quorumlite::Consistency;
+use quorumlite::{Consistency, ErrorKind};
 
 use super::client::Client;
 use super::histories;
 use crate::invariants::exactly_once::{self, Ledger, Outcome};
 use crate::rng;
 
-pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS items(
-    number, at DEFAULT (unixepoch('subsec')), luck DEFAULT (random()))"];
+pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS items(number NOT NULL)"];
 
 #[derive(Default)]
 pub struct Set {
@@ -25,7 +24,8 @@ fn insert(number: i64) -> String {
 }
 
 pub async fn step(client: &Client) -> Option<()> {
-    match rng::below(4) {
+    match rng::below(5) {
+        4 => _ = tokio::join!(add(client), fail(client), add(client)),
         0 => add(client).await,
         1 => _ = tokio::join!(add(client), add(client), add(client)),
         2 => {
@@ -43,10 +43,16 @@ pub async fn step(client: &Client) -> Option<()> {
 
 async fn add(client: &Client) {
     let number = histories().set.ledger.begin();
-    // A single node applies a large entry during its sync.
-    let comment = if number % 3 == 0 { "-".repeat(5000) } else { String::new() };
-    let result = client.write(insert(number) + &comment).await;
+    let result = client.write(insert(number)).await;
     histories().set.ledger.end(number, Outcome::of(&result));
+}
+
+async fn fail(client: &Client) {
+    let number = histories().set.ledger.begin();
+    histories().set.ledger.end(number, Outcome::NotApplied);
+    let action = rng::pick(&["ROLLBACK", "FAIL", "ABORT"]);
+    let sql = format!("INSERT OR {action} INTO items VALUES ({number}), (NULL)");
+    _ = client.expecting(&[ErrorKind::Constraint]).write(sql).await;
 }
 
 /// An error leaves the outcome unknown, since another attempt may succeed.

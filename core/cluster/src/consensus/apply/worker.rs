@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env::simulation::{self, Observed, observe};
+use quorumlite_base::env::simulation::{self, Observed, Stage, observe};
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_system::{Applied, CommandResult, Database, Writer, is_disk_full};
@@ -146,7 +146,9 @@ impl ApplyLoop {
         let decoded = entries.iter().map(|(entry, _)| codec::decode_entry(entry));
         let Ok(decoded) = self.guarded(decoded.collect::<Result<Vec<_>>>()) else { return };
         let Some(last) = decoded.last().map(|last| last.position.index) else { return };
+        simulation::delay(Stage::Apply);
         let changed = self.pages.apply(&decoded);
+        simulation::delay(Stage::Publish);
         let mut results = Vec::with_capacity(decoded.len());
         let applied = (decoded.into_iter())
             .try_for_each(|entry| self.writer.apply(entry).map(|result| results.push(result)));
