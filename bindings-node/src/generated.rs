@@ -292,11 +292,8 @@ pub struct Status {
     pub log_bytes: f64,
     pub waiting_proposals: f64,
     pub waiting_entries: f64,
-    pub running_reads: f64,
-    pub waiting_reads: f64,
     pub address: Option<String>,
     pub checked_index: f64,
-    pub divergence: Option<String>,
     pub last_refusal: Option<String>,
     pub clock_warning: Option<String>,
     pub backup_index: f64,
@@ -305,20 +302,14 @@ pub struct Status {
     pub sqlite_version: String,
     pub feature_version: u32,
     pub cluster_feature_version: u32,
-    pub fingerprint: String,
-    pub halted: Option<Halted>,
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
-    pub write_lock_holder: Option<String>,
-    pub write_lock_held_us: Option<f64>,
-    pub write_lock_waiters: f64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
     pub space_warning: Option<String>,
     pub damage: Option<String>,
-    pub page_checksums: bool,
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<f64>,
@@ -354,11 +345,8 @@ impl From<quorumlite::Status> for Status {
             log_bytes: from.log_bytes as f64,
             waiting_proposals: from.waiting_proposals as f64,
             waiting_entries: from.waiting_entries as f64,
-            running_reads: from.running_reads as f64,
-            waiting_reads: from.waiting_reads as f64,
             address: from.address,
             checked_index: from.checked_index as f64,
-            divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
             backup_index: from.backup_index as f64,
@@ -367,20 +355,14 @@ impl From<quorumlite::Status> for Status {
             sqlite_version: Into::into(from.sqlite_version),
             feature_version: from.feature_version,
             cluster_feature_version: from.cluster_feature_version,
-            fingerprint: from.fingerprint,
-            halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
-            write_lock_holder: from.write_lock_holder,
-            write_lock_held_us: from.write_lock_held_us.map(|v| v as f64),
-            write_lock_waiters: from.write_lock_waiters as f64,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
             space_warning: from.space_warning,
             damage: from.damage,
-            page_checksums: from.page_checksums,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us.map(|v| v as f64),
@@ -436,19 +418,6 @@ impl From<quorumlite::Member> for Member {
             application: from.application,
             has_read_lease: from.has_read_lease,
         }
-    }
-}
-
-#[napi(object, object_from_js = false, use_nullable = true)]
-pub struct Halted {
-    pub index: f64,
-    pub attempts: u32,
-    pub reason: String,
-}
-
-impl From<quorumlite::Halted> for Halted {
-    fn from(from: quorumlite::Halted) -> Self {
-        Self { index: from.index as f64, attempts: from.attempts, reason: from.reason }
     }
 }
 

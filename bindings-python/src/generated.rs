@@ -207,11 +207,8 @@ pub(crate) struct Status {
     pub log_bytes: u64,
     pub waiting_proposals: u64,
     pub waiting_entries: u64,
-    pub running_reads: u64,
-    pub waiting_reads: u64,
     pub address: Option<String>,
     pub checked_index: u64,
-    pub divergence: Option<String>,
     pub last_refusal: Option<String>,
     pub clock_warning: Option<String>,
     pub backup_index: u64,
@@ -220,20 +217,14 @@ pub(crate) struct Status {
     pub sqlite_version: String,
     pub feature_version: u32,
     pub cluster_feature_version: u32,
-    pub fingerprint: String,
-    pub halted: Option<Halted>,
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
-    pub write_lock_holder: Option<String>,
-    pub write_lock_held_us: Option<u64>,
-    pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
     pub space_warning: Option<String>,
     pub damage: Option<String>,
-    pub page_checksums: bool,
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<u64>,
@@ -269,11 +260,8 @@ impl From<quorumlite::Status> for Status {
             log_bytes: from.log_bytes,
             waiting_proposals: from.waiting_proposals,
             waiting_entries: from.waiting_entries,
-            running_reads: from.running_reads,
-            waiting_reads: from.waiting_reads,
             address: from.address,
             checked_index: from.checked_index,
-            divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
             backup_index: from.backup_index,
@@ -282,20 +270,14 @@ impl From<quorumlite::Status> for Status {
             sqlite_version: Into::into(from.sqlite_version),
             feature_version: from.feature_version,
             cluster_feature_version: from.cluster_feature_version,
-            fingerprint: from.fingerprint,
-            halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
-            write_lock_holder: from.write_lock_holder,
-            write_lock_held_us: from.write_lock_held_us,
-            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
             space_warning: from.space_warning,
             damage: from.damage,
-            page_checksums: from.page_checksums,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
@@ -350,18 +332,6 @@ impl From<quorumlite::Member> for Member {
             application: from.application,
             has_read_lease: from.has_read_lease,
         }
-    }
-}
-
-pub(crate) struct Halted {
-    pub index: u64,
-    pub attempts: u32,
-    pub reason: String,
-}
-
-impl From<quorumlite::Halted> for Halted {
-    fn from(from: quorumlite::Halted) -> Self {
-        Self { index: from.index, attempts: from.attempts, reason: from.reason }
     }
 }
 
@@ -546,11 +516,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("log_bytes", self.log_bytes)?;
         dict.set_item("waiting_proposals", self.waiting_proposals)?;
         dict.set_item("waiting_entries", self.waiting_entries)?;
-        dict.set_item("running_reads", self.running_reads)?;
-        dict.set_item("waiting_reads", self.waiting_reads)?;
         dict.set_item("address", self.address)?;
         dict.set_item("checked_index", self.checked_index)?;
-        dict.set_item("divergence", self.divergence)?;
         dict.set_item("last_refusal", self.last_refusal)?;
         dict.set_item("clock_warning", self.clock_warning)?;
         dict.set_item("backup_index", self.backup_index)?;
@@ -559,20 +526,14 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("sqlite_version", self.sqlite_version)?;
         dict.set_item("feature_version", self.feature_version)?;
         dict.set_item("cluster_feature_version", self.cluster_feature_version)?;
-        dict.set_item("fingerprint", self.fingerprint)?;
-        dict.set_item("halted", self.halted)?;
         dict.set_item("snapshot", self.snapshot)?;
         dict.set_item("voters", self.voters)?;
         dict.set_item("members", self.members)?;
-        dict.set_item("write_lock_holder", self.write_lock_holder)?;
-        dict.set_item("write_lock_held_us", self.write_lock_held_us)?;
-        dict.set_item("write_lock_waiters", self.write_lock_waiters)?;
         dict.set_item("feeds", self.feeds)?;
         dict.set_item("http_url", self.http_url)?;
         dict.set_item("owner_pid", self.owner_pid)?;
         dict.set_item("space_warning", self.space_warning)?;
         dict.set_item("damage", self.damage)?;
-        dict.set_item("page_checksums", self.page_checksums)?;
         dict.set_item("suspended", self.suspended)?;
         dict.set_item("connected", self.connected)?;
         dict.set_item("staleness_us", self.staleness_us)?;
@@ -613,20 +574,6 @@ impl<'py> IntoPyObject<'py> for Member {
         dict.set_item("problem", self.problem)?;
         dict.set_item("application", self.application)?;
         dict.set_item("has_read_lease", self.has_read_lease)?;
-        Ok(dict)
-    }
-}
-
-impl<'py> IntoPyObject<'py> for Halted {
-    type Target = PyDict;
-    type Output = Bound<'py, PyDict>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
-        let dict = PyDict::new(py);
-        dict.set_item("index", self.index)?;
-        dict.set_item("attempts", self.attempts)?;
-        dict.set_item("reason", self.reason)?;
         Ok(dict)
     }
 }

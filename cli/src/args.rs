@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use quorumlite::BackupFormat;
 
+use crate::database::DatabaseArg;
 use crate::duration::seconds;
 use crate::mode::Mode;
 use crate::node_options::NodeOptions;
@@ -45,16 +46,20 @@ pub struct BenchArgs {
     #[arg(long, value_name = "SQL", default_value = "SELECT count(*) FROM sqlite_schema")]
     pub query: String,
     #[command(flatten)]
+    pub database: DatabaseArg,
+    #[command(flatten)]
     pub node: NodeOptions,
 }
 
 #[derive(Debug, Args)]
 pub struct ShellArgs {
-    /// The data directory. Omit it or use `:memory:` for an in-memory database.
+    /// The data directory. Omit it or use `:memory:` for a temporary database.
     #[arg(default_value = ":memory:")]
     pub dir: PathBuf,
     /// Statements and dot-commands to run instead of reading standard input.
     pub commands: Vec<String>,
+    #[command(flatten)]
+    pub database: DatabaseArg,
     /// The output format: see `.help mode` in the shell.
     #[arg(long)]
     pub mode: Option<Mode>,
@@ -117,6 +122,8 @@ pub struct BackupArgs {
     #[arg(long)]
     pub progress: bool,
     #[command(flatten)]
+    pub database: DatabaseArg,
+    #[command(flatten)]
     pub node: NodeOptions,
 }
 
@@ -129,6 +136,8 @@ pub struct LoadArgs {
     /// Replace the existing content with the SQLite file or dump.
     #[arg(long)]
     pub replace: bool,
+    #[command(flatten)]
+    pub database: DatabaseArg,
     #[command(flatten)]
     pub node: NodeOptions,
 }

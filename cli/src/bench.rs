@@ -1,12 +1,12 @@
 //! `quorumlite bench`: measures throughput and latency without changing data.
 //!
-//! Each write is a SELECT submitted as a write, so it is replicated and applied like any other. No
-//! table is needed, and an interrupted run leaves nothing behind.
+//! Each write is a SELECT submitted as a write, whose result the leader puts into the log. No table
+//! is needed, and an interrupted run leaves nothing behind.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Node, ReadOptions, SessionOptions, Statement, Value};
+use quorumlite::{Node, ReadOptions, Statement, Value, WriteOptions};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -24,9 +24,10 @@ enum Work {
 /// Runs `quorumlite bench`.
 pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
-    let write = Statement::new("SELECT length(?)", [Value::Blob(noise(args.bytes as usize))]);
+    let write = Statement::new("SELECT ?", [Value::Blob(noise(args.bytes as usize))]);
     let read = Statement::from(args.query.as_str());
     let (reads, writes) = NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
+        let node = &args.database.open(node).await?;
         // Reads come first, since the user's query may be rejected.
         let reads = measure(node, &args, Work::Read, &read).await?;
         Ok((reads, measure(node, &args, Work::Write, &write).await?))
@@ -57,18 +58,17 @@ async fn measure(
     work: Work,
     statement: &Statement,
 ) -> Result<Latencies, Failure> {
-    let (consistency, timeout) = (args.node.consistency, args.node.timeout);
-    let options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
     let (begun, time, mut clients) = (Instant::now(), args.seconds, JoinSet::new());
     for _ in 0..args.clients {
-        let session = node.session(options.clone())?;
         let (node, statement) = (node.clone(), statement.clone());
         clients.spawn(async move {
             let mut times = Vec::new();
             while times.is_empty() || begun.elapsed() < time {
                 let (statement, requested) = (statement.clone(), Instant::now());
                 match work {
-                    Work::Write => drop(session.execute_batch([statement]).await?),
+                    Work::Write => {
+                        drop(node.execute_with(statement, WriteOptions::default()).await?)
+                    }
                     Work::Read => drop(node.query_with(statement, ReadOptions::default()).await?),
                 }
                 times.push(requested.elapsed());

@@ -9,6 +9,7 @@ use quorumlite::{Change, Commit, ErrorKind, Feed, Node, TemporaryFeed, Value};
 use serde_json::json;
 
 use crate::connect::NodeConnection;
+use crate::database::DatabaseArg;
 use crate::duration::seconds;
 use crate::failure::Failure;
 use crate::feeds::CaptureArgs;
@@ -26,10 +27,12 @@ pub struct ChangesArgs {
     /// The data directory.
     dir: PathBuf,
     /// Consume this feed instead of a temporary one. Printed changes are acknowledged.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes", "database"])]
     feed: Option<String>,
     #[command(flatten)]
     capture: CaptureArgs,
+    #[command(flatten)]
+    database: DatabaseArg,
     /// Exit after this long without a change.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     idle_timeout: Option<Duration>,
@@ -53,6 +56,7 @@ async fn consume(node: &Node, args: ChangesArgs) -> Result<(), Failure> {
         let name = match args.feed {
             Some(name) => name,
             None => {
+                let node = args.database.open(node).await?;
                 let guard = node.temporary_feed().await?;
                 let name = guard.name.clone();
                 // Set first, because an interrupted call may still create the feed.

@@ -34,6 +34,7 @@ pub enum Command {
 Examples:
   quorumlite shell data/app
   quorumlite shell data/app 'SELECT count(*) FROM person'
+  quorumlite shell data/.quorumlite --database users/ann.db
   quorumlite shell --mode csv data/app < report.sql > report.csv
 
 sqlite3-style options also work: -header, -csv, -box and so on.")]
@@ -41,8 +42,8 @@ sqlite3-style options also work: -header, -csv, -box and so on.")]
     Shell(ShellArgs),
     /// Run a Python or Node.js application with its SQLite files replicated.
     ///
-    /// The data of PATH is kept in PATH.quorumlite. An existing file is imported once and left
-    /// unchanged. With --pages, the file itself is replicated instead (docs/pages.md).
+    /// The application keeps its own driver, and the files stay plain SQLite: to go back, start it
+    /// without `run`.
     ///
     /// Cluster options come from the same environment variables as for `serve`. In a cluster the
     /// command runs on one machine at a time, and another takes over when it fails. See
@@ -50,7 +51,7 @@ sqlite3-style options also work: -header, -csv, -box and so on.")]
     #[command(after_help = "\
 Examples:
   quorumlite run --database db.sqlite3 -- python manage.py runserver
-  quorumlite run --database app.db --health 0.0.0.0:7002 -- node server.js
+  quorumlite run --database data/ --health 0.0.0.0:7002 -- node server.js
   quorumlite run --database app.db --once -- python manage.py migrate")]
     Run(crate::supervisor::RunArgs),
     /// Move the application that `quorumlite run` supervises to another member.
@@ -63,11 +64,6 @@ Examples:
         /// The ID of a standby, as shown by `quorumlite status`. By default any is chosen.
         member: Option<String>,
     },
-    /// Turn a database of `quorumlite run` back into a plain SQLite file.
-    ///
-    /// Stop the application first. The previous file and the data directory move to PATH.ejected.
-    #[command(after_help = "Example:\n  quorumlite eject app.db")]
-    Eject(crate::redirect::eject::EjectArgs),
     /// Run a node without an application, until SIGINT or SIGTERM.
     ///
     /// The directory and every option of the node can also come from the environment: --http-users
@@ -114,15 +110,20 @@ Examples:
         #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
         timeout: Duration,
     },
-    /// Write the database into a plain SQLite file.
+    /// Write a database into a plain SQLite file.
     #[command(after_help = "\
 Examples:
   quorumlite backup data/app backup.db
   quorumlite backup --compress data/app - | ssh vault 'cat > app.db.gz'")]
     Backup(BackupArgs),
-    /// Print the database as SQL statements.
+    /// Print a database as SQL statements.
     #[command(after_help = "Example:\n  quorumlite dump data/app | sqlite3 copy.db")]
-    Dump(NodeArgs),
+    Dump {
+        #[command(flatten)]
+        database: crate::database::DatabaseArg,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
     /// Load an SQLite file, or run a script such as a dump.
     ///
     /// A database file replaces all content. A script adds to it, atomically unless the script has

@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 
 use crate::args::{BackupArgs, LoadArgs, NodeArgs};
 use crate::connect::NodeConnection;
+use crate::database::DatabaseArg;
 use crate::failure::{Failure, print_error, print_warning};
 use crate::output::Output;
 use crate::run::require_database;
@@ -30,7 +31,6 @@ type Content = Box<dyn Read + Send>;
 
 /// Runs `quorumlite backup`.
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
-    refuse_pages(&args.dir)?;
     require_database(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
     let options =
@@ -56,7 +56,7 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         ));
     }
     let made = NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
-        let backup = node.begin_backup(path.clone(), options);
+        let backup = args.database.open(node).await?.begin_backup(path.clone(), options);
         loop {
             match backup.next().await? {
                 BackupStep::Progress(now) => progress(now),
@@ -69,16 +69,6 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         Some(_) => report(file, made, json, io::stdout()),
         None => report(file, made, json, io::stderr()),
     }
-}
-
-/// These commands would use the node's own database, which is empty under `run --pages`.
-fn refuse_pages(dir: &Path) -> Result<(), Failure> {
-    let message = format!(
-        "the databases of {} are plain SQLite files: copy one with `sqlite3 FILE '.backup COPY'`, and \
-         replace one by moving another file there while the application is active",
-        dir.display()
-    );
-    if crate::paths::has_places(dir) { Err(Failure::usage(message)) } else { Ok(()) }
 }
 
 /// Writes on a thread that Ctrl-C can abandon, since the reader may have stalled.
@@ -102,11 +92,10 @@ fn report(
 }
 
 /// Runs `quorumlite dump`.
-pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
-    refuse_pages(&args.dir)?;
+pub fn dump(args: NodeArgs, database: &DatabaseArg, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
-        let (dump, index) = make_dump(node, Vec::new()).await?;
+        let (dump, index) = make_dump(&database.open(node).await?, Vec::new()).await?;
         let threads = Handle::current();
         // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
         let write = move || match json {
@@ -167,9 +156,8 @@ async fn make_dump(node: &Node, tables: Vec<String>) -> Result<(File, u64), Fail
 
 /// Runs `quorumlite load`.
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
-    refuse_pages(&args.dir)?;
     // A node that joins replaces the data of its cluster, even from a new directory.
-    if args.replace && args.node.flags.join.is_none() {
+    if (args.replace || args.database.name.is_some()) && args.node.flags.join.is_none() {
         require_database(&args.dir)?;
     }
     // Open the file first, because opening the node creates a directory.
@@ -181,6 +169,7 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let done = connection.once(async |node| {
+        let node = args.database.open(node).await?;
         let done = node.execute_script_from(content, WriteOptions::default()).await?;
         print_load_warnings(node.load_warnings().await, json);
         Ok(done)
@@ -203,7 +192,9 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
 /// Loads a database from `stream` or else the file. Replacing existing content requires
 /// `--replace`.
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
-    let is_new = require_database(&args.dir).is_err() && args.node.flags.listen.is_none();
+    let is_new = require_database(&args.dir).is_err()
+        && args.node.flags.listen.is_none()
+        && args.database.name.is_none();
     if is_new && stream.is_none() {
         // If this fails, the directory stays empty.
         args.node.flags.boot = Some(args.file.clone());
@@ -220,7 +211,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
             io::stdout(),
         );
     }
-    let LoadArgs { dir, file, replace, node } = &args;
+    let LoadArgs { dir, file, replace, database, node } = &args;
     if !replace && !is_new {
         let (file, dir) = (file.display(), dir.display());
         let message = format!(
@@ -230,6 +221,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         return Err(Failure::usage(message));
     }
     let done = NodeConnection::new(dir, node)?.once(async |node| {
+        let node = database.open(node).await?;
         Ok(match stream {
             Some(stream) => node.load_from(stream, LoadOptions::default()).await?,
             None => node.load(file, LoadOptions::default()).await?,

@@ -6,11 +6,6 @@ use clap::{Arg, ArgAction};
 /// Makes `QUORUMLITE_NAME` the fallback for the argument `name`. An empty variable is ignored.
 pub fn with_variable(arg: Arg) -> Arg {
     let name = format!("QUORUMLITE_{}", arg.get_id().as_str().to_uppercase());
-    with_named_variable(arg, name)
-}
-
-/// Makes the variable `name` the fallback for `arg`, unless it is empty.
-pub fn with_named_variable(arg: Arg, name: String) -> Arg {
     let arg = match (std::env::var_os(&name), arg.get_action().clone()) {
         (Some(value), _) if value.is_empty() => return arg,
         (Some(_), ArgAction::SetTrue) => arg.value_parser(BoolishValueParser::new()),

@@ -1,6 +1,7 @@
 //! [`Failure`]: command errors and their exit statuses.
 
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -23,7 +24,7 @@ pub enum Failure {
 }
 
 /// The code of errors that originate in this tool.
-const COMMAND: &str = "CONFIG_COMMAND";
+pub const COMMAND: &str = "CONFIG_COMMAND";
 /// The exit status if a retry may succeed.
 pub const RETRY_LATER: i32 = 3;
 /// The exit status for damaged data.
@@ -85,6 +86,12 @@ impl Failure {
         }
         print_error(json!({ "error": error }));
     }
+}
+
+/// The error for a file or folder that the tool must write.
+pub fn unusable(path: &Path, error: io::Error) -> Error {
+    let message = format!("cannot write in {}: {error}. Check its permissions", path.display());
+    Error::config("CONFIG_DIRECTORY", message)
 }
 
 /// Fails if the report has errors other than the `expected` codes.

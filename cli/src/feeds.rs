@@ -8,6 +8,7 @@ use quorumlite::{FeedInfo, FeedOptions, Webhook, WebhookFormat};
 use serde_json::json;
 
 use crate::connect::NodeConnection;
+use crate::database::DatabaseArg;
 use crate::failure::Failure;
 use crate::generated;
 use crate::node_options::NodeOptions;
@@ -32,6 +33,8 @@ enum Action {
         name: String,
         #[command(flatten)]
         capture: CaptureArgs,
+        #[command(flatten)]
+        database: DatabaseArg,
         /// Send the changes to this webhook URL.
         #[arg(long, value_name = "URL")]
         webhook: Option<String>,
@@ -80,10 +83,14 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
     require_database(&dir)?;
     let feeds = NodeConnection::new(&dir, &node)?.once(async move |node| {
         match action {
-            Some(Action::Create { name, capture, webhook, credential, format }) => {
+            Some(Action::Create { name, capture, database, webhook, credential, format }) => {
                 let format = format.unwrap_or_default();
                 let webhook = webhook.map(|url| Webhook { url, credential, format });
-                node.create_feed(&name, capture.into_options(webhook)).await?;
+                database
+                    .open(node)
+                    .await?
+                    .create_feed(&name, capture.into_options(webhook))
+                    .await?;
             }
             Some(Action::Drop { name }) => node.drop_feed(&name).await?,
             Some(Action::Resume { name }) => node.resume_feed(&name).await?,

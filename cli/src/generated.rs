@@ -38,9 +38,9 @@ pub struct Flags {
     /// used.
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     pub max_log_bytes: Option<u64>,
-    /// How often this node, while it leads, starts a scrub: from one second to one day, which
-    /// is the default. Every replica then verifies its pages and compares its content with the
-    /// others, in the background. One that differs from the majority repairs itself.
+    /// How often this node scrubs its files: from one second to one day, which is the default.
+    /// It then verifies all pages in the background, and repairs damaged ones from another
+    /// node.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub check_interval: Option<Duration>,
     /// A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
@@ -118,18 +118,17 @@ pub struct Flags {
     /// stored, instead of converting them as rqlite does.
     #[arg(long, hide_short_help = true)]
     pub http_stored_values: bool,
-    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
-    /// settings belong to the whole cluster, so opening needs a leader if they have to change.
-    /// They survive a load, and stay when the node is opened without this option.
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+    /// statements of this handle and of its HTTP server.
     #[arg(long, hide_short_help = true)]
     pub rqlite_defaults: bool,
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
     #[arg(long, hide_short_help = true)]
     pub exclusive: bool,
-    /// An approximate limit in bytes for the database's used pages. Above it, writes that add
-    /// data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
-    /// default there is no limit.
+    /// The limit in bytes for the size of each database. Writes that would make one larger fail
+    /// with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
+    /// applies. By default there is no limit.
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     pub max_database_bytes: Option<u64>,
     /// The SQLite file that an application has used so far. The node that creates the cluster
@@ -262,11 +261,8 @@ pub struct Status {
     pub log_bytes: u64,
     pub waiting_proposals: u64,
     pub waiting_entries: u64,
-    pub running_reads: u64,
-    pub waiting_reads: u64,
     pub address: Option<String>,
     pub checked_index: u64,
-    pub divergence: Option<String>,
     pub last_refusal: Option<String>,
     pub clock_warning: Option<String>,
     pub backup_index: u64,
@@ -275,20 +271,14 @@ pub struct Status {
     pub sqlite_version: String,
     pub feature_version: u32,
     pub cluster_feature_version: u32,
-    pub fingerprint: String,
-    pub halted: Option<Halted>,
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
-    pub write_lock_holder: Option<String>,
-    pub write_lock_held_us: Option<u64>,
-    pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
     pub space_warning: Option<String>,
     pub damage: Option<String>,
-    pub page_checksums: bool,
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<u64>,
@@ -324,11 +314,8 @@ impl From<quorumlite::Status> for Status {
             log_bytes: from.log_bytes,
             waiting_proposals: from.waiting_proposals,
             waiting_entries: from.waiting_entries,
-            running_reads: from.running_reads,
-            waiting_reads: from.waiting_reads,
             address: from.address,
             checked_index: from.checked_index,
-            divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
             backup_index: from.backup_index,
@@ -337,20 +324,14 @@ impl From<quorumlite::Status> for Status {
             sqlite_version: Into::into(from.sqlite_version),
             feature_version: from.feature_version,
             cluster_feature_version: from.cluster_feature_version,
-            fingerprint: from.fingerprint,
-            halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
-            write_lock_holder: from.write_lock_holder,
-            write_lock_held_us: from.write_lock_held_us,
-            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
             space_warning: from.space_warning,
             damage: from.damage,
-            page_checksums: from.page_checksums,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
@@ -406,19 +387,6 @@ impl From<quorumlite::Member> for Member {
             application: from.application,
             has_read_lease: from.has_read_lease,
         }
-    }
-}
-
-#[derive(serde::Serialize)]
-pub struct Halted {
-    pub index: u64,
-    pub attempts: u32,
-    pub reason: String,
-}
-
-impl From<quorumlite::Halted> for Halted {
-    fn from(from: quorumlite::Halted) -> Self {
-        Self { index: from.index, attempts: from.attempts, reason: from.reason }
     }
 }
 

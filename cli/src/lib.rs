@@ -11,12 +11,14 @@ mod command_line;
 mod connect;
 mod console;
 mod data;
+mod database;
 mod duration;
 mod environment;
 mod failure;
 mod feeds;
 mod generated;
 mod health;
+mod hooks;
 mod manual;
 mod membership;
 mod mode;
@@ -27,8 +29,6 @@ mod overview;
 mod password;
 mod paths;
 mod recover;
-#[doc(hidden)]
-pub mod redirect;
 mod restore;
 mod run;
 mod serve;
@@ -87,14 +87,13 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Move { dir, member } => {
             supervisor::move_command::move_application(&dir, member, json)
         }
-        Command::Eject(eject) => redirect::eject::eject(eject, json),
         Command::Serve(serve) => serve::serve(serve, json),
         Command::Console { port, node } => console::console(node, port, json),
         #[cfg(feature = "http")]
         Command::HashPassword => password::hash_password(json),
         Command::Health { dir, can_stop, timeout } => health::health(&dir, can_stop, timeout, json),
         Command::Backup(backup) => data::backup(backup, json),
-        Command::Dump(dump) => data::dump(dump, json),
+        Command::Dump { database, node } => data::dump(node, &database, json),
         Command::Load(load) => data::load(load, json),
         Command::Restore(restore) => restore::restore(restore, json),
         Command::Verify(verify) => restore::verify(verify, json),

@@ -41,7 +41,7 @@ pub fn transfer(args: MemberArgs, json: bool) -> Result<(), Failure> {
 
 fn admin(name: &str, args: &MemberArgs, force: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
-    let command = AdminCommand { name: name.into(), node_id: args.member.clone(), index: 0, force };
+    let command = AdminCommand { name: name.into(), node_id: args.member.clone(), force };
     NodeConnection::new(&args.dir, &args.node)?
         .once(async |node| Ok(node.admin(command, None).await?))
 }

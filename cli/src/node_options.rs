@@ -62,6 +62,11 @@ impl NodeOptions {
     /// # Errors
     /// `Config` if a secret file is unreadable. Other options are checked when the node opens.
     pub fn config(&self, dir: &Path) -> Result<Config> {
+        self.config_as(dir, self.role)
+    }
+
+    /// As [`NodeOptions::config`], with another `role`.
+    pub fn config_as(&self, dir: &Path, role: Option<Role>) -> Result<Config> {
         let mut config = self.flags.add_to(Config::new(dir));
         if let Some(secret) = self.secret()? {
             config = config.secret(secret);
@@ -77,7 +82,7 @@ impl NodeOptions {
         if let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.key) {
             config = config.certificates(ca, cert, key);
         }
-        config = match self.role {
+        config = match role {
             Some(role) => config.role(role),
             // The node exits with the command, so it must not count towards the quorum.
             None if self.flags.peers.is_none() && self.flags.join.is_some() => {

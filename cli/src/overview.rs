@@ -83,23 +83,19 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
             &format!("{percent} % of those at acknowledged were local, since the node opened"),
         )?;
     }
-    if let Some(holder) = &status.write_lock_holder {
-        line("writer", &format!("{holder} holds the write lock"))?;
-    }
     line("version", &format!("{}, SQLite {}", status.version, status.sqlite_version))?;
-    let halted = status.halted.as_ref().map(|halted| &halted.reason);
     let warnings = [
         &status.not_serving,
         &status.database_warning,
         &status.commit_error,
         &status.failover_warning,
-        &status.divergence,
         &status.clock_warning,
         &status.space_warning,
         &status.backup_error,
         &status.options_warning,
+        &status.damage,
     ];
-    for warning in warnings.into_iter().flatten().chain(&status.damage).chain(halted) {
+    for warning in warnings.into_iter().flatten() {
         line("warning", warning)?;
     }
     for feed in &status.feeds {

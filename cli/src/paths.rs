@@ -1,52 +1,33 @@
-//! The paths that belong to a redirected file.
+//! Finds the data directories that `quorumlite run` keeps beside an application's files.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
-pub use quorumlite::pages::resolve;
+use quorumlite::pages::resolve;
 
-/// The variable that lists the redirected files, separated as in `PATH`.
-pub const DATABASES: &str = "QUORUMLITE_DATABASES";
+const SUFFIX: &str = ".quorumlite";
 
-/// See [`marker`].
-pub const MARKER: &str = "quorumlite.redirected";
-
-/// The resolved paths in an environment variable.
-pub fn listed(variable: &str) -> Vec<PathBuf> {
-    let list = env::var_os(variable).unwrap_or_default();
-    env::split_paths(&list).filter(|path| path != Path::new("")).map(|p| resolve(&p)).collect()
+/// Whether a node has been started in `dir`.
+pub fn is_data_directory(dir: &Path) -> bool {
+    dir.join("node").is_file()
 }
 
-pub fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
+/// The data directories of the file `path`, or directly in the folder `path`, sorted.
+pub fn directories_at(path: &Path) -> Vec<PathBuf> {
+    let mut beside = path.as_os_str().to_owned();
+    beside.push(SUFFIX);
+    let within = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut all: Vec<_> = within.chain([beside.into()]).collect();
+    all.retain(|dir| dir.to_string_lossy().ends_with(SUFFIX) && is_data_directory(dir));
+    all.sort();
+    all
 }
 
-/// The data directory.
-pub fn directory(file: &Path) -> PathBuf {
-    with_suffix(file, ".quorumlite")
-}
-
-/// The data directory of a redirected file in `folder`; the first by name if there are several.
-pub fn directory_within(folder: &Path) -> Option<PathBuf> {
-    let paths = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
-    paths.filter(|path| *path == directory(&path.with_extension("")) && path.is_dir()).min()
-}
-
-/// The file that each process rewrites at its first connection.
-pub fn marker(file: &Path) -> PathBuf {
-    directory(file).join(MARKER)
-}
-
-/// Whether `run --pages` has used the data directory `dir`.
-pub fn has_places(dir: &Path) -> bool {
-    quorumlite::pages::Places::load(dir).is_ok_and(|places| !places.is_empty())
-}
-
-/// The data directory of `run --pages` that belongs to the file or folder `path`.
-pub fn pages_directory(path: &Path) -> Option<PathBuf> {
-    let path = resolve(path);
-    let above = path.ancestors().map(|folder| folder.join(".quorumlite"));
-    [directory(&path)].into_iter().chain(above).find(|dir| has_places(dir))
+/// The data directory that the user probably means by `path`, which is none itself.
+pub fn meant_directory(path: &Path) -> Option<PathBuf> {
+    let above = || {
+        let file = path.is_file().then(|| resolve(path))?;
+        file.ancestors().map(|folder| folder.join(SUFFIX)).find(|dir| is_data_directory(dir))
+    };
+    directories_at(path).into_iter().next().or_else(above)
 }

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use jiff::Timestamp;
-use quorumlite::pages::Places;
+use quorumlite::pages::{Places, resolve};
 use quorumlite::{Config, Error, ErrorKind, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 
@@ -14,7 +14,6 @@ use crate::check::write_report;
 use crate::connect::NodeConnection;
 use crate::failure::{DAMAGED, Failure, print_warning};
 use crate::node_options::NodeOptions;
-use crate::paths;
 use crate::run::threads;
 use crate::stores::StoreOptions;
 
@@ -24,8 +23,7 @@ pub struct RestoreArgs {
     url: String,
     /// The data directory to create, or the file with --database. If omitted, the backups are listed.
     dir: Option<PathBuf>,
-    /// Restore only this database of `run --pages`, as a plain SQLite file. Its name is its path
-    /// relative to the folder of the first --database.
+    /// Restore only this database, as a plain SQLite file. The shell's `.databases` shows the names.
     #[arg(long, value_name = "NAME", requires = "dir")]
     database: Option<String>,
     /// Restore to this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
@@ -153,7 +151,7 @@ fn extract<T>(
             file.display()
         )));
     }
-    let file = paths::resolve(file);
+    let file = resolve(file);
     // This ending keeps a running node from adopting the files.
     let temporary = tempfile::Builder::new()
         .suffix(".quorumlite")
@@ -163,7 +161,7 @@ fn extract<T>(
     let source = Places::load(&dir)?.paths(name).database;
     if !source.exists() {
         return Err(Failure::usage(format!(
-            "there was no database {name:?} at that time: its name is its path relative to the folder of the first --database"
+            "there was no database {name:?} at that time: use main, or a path relative to the folder of the first --database of `run`"
         )));
     }
     std::fs::rename(source, file)?;

@@ -23,14 +23,10 @@ pub fn threads() -> Result<&'static Runtime, Failure> {
 }
 
 /// # Errors
-/// `Config` if `dir` has no database. Opening it would create one by accident.
+/// `Config` if no node has been started in `dir`. Opening it would create one by accident.
 pub fn require_database(dir: &Path) -> Result<(), Failure> {
-    if holds_database(dir) {
+    if paths::is_data_directory(dir) {
         return Ok(());
-    }
-    if let Some(found) = paths::pages_directory(dir) {
-        let message = format!("{} is not a data directory: use {}", dir.display(), found.display());
-        return Err(Error::config("CONFIG_DIRECTORY", message).into());
     }
     refuse_wrong_path(dir)?;
     let message = format!(
@@ -40,32 +36,21 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     Err(Error::config("CONFIG_DIRECTORY", message).into())
 }
 
-/// Whether a node has been started in `dir`.
-pub fn holds_database(dir: &Path) -> bool {
-    dir.join("node").is_file()
-}
-
 /// # Errors
-/// A usage error if `dir` is a file, which is probably an SQLite database, or if it is only the
-/// folder of a redirected file.
+/// `Config` if `dir` is a file, which is probably an SQLite database, or if it is only the folder
+/// of a replicated file.
 pub fn refuse_wrong_path(dir: &Path) -> Result<(), Failure> {
-    if dir.is_file() {
-        let (file, redirected) = (dir.display(), paths::directory(dir));
-        let advice = match redirected.is_dir() {
-            true => format!("use {}, to which it is redirected", redirected.display()),
-            false => format!("`quorumlite load DIR {file}` creates one from an SQLite file"),
-        };
-        let message =
-            format!("{file} is a file, and Quorumlite keeps a database in a directory: {advice}");
-        return Err(Failure::usage(message));
-    }
-    match paths::directory_within(dir) {
-        Some(inner) if !holds_database(dir) => {
-            let (dir, inner) = (dir.display(), inner.display());
-            Err(Failure::usage(format!("{dir} is not a data directory: use {inner}")))
-        }
-        _ => Ok(()),
-    }
+    let given = dir.display();
+    let message = match paths::meant_directory(dir) {
+        _ if paths::is_data_directory(dir) => return Ok(()),
+        Some(meant) => format!("{given} is not a data directory: use {}", meant.display()),
+        None if dir.is_file() => format!(
+            "{given} is a file, and a node needs a directory: `quorumlite load DIR {given}` creates \
+             one from an SQLite file"
+        ),
+        None => return Ok(()),
+    };
+    Err(Error::config("CONFIG_DIRECTORY", message).into())
 }
 
 /// Drops `work` at Ctrl-C.

@@ -28,7 +28,6 @@ INPUT_FILES = {
 OUTPUT_FILES = {
     "Status": "base/src/status.rs",
     "Member": "base/src/status.rs",
-    "Halted": "base/src/status.rs",
     "SnapshotProgress": "base/src/status.rs",
     "FeedInfo": "base/src/status.rs",
     "TokenInfo": "base/src/token.rs",

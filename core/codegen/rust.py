@@ -9,7 +9,7 @@ import zlib
 from definitions import CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, ROOT, Field, Type, snake
 from style import Style, wrap
 
-STATUS = ["Status", "Member", "Halted", "SnapshotProgress", "FeedInfo", "TokenInfo"]
+STATUS = ["Status", "Member", "SnapshotProgress", "FeedInfo", "TokenInfo"]
 # Rust types by kind. A kind that is missing keeps the name that it has in the core.
 UNIFFI = {"text": "String", "path": "String", "duration": "f64", "time": "f64"}
 UNIFFI |= {"map": "std::collections::HashMap<String, String>"}

@@ -1,11 +1,12 @@
 //! The calls with which `quorumlite run` replicates an application's own SQLite files.
 
+use std::path::Path;
 use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::DataDirectory;
-pub use quorumlite_pages::{Places, resolve};
+pub use quorumlite_pages::{MAIN, Places, resolve};
 pub use quorumlite_vfs::{
     Mount, NAME as VFS_NAME, Options, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision, register_bundled,
     register_in,
@@ -39,4 +40,10 @@ pub fn set_places(places: Places) -> Result<Places> {
         dir.display()
     );
     Err(Error::config("CONFIG_DATABASES", message))
+}
+
+/// # Errors
+/// `Config` (`FORMAT_TOO_OLD`) if `dir` is a data directory of version 0.2.
+pub fn check_format(dir: &Path) -> Result<()> {
+    DataDirectory::check_format(dir)
 }

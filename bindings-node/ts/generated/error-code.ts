@@ -22,30 +22,12 @@ export const ErrorCode = {
   SQL_PARAMETERS: "SQL_PARAMETERS",
   /** A TEXT value in the result is not UTF-8. */
   SQL_INVALID_UTF8: "SQL_INVALID_UTF8",
-  /** A table has used its largest rowid, after which SQLite would pick at random. */
-  SQL_ROWID_EXHAUSTED: "SQL_ROWID_EXHAUSTED",
-  /** Compiling the statement takes too much work, usually because of deeply nested views. */
-  SQL_TOO_COMPLEX: "SQL_TOO_COMPLEX",
   /**
    * The write was not applied: the disks are full, `max_database_bytes` is reached, or a table
    * has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks space to
    * open or for a temporary file, or the leader is waiting for space.
    */
   SQLITE_FULL: "SQLITE_FULL",
-  /**
-   * The cluster skipped the write, because it or another write in its log entry stalled or
-   * crashed the nodes.
-   */
-  COMMAND_VOIDED: "COMMAND_VOIDED",
-  /**
-   * A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
-   * TABLE` can do so if triggers or views are very long.
-   */
-  SQL_TOO_LONG: "SQL_TOO_LONG",
-  /** The value of `PRAGMA quorumlite_write_steps` is not a number in the allowed range. */
-  SQL_WRITE_STEPS: "SQL_WRITE_STEPS",
-  /** The value of a setting such as `PRAGMA quorumlite_foreign_keys` is not ON or OFF. */
-  SQL_SWITCH: "SQL_SWITCH",
   /**
    * The statement builds more than 256 MiB of values or expands deeply nested views; or, on an
    * in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
@@ -74,29 +56,20 @@ export const ErrorCode = {
    */
   OUTBOX_ORDER: "OUTBOX_ORDER",
   /**
-   * With `run --pages`, a transaction lost the write lock in a failover, or built on a commit
-   * that then failed. Nothing was applied.
+   * A transaction lost the write lock in a failover, or built on a commit that then failed.
+   * Nothing was applied.
    */
   COMMIT_CONFLICT: "COMMIT_CONFLICT",
+  /** The connection was lost during a write, which was not applied and never will be. */
+  NOT_APPLIED: "NOT_APPLIED",
   /**
-   * With `run --pages`, a transaction could not continue to read after its file was repaired or
-   * its commit failed.
+   * A transaction could not continue to read after its file was repaired or its commit failed.
    */
   SNAPSHOT_LOST: "SNAPSHOT_LOST",
-  /**
-   * With `run --pages`, the database was deleted or replaced after this connection had opened
-   * it.
-   */
+  /** The database was deleted or replaced after this connection had opened it. */
   DATABASE_REPLACED: "DATABASE_REPLACED",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
-  /** Another file was loaded into the cluster during this load, which changed nothing. */
-  LOAD_SUPERSEDED: "LOAD_SUPERSEDED",
-  /**
-   * A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or other
-   * transactions.
-   */
-  CONFLICT_SNAPSHOT_GONE: "CONFLICT_SNAPSHOT_GONE",
   /**
    * A snapshot was offered to a node that is already ahead of it; only other nodes see this
    * error.
@@ -117,22 +90,14 @@ export const ErrorCode = {
   NO_QUORUM: "NO_QUORUM",
   /** Another membership change is in progress. */
   MEMBERSHIP_CHANGING: "MEMBERSHIP_CHANGING",
-  /**
-   * With `run --pages`, a file is locked by another program, cannot be opened, or is being
-   * copied.
-   */
+  /** A file is locked by another program, cannot be opened, or is being copied. */
   DATABASE_UNAVAILABLE: "DATABASE_UNAVAILABLE",
-  /** With `run --pages`, the process that holds the node is gone. */
+  /** The process that holds the node is gone. */
   NODE_UNREACHABLE: "NODE_UNREACHABLE",
   /** This node stopped after a local error. */
   NODE_STOPPED: "NODE_STOPPED",
   /** This replica is quarantined until it has repaired itself. */
   REPLICA_DAMAGED: "REPLICA_DAMAGED",
-  /**
-   * This node or the leader has stopped applying the log at a command that repeatedly ended its
-   * process; reads at `none` and `session` still work.
-   */
-  APPLY_HALTED: "APPLY_HALTED",
   /** This node stopped during the write, which may still be applied; the message says why. */
   STOPPED_MAYBE_APPLIED: "STOPPED_MAYBE_APPLIED",
   /** The files of the outbox cannot be read or written. */
@@ -228,12 +193,8 @@ export const ErrorCode = {
   INTERNAL_THREADS: "INTERNAL_THREADS",
   /** The operating system's random number generator failed. */
   NO_RANDOMNESS: "NO_RANDOMNESS",
-  /** SQLite ended this node's transaction without giving a reason, and the node has stopped. */
-  TRANSACTION_LOST: "TRANSACTION_LOST",
   /** This node detected a bug in Quorumlite and stopped to protect its data. */
   APPLY_OUT_OF_ORDER: "APPLY_OUT_OF_ORDER",
-  /** This node detected a bug in Quorumlite and stopped to protect its data. */
-  INDEX_OVERFLOW: "INDEX_OVERFLOW",
   /** The contacted node failed unexpectedly. */
   INTERNAL: "INTERNAL",
   /** `/readyz` found that the node does not serve writes. */
@@ -272,20 +233,8 @@ export const ErrorCode = {
   BUSY_RESULT_TOO_LARGE: "BUSY_RESULT_TOO_LARGE",
   /** One statement with its parameters exceeds 16 MiB. */
   BUSY_COMMAND_TOO_LARGE: "BUSY_COMMAND_TOO_LARGE",
-  /**
-   * A checkpoint interrupted a long read twice, or a stream once; rows already returned are
-   * correct but incomplete.
-   */
-  BUSY_READ_INTERRUPTED: "BUSY_READ_INTERRUPTED",
   /** A read timed out waiting to start; a node runs four reads per core, and at least 16. */
   BUSY_READ_QUEUE: "BUSY_READ_QUEUE",
-  /**
-   * The node named in the message lacks disk space to load a file, which takes several times
-   * the file's size; nothing was changed.
-   */
-  BUSY_DISK: "BUSY_DISK",
-  /** A stream timed out waiting for others to finish, or its thread could not be started. */
-  BUSY_STREAMS: "BUSY_STREAMS",
   /**
    * The process that owns the node has 512 clients, or one client has 10,000 locks, or 100,000
    * running calls or open objects.
@@ -318,11 +267,6 @@ export const ErrorCode = {
    */
   BUSY_WRITE_LOCK_LOST: "BUSY_WRITE_LOCK_LOST",
   /**
-   * A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
-   * MiB; the statement has no effect.
-   */
-  BUSY_TEMP_TOO_LARGE: "BUSY_TEMP_TOO_LARGE",
-  /**
    * The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was not
    * queued.
    */
@@ -332,16 +276,6 @@ export const ErrorCode = {
    * minutes; nothing was written.
    */
   BUSY_KEYS: "BUSY_KEYS",
-  /**
-   * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-   * owner exited during a client's backup or upload.
-   */
-  BUSY_READS: "BUSY_READS",
-  /**
-   * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-   * owner exited during a client's backup or upload.
-   */
-  BUSY_CHECKPOINT: "BUSY_CHECKPOINT",
   /**
    * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
    * owner exited during a client's backup or upload.
@@ -398,7 +332,9 @@ export const ErrorCode = {
    * call.
    */
   CONFIG_ATTACH: "CONFIG_ATTACH",
-  /** The command line tool or its shell was used incorrectly. */
+  /**
+   * The command line tool or its shell was used incorrectly, or a variable of `run` is invalid.
+   */
   CONFIG_COMMAND: "CONFIG_COMMAND",
   /**
    * The data directory is already open and cannot be shared. This call is `exclusive`; one side
@@ -406,11 +342,6 @@ export const ErrorCode = {
    * `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
    */
   CONFIG_IN_USE: "CONFIG_IN_USE",
-  /**
-   * The application or a library overrides SQLite's functions or collations on every connection
-   * (`sqlite3_auto_extension`).
-   */
-  CONFIG_SQL_FUNCTIONS: "CONFIG_SQL_FUNCTIONS",
   /**
    * This process was forked from the directory's owner, so it can only be a client, and no
    * owner is running; or it was forked during an operation that the fork could not wait for.
@@ -542,12 +473,15 @@ export const ErrorCode = {
    */
   CONFIG_IMPORT_DIFFERS: "CONFIG_IMPORT_DIFFERS",
   /**
-   * A `--database` of `run --pages` is invalid or differs from the running node's, the
-   * application's SQLite cannot use the extension, or its user is not that of `run`.
+   * A `--database` of `run` is invalid or differs from the running node's, the application's
+   * SQLite cannot use the extension, or its user is not that of `run`.
    */
   CONFIG_DATABASES: "CONFIG_DATABASES",
-  /** A path or environment variable for redirecting SQLite is missing or unusable. */
-  CONFIG_REDIRECT: "CONFIG_REDIRECT",
+  /**
+   * The node has no database of this name, or none was named and it has only others than
+   * `main`.
+   */
+  CONFIG_DATABASE_UNKNOWN: "CONFIG_DATABASE_UNKNOWN",
   /**
    * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
    * combined with `join`, `peers` or the learner role.
@@ -558,11 +492,6 @@ export const ErrorCode = {
    * recover.
    */
   CONFIG_RECOVERY: "CONFIG_RECOVERY",
-  /**
-   * The command cannot be voided: a node has applied it, no node has halted at it, or there is
-   * no command at that index.
-   */
-  CONFIG_VOID: "CONFIG_VOID",
   /** `reset_clock` was called, but the last command's time is not ahead of the leader's clock. */
   CONFIG_CLOCK: "CONFIG_CLOCK",
   /** The last voter cannot be removed or demoted. */
@@ -586,7 +515,10 @@ export const ErrorCode = {
    * this release does not support.
    */
   FORMAT_TOO_NEW: "FORMAT_TOO_NEW",
-  /** The data uses a feature version that this release no longer supports. */
+  /**
+   * The directory or backup is from version 0.2, or uses a feature version that this release no
+   * longer supports.
+   */
   FORMAT_TOO_OLD: "FORMAT_TOO_OLD",
   /** Another version wrote the log, in a format that this one does not read. */
   LOG_VERSION: "LOG_VERSION",
@@ -599,8 +531,6 @@ export const ErrorCode = {
   CORRUPTION_LOG: "CORRUPTION_LOG",
   /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
   CORRUPTION_DATABASE: "CORRUPTION_DATABASE",
-  /** A page fails its checksum, and the replica is quarantined. */
-  SQLITE_IOERR_DATA: "SQLITE_IOERR_DATA",
   /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
   CORRUPTION_BACKUP: "CORRUPTION_BACKUP",
   /**
@@ -618,82 +548,34 @@ export const ErrorCode = {
    * from older copies.
    */
   CORRUPTION_HISTORY: "CORRUPTION_HISTORY",
-  /** The cluster has voided a command that this node has applied: its data differs. */
-  CORRUPTION_VOIDED: "CORRUPTION_VOIDED",
   /** The directory's identity file is damaged, missing or from a newer release. */
   CORRUPTION_IDENTITY: "CORRUPTION_IDENTITY",
   /**
-   * With `run --pages`, a file is damaged, missing, or was changed by another program. The
-   * other databases continue.
+   * A file is damaged, missing, or was changed by another program. The other databases
+   * continue.
    */
   CORRUPTION_PAGES: "CORRUPTION_PAGES",
   /** A received snapshot is damaged; the node keeps its old state. */
   CORRUPTION_SNAPSHOT: "CORRUPTION_SNAPSHOT",
   /** A received snapshot is damaged; the node keeps its old state. */
   BAD_IMAGE: "BAD_IMAGE",
-  /**
-   * A log entry gave different results than on the release that first applied it, and was
-   * rolled back.
-   */
-  CORRUPTION_DIGEST: "CORRUPTION_DIGEST",
-  /** The database file is not one that Quorumlite wrote, or has lost its own tables. */
-  NOT_A_REPLICA: "NOT_A_REPLICA",
   /** A stored record or another node's message cannot be decoded. */
   MALFORMED_MESSAGE: "MALFORMED_MESSAGE",
   /** A statement that writes was passed to `query` or `watch`. */
   FORBIDDEN_WRITE_IN_QUERY: "FORBIDDEN_WRITE_IN_QUERY",
   /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
   FORBIDDEN_TRANSACTION_CONTROL: "FORBIDDEN_TRANSACTION_CONTROL",
-  /**
-   * A write uses a user-defined aggregate or collation, or an indexed function that is not
-   * declared deterministic; a `CHECK` or generated column uses a user-defined function; or an
-   * authorizer ignores part of a write.
-   */
-  FORBIDDEN_CALLBACK: "FORBIDDEN_CALLBACK",
   /** ATTACH and DETACH are not supported. */
   FORBIDDEN_ATTACH: "FORBIDDEN_ATTACH",
-  /** `VACUUM INTO` was sent over HTTP, or in a session with an authorizer. */
-  FORBIDDEN_VACUUM: "FORBIDDEN_VACUUM",
   /** The PRAGMA would change a fixed setting. */
   FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
-  /**
-   * The leader refused a write in the outbox before running it, and the reason was lost with
-   * the connection.
-   */
-  OUTBOX_REFUSED: "OUTBOX_REFUSED",
   /**
    * The statement creates a temporary table or view outside a session, or a temporary trigger
    * or virtual table.
    */
   FORBIDDEN_TEMP: "FORBIDDEN_TEMP",
-  /**
-   * A write to a replicated table reads a temporary table or view, or shares a batch with a
-   * statement that uses one.
-   */
-  FORBIDDEN_TEMP_IN_WRITE: "FORBIDDEN_TEMP_IN_WRITE",
-  /**
-   * A statement combines a temporary table or view with replicated tables or schema that the
-   * open transaction may have changed; the transaction stays open.
-   */
-  FORBIDDEN_TEMP_AFTER_WRITE: "FORBIDDEN_TEMP_AFTER_WRITE",
-  /**
-   * The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below feature
-   * version 9.
-   */
-  FORBIDDEN_MODULE: "FORBIDDEN_MODULE",
-  /** A write uses `localtime` or `utc`, which depend on the node's time zone. */
-  FORBIDDEN_LOCAL_TIME: "FORBIDDEN_LOCAL_TIME",
   /** The statement cannot be replicated, or is not allowed in this call. */
   FORBIDDEN_STATEMENT: "FORBIDDEN_STATEMENT",
-  /** The statement calls a function whose result differs between nodes or versions. */
-  FORBIDDEN_FUNCTION: "FORBIDDEN_FUNCTION",
-  /** The statement puts an index, trigger or foreign key on a virtual table's shadow table. */
-  FORBIDDEN_SHADOW_TABLE: "FORBIDDEN_SHADOW_TABLE",
-  /**
-   * The statement reads an internal table of Quorumlite, writes to one of Quorumlite or SQLite,
-   * or creates a virtual table whose shadow tables would have reserved names.
-   */
-  FORBIDDEN_INTERNAL_TABLE: "FORBIDDEN_INTERNAL_TABLE",
   /** The contacted node runs an older version, which does not know the request. */
   UNKNOWN_METHOD: "UNKNOWN_METHOD",
   /**

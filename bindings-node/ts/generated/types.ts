@@ -10,7 +10,7 @@ export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong
 export type Rights = "read" | "write";
 
 /** The type of an event. Later releases may add types. */
-export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "connected" | "disconnected" | "missed";
+export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "connected" | "disconnected" | "missed";
 
 /** The severity of a `Finding`. */
 export type Severity = "error" | "note";
@@ -78,10 +78,9 @@ export interface NodeOptions {
    */
   maxLogBytes?: number | undefined;
   /**
-   * How often this node, while it leads, starts a scrub: from one second to one day, which is
-   * the default. Every replica then verifies its pages and compares its content with the
-   * others, in the background. One that differs from the majority repairs itself. Given in
-   * milliseconds.
+   * How often this node scrubs its files: from one second to one day, which is the default. It
+   * then verifies all pages in the background, and repairs damaged ones from another node.
+   * Given in milliseconds.
    */
   checkIntervalMs?: number | undefined;
   /**
@@ -183,9 +182,8 @@ export interface NodeOptions {
    */
   httpStoredValues?: boolean | undefined;
   /**
-   * Turns foreign keys off and accepts strings in double quotes, as rqlite does. These settings
-   * belong to the whole cluster, so opening needs a leader if they have to change. They survive
-   * a load, and stay when the node is opened without this option. Default: `false`.
+   * Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+   * statements of this handle and of its HTTP server. Default: `false`.
    */
   rqliteDefaults?: boolean | undefined;
   /**
@@ -201,9 +199,9 @@ export interface NodeOptions {
    */
   acceptedSecrets?: readonly string[] | undefined;
   /**
-   * An approximate limit in bytes for the database's used pages. Above it, writes that add data
-   * fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By default
-   * there is no limit.
+   * The limit in bytes for the size of each database. Writes that would make one larger fail
+   * with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
+   * applies. By default there is no limit.
    */
   maxDatabaseBytes?: number | undefined;
   /**
@@ -311,34 +309,24 @@ export interface Status {
   /** The highest log index applied to this node's database. */
   appliedIndex: number;
   /**
-   * The highest log index that the database file keeps after a power failure without replaying
-   * the log.
+   * The highest log index that the files keep after a power failure without replaying the log.
    */
   durableIndex: number;
   /** The highest index purged from the log. */
   purgedIndex: number;
   /** The size of the log on disk, in bytes. */
   logBytes: number;
-  /** The number of writes waiting for this node, as leader, to append them to the log. */
+  /** The number of writes that this node, as leader, is running or has yet to run. */
   waitingProposals: number;
   /** The number of committed log entries that this node has yet to apply. */
   waitingEntries: number;
-  /** The number of reads and streams running on this node. */
-  runningReads: number;
-  /** The number of reads and streams waiting for a permit to run. */
-  waitingReads: number;
   /** The address at which other nodes reach this one, or `null` for a standalone node. */
   address: string | null;
   /**
-   * The latest log index at which this replica was verified to equal a majority, or 0 if it
-   * never was. See `checkIntervalMs`.
+   * The log index at which the last scrub that found no damage began, or 0 if there was none
+   * since the node opened. See `checkIntervalMs`.
    */
   checkedIndex: number;
-  /**
-   * A difference between replicas that no majority of the voters settles, with the log index
-   * and what to do. A replica that differs from a majority repairs itself instead.
-   */
-  divergence: string | null;
   /**
    * Why this node last rejected a connection, such as a wrong secret, another cluster or
    * missing TLS.
@@ -369,16 +357,6 @@ export interface Status {
    */
   clusterFeatureVersion: number;
   /**
-   * A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
-   * Only members with equal fingerprints replicate to each other. SQLite's version may differ.
-   */
-  fingerprint: string;
-  /**
-   * The command at which this node stopped applying the log, if any. See `Node.voidCommand` and
-   * `Node.retryApply`.
-   */
-  halted: Halted | null;
-  /**
    * The progress of the current or latest snapshot transfer to this node, or `null` if there
    * was none since it was opened.
    */
@@ -390,18 +368,6 @@ export interface Status {
   voters: number | null;
   /** All members, as of the last poll a few seconds ago. `Node.members` polls them now. */
   members: Member[];
-  /**
-   * The node whose transaction holds the write lock, or `null` if it is free. Nodes other than
-   * the holder and the leader learn of it after about 250 ms.
-   */
-  writeLockHolder: string | null;
-  /** How long that transaction has held the write lock, in microseconds. */
-  writeLockHeldUs: number | null;
-  /**
-   * The number of writers queued on this node for the write lock. A writer that waits only for
-   * other nodes is queued on the leader.
-   */
-  writeLockWaiters: number;
   /** The change feeds, by name, as far as this node has applied the log. */
   feeds: FeedInfo[];
   /** The URL of this node's HTTP server, or `null` if it has none. See `http`. */
@@ -418,8 +384,6 @@ export interface Status {
   spaceWarning: string | null;
   /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
   damage: string | null;
-  /** Whether the database's pages have checksums. `VACUUM` adds them to an older database. */
-  pageChecksums: boolean;
   /** Whether the node is suspended. See `Node.suspend`. */
   suspended: boolean;
   /** Whether this dial-out replica has a connection to a member, or this member has a leader. */
@@ -530,19 +494,6 @@ export interface Member {
   hasReadLease: boolean;
 }
 
-/**
- * A command that ended the process or stopped the node at every attempt. The node applies
- * neither this command nor any later one.
- */
-export interface Halted {
-  /** The command's log index. */
-  index: number;
-  /** The number of attempts to apply it. */
-  attempts: number;
-  /** How the attempts failed. */
-  reason: string;
-}
-
 /** The progress of a snapshot transfer, which copies the database from one node to another. */
 export interface SnapshotProgress {
   /** The size of the database, in bytes. */
@@ -608,17 +559,16 @@ export interface ContentHash {
 export interface Event {
   /**
    * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
-   * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
-   * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-   * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `connected`, `disconnected`,
-   * `missed`.
+   * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `snapshot_begun`,
+   * `snapshot_installed`, `backup_made`, `backup_failed`, `alarm`, `alarm_cleared`,
+   * `outbox_changed`, `connected`, `disconnected`, `missed`.
    */
   kind: EventKind;
   /** The ID of the node concerned, such as the new leader or an unreachable member. */
   nodeId: string | null;
   /** The leader's Raft term. */
   term: number | null;
-  /** The log index of a halted or voided command, or of a backup. */
+  /** The log index of a backup. */
   index: number | null;
   /** The number of events dropped, if the kind is `missed`. */
   missed: number;

@@ -24,24 +24,10 @@ class ErrorCode:
     """The number or names of the parameters do not match the statement."""
     SQL_INVALID_UTF8: Final = "SQL_INVALID_UTF8"
     """A TEXT value in the result is not UTF-8."""
-    SQL_ROWID_EXHAUSTED: Final = "SQL_ROWID_EXHAUSTED"
-    """A table has used its largest rowid, after which SQLite would pick at random."""
-    SQL_TOO_COMPLEX: Final = "SQL_TOO_COMPLEX"
-    """Compiling the statement takes too much work, usually because of deeply nested views."""
     SQLITE_FULL: Final = "SQLITE_FULL"
     """The write was not applied: the disks are full, ``max_database_bytes`` is reached, or a
     table has no AUTOINCREMENT rowids left. The kind is ``Unavailable`` if this node lacks space
     to open or for a temporary file, or the leader is waiting for space."""
-    COMMAND_VOIDED: Final = "COMMAND_VOIDED"
-    """The cluster skipped the write, because it or another write in its log entry stalled or
-    crashed the nodes."""
-    SQL_TOO_LONG: Final = "SQL_TOO_LONG"
-    """A write, or a query in a transaction, exceeds the limit on steps or copied bytes; ``ALTER
-    TABLE`` can do so if triggers or views are very long."""
-    SQL_WRITE_STEPS: Final = "SQL_WRITE_STEPS"
-    """The value of ``PRAGMA quorumlite_write_steps`` is not a number in the allowed range."""
-    SQL_SWITCH: Final = "SQL_SWITCH"
-    """The value of a setting such as ``PRAGMA quorumlite_foreign_keys`` is not ON or OFF."""
     SQL_TOO_MUCH_MEMORY: Final = "SQL_TOO_MUCH_MEMORY"
     """The statement builds more than 256 MiB of values or expands deeply nested views; or, on
     an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process)."""
@@ -61,21 +47,17 @@ class ErrorCode:
     """A write in the outbox reached the log before the previous one had an outcome, or was
     voided and has none yet."""
     COMMIT_CONFLICT: Final = "COMMIT_CONFLICT"
-    """With ``run --pages``, a transaction lost the write lock in a failover, or built on a
-    commit that then failed. Nothing was applied."""
+    """A transaction lost the write lock in a failover, or built on a commit that then failed.
+    Nothing was applied."""
+    NOT_APPLIED: Final = "NOT_APPLIED"
+    """The connection was lost during a write, which was not applied and never will be."""
     SNAPSHOT_LOST: Final = "SNAPSHOT_LOST"
-    """With ``run --pages``, a transaction could not continue to read after its file was
-    repaired or its commit failed."""
+    """A transaction could not continue to read after its file was repaired or its commit
+    failed."""
     DATABASE_REPLACED: Final = "DATABASE_REPLACED"
-    """With ``run --pages``, the database was deleted or replaced after this connection had
-    opened it."""
+    """The database was deleted or replaced after this connection had opened it."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
-    LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"
-    """Another file was loaded into the cluster during this load, which changed nothing."""
-    CONFLICT_SNAPSHOT_GONE: Final = "CONFLICT_SNAPSHOT_GONE"
-    """A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
-    other transactions."""
     IMAGE_TOO_OLD: Final = "IMAGE_TOO_OLD"
     """A snapshot was offered to a node that is already ahead of it; only other nodes see this
     error."""
@@ -93,17 +75,13 @@ class ErrorCode:
     MEMBERSHIP_CHANGING: Final = "MEMBERSHIP_CHANGING"
     """Another membership change is in progress."""
     DATABASE_UNAVAILABLE: Final = "DATABASE_UNAVAILABLE"
-    """With ``run --pages``, a file is locked by another program, cannot be opened, or is being
-    copied."""
+    """A file is locked by another program, cannot be opened, or is being copied."""
     NODE_UNREACHABLE: Final = "NODE_UNREACHABLE"
-    """With ``run --pages``, the process that holds the node is gone."""
+    """The process that holds the node is gone."""
     NODE_STOPPED: Final = "NODE_STOPPED"
     """This node stopped after a local error."""
     REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"
     """This replica is quarantined until it has repaired itself."""
-    APPLY_HALTED: Final = "APPLY_HALTED"
-    """This node or the leader has stopped applying the log at a command that repeatedly ended
-    its process; reads at ``none`` and ``session`` still work."""
     STOPPED_MAYBE_APPLIED: Final = "STOPPED_MAYBE_APPLIED"
     """This node stopped during the write, which may still be applied; the message says why."""
     OUTBOX_STORAGE: Final = "OUTBOX_STORAGE"
@@ -179,12 +157,7 @@ class ErrorCode:
     """The operating system refused to start a thread."""
     NO_RANDOMNESS: Final = "NO_RANDOMNESS"
     """The operating system's random number generator failed."""
-    TRANSACTION_LOST: Final = "TRANSACTION_LOST"
-    """SQLite ended this node's transaction without giving a reason, and the node has
-    stopped."""
     APPLY_OUT_OF_ORDER: Final = "APPLY_OUT_OF_ORDER"
-    """This node detected a bug in Quorumlite and stopped to protect its data."""
-    INDEX_OVERFLOW: Final = "INDEX_OVERFLOW"
     """This node detected a bug in Quorumlite and stopped to protect its data."""
     INTERNAL: Final = "INTERNAL"
     """The contacted node failed unexpectedly."""
@@ -217,16 +190,8 @@ class ErrorCode:
     written."""
     BUSY_COMMAND_TOO_LARGE: Final = "BUSY_COMMAND_TOO_LARGE"
     """One statement with its parameters exceeds 16 MiB."""
-    BUSY_READ_INTERRUPTED: Final = "BUSY_READ_INTERRUPTED"
-    """A checkpoint interrupted a long read twice, or a stream once; rows already returned are
-    correct but incomplete."""
     BUSY_READ_QUEUE: Final = "BUSY_READ_QUEUE"
     """A read timed out waiting to start; a node runs four reads per core, and at least 16."""
-    BUSY_DISK: Final = "BUSY_DISK"
-    """The node named in the message lacks disk space to load a file, which takes several times
-    the file's size; nothing was changed."""
-    BUSY_STREAMS: Final = "BUSY_STREAMS"
-    """A stream timed out waiting for others to finish, or its thread could not be started."""
     BUSY_ATTACHED: Final = "BUSY_ATTACHED"
     """The process that owns the node has 512 clients, or one client has 10,000 locks, or
     100,000 running calls or open objects."""
@@ -247,21 +212,12 @@ class ErrorCode:
     """A transaction lost the write lock: it exceeded its ``total_timeout``, or its
     ``idle_timeout`` while others waited, or its process was suspended while they waited, or a
     part of it could not be replicated. Nothing was applied."""
-    BUSY_TEMP_TOO_LARGE: Final = "BUSY_TEMP_TOO_LARGE"
-    """A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
-    MiB; the statement has no effect."""
     BUSY_QUEUE: Final = "BUSY_QUEUE"
     """The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     not queued."""
     BUSY_KEYS: Final = "BUSY_KEYS"
     """The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     10 minutes; nothing was written."""
-    BUSY_READS: Final = "BUSY_READS"
-    """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-    owner exited during a client's backup or upload."""
-    BUSY_CHECKPOINT: Final = "BUSY_CHECKPOINT"
-    """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-    owner exited during a client's backup or upload."""
     BUSY_IMAGE: Final = "BUSY_IMAGE"
     """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
     owner exited during a client's backup or upload."""
@@ -308,14 +264,12 @@ class ErrorCode:
     """The process that owns the node runs a version that does not support this client or this
     call."""
     CONFIG_COMMAND: Final = "CONFIG_COMMAND"
-    """The command line tool or its shell was used incorrectly."""
+    """The command line tool or its shell was used incorrectly, or a variable of ``run`` is
+    invalid."""
     CONFIG_IN_USE: Final = "CONFIG_IN_USE"
     """The data directory is already open and cannot be shared. This call is ``exclusive``; one
     side has no ``socket``, or is a check or a recovery; the ``token`` differs; or, within one
     process, ``node_id``, ``listen``, ``rqlite_defaults`` or an HTTP option differs."""
-    CONFIG_SQL_FUNCTIONS: Final = "CONFIG_SQL_FUNCTIONS"
-    """The application or a library overrides SQLite's functions or collations on every
-    connection (``sqlite3_auto_extension``)."""
     CONFIG_FORKED: Final = "CONFIG_FORKED"
     """This process was forked from the directory's owner, so it can only be a client, and no
     owner is running; or it was forked during an operation that the fork could not wait for."""
@@ -422,19 +376,17 @@ class ErrorCode:
     """``import_file`` changed after the import, or differs from the file that the cluster
     started from."""
     CONFIG_DATABASES: Final = "CONFIG_DATABASES"
-    """A ``--database`` of ``run --pages`` is invalid or differs from the running node's, the
+    """A ``--database`` of ``run`` is invalid or differs from the running node's, the
     application's SQLite cannot use the extension, or its user is not that of ``run``."""
-    CONFIG_REDIRECT: Final = "CONFIG_REDIRECT"
-    """A path or environment variable for redirecting SQLite is missing or unusable."""
+    CONFIG_DATABASE_UNKNOWN: Final = "CONFIG_DATABASE_UNKNOWN"
+    """The node has no database of this name, or none was named and it has only others than
+    ``main``."""
     CONFIG_BOOT: Final = "CONFIG_BOOT"
     """``boot`` or ``restore`` was interrupted or found other files in the directory; or
     ``boot`` is combined with ``join``, ``peers`` or the learner role."""
     CONFIG_RECOVERY: Final = "CONFIG_RECOVERY"
     """``recover_lost_quorum`` was interrupted in this directory, or there is nothing in it to
     recover."""
-    CONFIG_VOID: Final = "CONFIG_VOID"
-    """The command cannot be voided: a node has applied it, no node has halted at it, or there
-    is no command at that index."""
     CONFIG_CLOCK: Final = "CONFIG_CLOCK"
     """``reset_clock`` was called, but the last command's time is not ahead of the leader's
     clock."""
@@ -454,7 +406,8 @@ class ErrorCode:
     """A newer release wrote the database or the log, or the cluster uses a feature version that
     this release does not support."""
     FORMAT_TOO_OLD: Final = "FORMAT_TOO_OLD"
-    """The data uses a feature version that this release no longer supports."""
+    """The directory or backup is from version 0.2, or uses a feature version that this release
+    no longer supports."""
     LOG_VERSION: Final = "LOG_VERSION"
     """Another version wrote the log, in a format that this one does not read."""
     CORRUPTION_OUTBOX: Final = "CORRUPTION_OUTBOX"
@@ -465,8 +418,6 @@ class ErrorCode:
     CORRUPTION_DATABASE: Final = "CORRUPTION_DATABASE"
     """``check`` or ``backup`` found damaged database pages, or the WAL has lost synced
     frames."""
-    SQLITE_IOERR_DATA: Final = "SQLITE_IOERR_DATA"
-    """A page fails its checksum, and the replica is quarantined."""
     CORRUPTION_BACKUP: Final = "CORRUPTION_BACKUP"
     """An object in the backup store was modified, truncated or renamed; nothing was
     restored."""
@@ -479,64 +430,30 @@ class ErrorCode:
     CORRUPTION_HISTORY: Final = "CORRUPTION_HISTORY"
     """This node has applied writes that its cluster lacks, usually because members were
     restored from older copies."""
-    CORRUPTION_VOIDED: Final = "CORRUPTION_VOIDED"
-    """The cluster has voided a command that this node has applied: its data differs."""
     CORRUPTION_IDENTITY: Final = "CORRUPTION_IDENTITY"
     """The directory's identity file is damaged, missing or from a newer release."""
     CORRUPTION_PAGES: Final = "CORRUPTION_PAGES"
-    """With ``run --pages``, a file is damaged, missing, or was changed by another program. The
-    other databases continue."""
+    """A file is damaged, missing, or was changed by another program. The other databases
+    continue."""
     CORRUPTION_SNAPSHOT: Final = "CORRUPTION_SNAPSHOT"
     """A received snapshot is damaged; the node keeps its old state."""
     BAD_IMAGE: Final = "BAD_IMAGE"
     """A received snapshot is damaged; the node keeps its old state."""
-    CORRUPTION_DIGEST: Final = "CORRUPTION_DIGEST"
-    """A log entry gave different results than on the release that first applied it, and was
-    rolled back."""
-    NOT_A_REPLICA: Final = "NOT_A_REPLICA"
-    """The database file is not one that Quorumlite wrote, or has lost its own tables."""
     MALFORMED_MESSAGE: Final = "MALFORMED_MESSAGE"
     """A stored record or another node's message cannot be decoded."""
     FORBIDDEN_WRITE_IN_QUERY: Final = "FORBIDDEN_WRITE_IN_QUERY"
     """A statement that writes was passed to ``query`` or ``watch``."""
     FORBIDDEN_TRANSACTION_CONTROL: Final = "FORBIDDEN_TRANSACTION_CONTROL"
     """BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call."""
-    FORBIDDEN_CALLBACK: Final = "FORBIDDEN_CALLBACK"
-    """A write uses a user-defined aggregate or collation, or an indexed function that is not
-    declared deterministic; a ``CHECK`` or generated column uses a user-defined function; or an
-    authorizer ignores part of a write."""
     FORBIDDEN_ATTACH: Final = "FORBIDDEN_ATTACH"
     """ATTACH and DETACH are not supported."""
-    FORBIDDEN_VACUUM: Final = "FORBIDDEN_VACUUM"
-    """``VACUUM INTO`` was sent over HTTP, or in a session with an authorizer."""
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
     """The PRAGMA would change a fixed setting."""
-    OUTBOX_REFUSED: Final = "OUTBOX_REFUSED"
-    """The leader refused a write in the outbox before running it, and the reason was lost with
-    the connection."""
     FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
     """The statement creates a temporary table or view outside a session, or a temporary trigger
     or virtual table."""
-    FORBIDDEN_TEMP_IN_WRITE: Final = "FORBIDDEN_TEMP_IN_WRITE"
-    """A write to a replicated table reads a temporary table or view, or shares a batch with a
-    statement that uses one."""
-    FORBIDDEN_TEMP_AFTER_WRITE: Final = "FORBIDDEN_TEMP_AFTER_WRITE"
-    """A statement combines a temporary table or view with replicated tables or schema that the
-    open transaction may have changed; the transaction stays open."""
-    FORBIDDEN_MODULE: Final = "FORBIDDEN_MODULE"
-    """The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
-    feature version 9."""
-    FORBIDDEN_LOCAL_TIME: Final = "FORBIDDEN_LOCAL_TIME"
-    """A write uses ``localtime`` or ``utc``, which depend on the node's time zone."""
     FORBIDDEN_STATEMENT: Final = "FORBIDDEN_STATEMENT"
     """The statement cannot be replicated, or is not allowed in this call."""
-    FORBIDDEN_FUNCTION: Final = "FORBIDDEN_FUNCTION"
-    """The statement calls a function whose result differs between nodes or versions."""
-    FORBIDDEN_SHADOW_TABLE: Final = "FORBIDDEN_SHADOW_TABLE"
-    """The statement puts an index, trigger or foreign key on a virtual table's shadow table."""
-    FORBIDDEN_INTERNAL_TABLE: Final = "FORBIDDEN_INTERNAL_TABLE"
-    """The statement reads an internal table of Quorumlite, writes to one of Quorumlite or
-    SQLite, or creates a virtual table whose shadow tables would have reserved names."""
     UNKNOWN_METHOD: Final = "UNKNOWN_METHOD"
     """The contacted node runs an older version, which does not know the request."""
     FORBIDDEN_TOKEN: Final = "FORBIDDEN_TOKEN"

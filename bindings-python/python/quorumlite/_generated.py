@@ -74,9 +74,9 @@ class Options(TypedDict, total=False):
     purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
     used."""
     check_interval: float | None
-    """How often this node, while it leads, starts a scrub: from one second to one day, which is
-    the default. Every replica then verifies its pages and compares its content with the others,
-    in the background. One that differs from the majority repairs itself. Given in seconds."""
+    """How often this node scrubs its files: from one second to one day, which is the default.
+    It then verifies all pages in the background, and repairs damaged ones from another node.
+    Given in seconds."""
     failure_domain: str | None
     """A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
     maintains its voters automatically spreads them across the labels."""
@@ -147,9 +147,8 @@ class Options(TypedDict, total=False):
     """Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
     stored, instead of converting them as rqlite does."""
     rqlite_defaults: bool
-    """Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
-    settings belong to the whole cluster, so opening needs a leader if they have to change. They
-    survive a load, and stay when the node is opened without this option."""
+    """Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+    statements of this handle and of its HTTP server."""
     exclusive: bool
     """Makes opening fail with ``CONFIG_IN_USE`` if another process has the directory open,
     instead of sharing that process's node. Later processes can still share this one's."""
@@ -158,9 +157,9 @@ class Options(TypedDict, total=False):
     time in three rounds: accept the new secret; present it and accept the old one; drop the old
     one."""
     max_database_bytes: int | None
-    """An approximate limit in bytes for the database's used pages. Above it, writes that add
-    data fail with ``SQLITE_FULL``, and deleting still works. The leader's value applies. By
-    default there is no limit."""
+    """The limit in bytes for the size of each database. Writes that would make one larger fail
+    with ``SQLITE_FULL``; deleting still works, and makes room for others. The leader's value
+    applies. By default there is no limit."""
     import_file: Path | None
     """The SQLite file that an application has used so far. The node that creates the cluster
     imports it once and leaves it unchanged. Unlike ``boot``, it may be set on every node, and
@@ -209,10 +208,9 @@ _ARGUMENTS = """
         max_log_bytes: The size in bytes that the Raft log may reach before its applied and
             durable entries are purged. The default is 32 MiB and the minimum is 1 MiB. At most
             an eighth of the disk is used.
-        check_interval: How often this node, while it leads, starts a scrub: from one second to
-            one day, which is the default. Every replica then verifies its pages and compares
-            its content with the others, in the background. One that differs from the majority
-            repairs itself. Given in seconds.
+        check_interval: How often this node scrubs its files: from one second to one day, which
+            is the default. It then verifies all pages in the background, and repairs damaged
+            ones from another node. Given in seconds.
         failure_domain: A label of at most 64 bytes for the node's machine, rack or zone. A
             cluster that maintains its voters automatically spreads them across the labels.
         voters: The number of voters in a cluster that this node bootstraps: 3, 5, 7 or 9.
@@ -264,18 +262,16 @@ _ARGUMENTS = """
         http_stored_values: Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP
             columns as they are stored, instead of converting them as rqlite does.
         rqlite_defaults: Turns foreign keys off and accepts strings in double quotes, as rqlite
-            does. These settings belong to the whole cluster, so opening needs a leader if they
-            have to change. They survive a load, and stay when the node is opened without this
-            option.
+            does, in the statements of this handle and of its HTTP server.
         exclusive: Makes opening fail with ``CONFIG_IN_USE`` if another process has the
             directory open, instead of sharing that process's node. Later processes can still
             share this one's.
         accepted_secrets: Other secrets that peers may present. To rotate ``secret``, restart
             the nodes one at a time in three rounds: accept the new secret; present it and
             accept the old one; drop the old one.
-        max_database_bytes: An approximate limit in bytes for the database's used pages. Above
-            it, writes that add data fail with ``SQLITE_FULL``, and deleting still works. The
-            leader's value applies. By default there is no limit.
+        max_database_bytes: The limit in bytes for the size of each database. Writes that would
+            make one larger fail with ``SQLITE_FULL``; deleting still works, and makes room for
+            others. The leader's value applies. By default there is no limit.
         import_file: The SQLite file that an application has used so far. The node that creates
             the cluster imports it once and leaves it unchanged. Unlike ``boot``, it may be set
             on every node, and the file may be missing or empty. If it holds other data than was
@@ -505,28 +501,21 @@ class Status(Record, Ready):
     applied_index: int
     """The highest log index applied to this node's database."""
     durable_index: int
-    """The highest log index that the database file keeps after a power failure without
-    replaying the log."""
+    """The highest log index that the files keep after a power failure without replaying the
+    log."""
     purged_index: int
     """The highest index purged from the log."""
     log_bytes: int
     """The size of the log on disk, in bytes."""
     waiting_proposals: int
-    """The number of writes waiting for this node, as leader, to append them to the log."""
+    """The number of writes that this node, as leader, is running or has yet to run."""
     waiting_entries: int
     """The number of committed log entries that this node has yet to apply."""
-    running_reads: int
-    """The number of reads and streams running on this node."""
-    waiting_reads: int
-    """The number of reads and streams waiting for a permit to run."""
     address: str | None
     """The address at which other nodes reach this one, or ``None`` for a standalone node."""
     checked_index: int
-    """The latest log index at which this replica was verified to equal a majority, or 0 if it
-    never was. See ``check_interval``."""
-    divergence: str | None
-    """A difference between replicas that no majority of the voters settles, with the log index
-    and what to do. A replica that differs from a majority repairs itself instead."""
+    """The log index at which the last scrub that found no damage began, or 0 if there was none
+    since the node opened. See ``check_interval``."""
     last_refusal: str | None
     """Why this node last rejected a connection, such as a wrong secret, another cluster or
     missing TLS."""
@@ -548,13 +537,6 @@ class Status(Record, Ready):
     """The cluster's feature version, which determines how all members apply log entries. The
     leader raises it once every member supports a newer one. It is 0 until this node has
     received an entry."""
-    fingerprint: str
-    """A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
-    Only members with equal fingerprints replicate to each other. SQLite's version may
-    differ."""
-    halted: Halted | None
-    """The command at which this node stopped applying the log, if any. See
-    ``Node.void_command`` and ``Node.retry_apply``."""
     snapshot: SnapshotProgress | None
     """The progress of the current or latest snapshot transfer to this node, or ``None`` if
     there was none since it was opened."""
@@ -563,14 +545,6 @@ class Status(Record, Ready):
     application manages them. See ``Node.keep_voters``."""
     members: list[Member]
     """All members, as of the last poll a few seconds ago. ``Node.members`` polls them now."""
-    write_lock_holder: str | None
-    """The node whose transaction holds the write lock, or ``None`` if it is free. Nodes other
-    than the holder and the leader learn of it after about 250 ms."""
-    write_lock_held_us: int | None
-    """How long that transaction has held the write lock, in microseconds."""
-    write_lock_waiters: int
-    """The number of writers queued on this node for the write lock. A writer that waits only
-    for other nodes is queued on the leader."""
     feeds: list[FeedInfo]
     """The change feeds, by name, as far as this node has applied the log."""
     http_url: str | None
@@ -584,9 +558,6 @@ class Status(Record, Ready):
     damage: str | None
     """Why this replica is quarantined, and what its repair waits for. ``None`` if it is
     sound."""
-    page_checksums: bool
-    """Whether the database's pages have checksums. ``VACUUM`` adds them to an older
-    database."""
     suspended: bool
     """Whether the node is suspended. See ``Node.suspend``."""
     connected: bool
@@ -647,11 +618,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["log_bytes"],
         fields["waiting_proposals"],
         fields["waiting_entries"],
-        fields["running_reads"],
-        fields["waiting_reads"],
         fields["address"],
         fields["checked_index"],
-        fields["divergence"],
         fields["last_refusal"],
         fields["clock_warning"],
         fields["backup_index"],
@@ -660,20 +628,14 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["sqlite_version"],
         fields["feature_version"],
         fields["cluster_feature_version"],
-        fields["fingerprint"],
-        fields["halted"] and make_halted(fields["halted"]),
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
         fields["voters"],
         [*map(make_member, fields["members"])],
-        fields["write_lock_holder"],
-        fields["write_lock_held_us"],
-        fields["write_lock_waiters"],
         [*map(make_feed_info, fields["feeds"])],
         fields["http_url"],
         fields["owner_pid"],
         fields["space_warning"],
         fields["damage"],
-        fields["page_checksums"],
         fields["suspended"],
         fields["connected"],
         fields["staleness_us"],
@@ -748,26 +710,6 @@ def make_member(fields: dict[str, Any]) -> Member:
         fields["problem"],
         fields["application"],
         fields["has_read_lease"],
-    )
-
-
-class Halted(Record):
-    """A command that ended the process or stopped the node at every attempt. The node applies
-    neither this command nor any later one."""
-
-    index: int
-    """The command's log index."""
-    attempts: int
-    """The number of attempts to apply it."""
-    reason: str
-    """How the attempts failed."""
-
-
-def make_halted(fields: dict[str, Any]) -> Halted:
-    return Halted(
-        fields["index"],
-        fields["attempts"],
-        fields["reason"],
     )
 
 
@@ -878,18 +820,17 @@ def make_content_hash(fields: dict[str, Any]) -> ContentHash:
 class Event(Record):
     """A change on a node or in its cluster."""
 
-    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'outbox_changed', 'connected', 'disconnected', 'missed']
+    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'outbox_changed', 'connected', 'disconnected', 'missed']
     """The type of the event. One of ``leader_changed``, ``member_joined``, ``member_removed``,
-    ``member_changed``, ``peer_unreachable``, ``peer_reachable``, ``stopped``, ``halted``,
-    ``resumed``, ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed``,
-    ``backup_made``, ``backup_failed``, ``alarm``, ``alarm_cleared``, ``outbox_changed``,
-    ``connected``, ``disconnected``, ``missed``."""
+    ``member_changed``, ``peer_unreachable``, ``peer_reachable``, ``stopped``,
+    ``snapshot_begun``, ``snapshot_installed``, ``backup_made``, ``backup_failed``, ``alarm``,
+    ``alarm_cleared``, ``outbox_changed``, ``connected``, ``disconnected``, ``missed``."""
     node_id: str | None
     """The ID of the node concerned, such as the new leader or an unreachable member."""
     term: int | None
     """The leader's Raft term."""
     index: int | None
-    """The log index of a halted or voided command, or of a backup."""
+    """The log index of a backup."""
     missed: int
     """The number of events dropped, if the kind is ``missed``."""
     message: str

@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::io::{BufReader, Write};
 
-use quorumlite::{BackupOptions, LoadOptions};
+use quorumlite::pages::MAIN;
+use quorumlite::{BackupOptions, LoadOptions, Node, SessionOptions};
 
 use super::input::Input;
 use super::{Shell, schema};
@@ -24,7 +25,7 @@ const fn command(name: &'static str, arguments: &'static str, help: &'static str
 }
 
 /// In alphabetical order. Any unambiguous prefix is accepted.
-pub const COMMANDS: [Command; 33] = [
+pub const COMMANDS: [Command; 34] = [
     command("backup", "[--overwrite] FILE", "Write the database into a plain SQLite file"),
     command("bail", "on|off", "Stop at the first error in non-interactive input"),
     command("changes", "on|off", "Show how many rows statements have changed"),
@@ -33,7 +34,7 @@ pub const COMMANDS: [Command; 33] = [
         "[LEVEL]",
         "Read level: none session weak acknowledged linearizable strong",
     ),
-    command("databases", "", "Show where the database is"),
+    command("databases", "", "List the node's databases"),
     command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a LIKE pattern"),
     command("echo", "on|off", "Show each command before it runs"),
     command("eqp", "on|off", "Show the plan of each statement before it runs"),
@@ -59,7 +60,7 @@ pub const COMMANDS: [Command; 33] = [
     command("print", "TEXT...", "Show TEXT"),
     command("quit", "", "Exit the shell"),
     command("read", "FILE", "Run the commands in FILE"),
-    command("restore", "[--replace] FILE", "Replace the whole cluster's data with an SQLite file"),
+    command("restore", "[--replace] FILE", "Replace the database on all nodes with an SQLite file"),
     command("schema", "[TABLE]", "Show the CREATE statements; TABLE may be a LIKE pattern"),
     command("separator", "COLUMN [ROW]", "Set the column and row separators"),
     command("shell", "COMMAND...", "Run a command in the system shell"),
@@ -68,6 +69,7 @@ pub const COMMANDS: [Command; 33] = [
     command("tables", "[TABLE]", "List tables and views; TABLE may be a LIKE pattern"),
     command("timeout", "MILLISECONDS", "How long a write waits for the write lock"),
     command("timer", "on|off", "Show how long statements take"),
+    command("use", "NAME", "Continue in another of the node's databases"),
     command("version", "", "Show the versions of Quorumlite and SQLite"),
     command("width", "[NUMBER...]", "Set column widths; a negative width aligns right"),
 ];
@@ -80,6 +82,9 @@ const ALIASES: [(&str, &str); 5] = [
     ("save", "backup"),
     ("system", "shell"),
 ];
+
+/// The commands that read or change the current database.
+const WITH_DATA: [&str; 7] = ["backup", "dump", "import", "indexes", "restore", "schema", "tables"];
 
 /// The nesting limit for `.read`.
 const MAX_READ_DEPTH: usize = 25;
@@ -95,6 +100,9 @@ impl Shell {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let Some((name, arguments)) = words.split_first() else { return Err(unknown("")) };
         let command = find(name)?;
+        if WITH_DATA.contains(&command.name) {
+            self.require_choice()?;
+        }
         let is_option = |word: &&str| word.starts_with('-');
         match (command.name, arguments) {
             ("backup", [.., file]) if arguments.len() <= 2 => self.backup(arguments, file)?,
@@ -102,15 +110,11 @@ impl Shell {
             ("changes", [on]) => self.changes = switch(on)?,
             ("consistency", []) => writeln!(self.output, "{}", self.consistency.as_str())?,
             ("consistency", [level]) => self.set_consistency(level)?,
-            ("databases", []) => writeln!(self.output, "main: {} r/w", self.directory)?,
+            ("databases", []) => self.list_databases()?,
             ("dump", tables) if !tables.iter().any(is_option) => {
                 let tables = tables.iter().map(|table| table.to_string()).collect();
-                let Shell { connection, interrupts, output, .. } = self;
-                connection.threads.block_on(interrupts.unless(write_dump(
-                    &connection.node,
-                    tables,
-                    output,
-                )))?;
+                let Shell { connection, node, interrupts, output, .. } = self;
+                connection.threads.block_on(interrupts.unless(write_dump(node, tables, output)))?;
             }
             ("echo", [on]) => self.echo = switch(on)?,
             ("eqp", [on]) => self.plans = switch(on)?,
@@ -180,6 +184,7 @@ impl Shell {
                 self.wait(self.session.execute(format!("PRAGMA busy_timeout = {time}"), ()))?;
             }
             ("timer", [on]) => self.timer = switch(on)?,
+            ("use", [name]) => self.use_database(name)?,
             ("version", []) => self.show_version()?,
             ("width", widths) => {
                 let widths: Result<_, _> = widths.iter().map(|width| width.parse()).collect();
@@ -200,10 +205,14 @@ impl Shell {
             ["--overwrite", _] => true,
             // The `sqlite3` shell takes the name of a database here.
             [_] | ["main", _] => false,
-            _ => return Err(Failure::usage("unknown database: only main exists")),
+            _ => {
+                return Err(Failure::usage(
+                    ".backup writes the current database: choose it with .use",
+                ));
+            }
         };
         let options = BackupOptions { overwrite, ..BackupOptions::default() };
-        self.wait(self.connection.node.backup(file, options)).map(|_| ())
+        self.wait(self.node.backup(file, options)).map(|_| ())
     }
 
     fn restore(&mut self, file: &str, replace: bool) -> Result<(), Failure> {
@@ -212,10 +221,10 @@ impl Shell {
         }
         if !replace && !self.texts(schema::TABLES, "%")?.is_empty() {
             return Err(Failure::usage(
-                "this replaces all data in the whole cluster: use .restore --replace FILE to confirm",
+                "this replaces the database in the whole cluster: use .restore --replace FILE to confirm",
             ));
         }
-        let loaded = self.wait(self.connection.node.load(file, LoadOptions::default()))?;
+        let loaded = self.wait(self.node.load(file, LoadOptions::default()))?;
         print_load_warnings(Ok(loaded.warnings), self.json);
         Ok(())
     }
@@ -229,18 +238,41 @@ impl Shell {
         }
     }
 
-    /// A session's consistency is fixed, so this replaces the session with one that continues from
-    /// it.
+    fn list_databases(&mut self) -> Result<(), Failure> {
+        let (mut names, current) =
+            (self.wait(self.node.stored_databases())?, self.database.as_deref());
+        // It exists only after its first commit.
+        if names.is_empty() {
+            names.push(MAIN.to_owned());
+        }
+        for name in names {
+            let mark = if name == current.unwrap_or(MAIN) { " (current)" } else { "" };
+            writeln!(self.output, "{name}{mark}")?;
+        }
+        Ok(())
+    }
+
+    pub fn use_database(&mut self, name: &str) -> Result<(), Failure> {
+        let node = self.wait(self.connection.node.database(name))?;
+        self.replace_session(node, self.options.clone())?;
+        self.database = Some(name.to_owned());
+        Ok(())
+    }
+
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
-        if self.session.in_transaction() {
-            return Err(Failure::usage(
-                "cannot change consistency within a transaction: end it first",
-            ));
-        }
-        self.options.consistency = Some(level);
-        self.session = self.connection.node.session(self.options.clone())?;
+        let options = SessionOptions { consistency: Some(level), ..self.options.clone() };
+        self.replace_session(self.node.clone(), options)?;
         self.consistency = level;
+        Ok(())
+    }
+
+    /// A session's database and consistency are fixed.
+    fn replace_session(&mut self, node: Node, options: SessionOptions) -> Result<(), Failure> {
+        if self.session.in_transaction() {
+            return Err(Failure::usage("this cannot change within a transaction: end it first"));
+        }
+        (self.session, self.node, self.options) = (node.session(options.clone())?, node, options);
         Ok(())
     }
 
@@ -337,7 +369,7 @@ fn switch(word: &str) -> Result<bool, Failure> {
 fn unknown(name: &str) -> Failure {
     if name == "open" {
         return Failure::usage(
-            "a shell cannot switch databases: .restore FILE fills it from an SQLite file, `quorumlite shell DIR` opens another",
+            "there is no .open: .use NAME chooses another of the node's databases, and .restore FILE fills one from an SQLite file",
         );
     }
     Failure::usage(format!("unknown command: \".{name}\". Enter \".help\" for help"))

@@ -72,7 +72,11 @@ impl Editor {
         Ok(Editor { lines, history, rest: VecDeque::new() })
     }
 
-    pub fn next(&mut self, is_continuation: bool) -> Result<Next, Failure> {
+    /// Reads a line, in which names are completed from the schema of `node`.
+    pub fn next(&mut self, is_continuation: bool, node: &Node) -> Result<Next, Failure> {
+        if let Some(completion) = self.lines.helper_mut() {
+            completion.node = node.clone();
+        }
         if let Some(text) = self.rest.pop_front() {
             return Ok(Next::Line { text, is_text: true });
         }
@@ -178,8 +182,8 @@ impl Completion {
         }
     }
 
-    /// Table, index and column names. Read outside the session, to keep them out of its
-    /// transaction's read set.
+    /// Table, index and column names. They are read outside the session, so that its transaction
+    /// takes no snapshot.
     fn names(&self) -> Vec<String> {
         const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \
              FROM sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN ('table', 'view')";

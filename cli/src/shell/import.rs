@@ -4,21 +4,19 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use quorumlite::{Statement, Value};
+use quorumlite::{Params, Value};
 
 use super::Shell;
 use super::format::identifier;
 use super::separated::Separated;
 use crate::failure::{Failure, print_error};
 
-/// The limits of one atomic write. A small file fits in one.
-const ROWS: usize = 50_000;
+/// The most rows and bytes that are held in memory.
+const ROWS: usize = 10_000;
 const BYTES: usize = 8 << 20;
-/// The bytes that a value adds to a write in addition to its text.
-const VALUE_OVERHEAD: usize = 12;
 
 impl Shell {
-    /// Runs `.import [--csv] [--skip N] FILE TABLE`.
+    /// Runs `.import [--csv] [--skip N] FILE TABLE`, atomically.
     pub fn import(&mut self, arguments: &[&str]) -> Result<(), Failure> {
         let (mut is_csv, mut skip) = (false, 0);
         let mut rest = arguments;
@@ -35,40 +33,56 @@ impl Shell {
             }
         };
         let delimiter = self.delimiter(name, is_csv)?;
-        let unreadable = |e: io::Error| Failure::usage(format!("{name} cannot be read: {e}"));
-        let file = File::open(name).map_err(unreadable)?;
-        let mut rows = Separated::new(file, delimiter).map_err(unreadable)?;
+        let file = File::open(name).map_err(|e| unreadable(name, e))?;
+        let mut rows = Separated::new(file, delimiter).map_err(|e| unreadable(name, e))?;
         for _ in 0..skip {
-            rows.next().map_err(unreadable)?;
+            rows.next().map_err(|e| unreadable(name, e))?;
         }
-        let mut batch = Vec::new();
-        let columns = match self.columns(table)? {
-            0 => {
-                let Some(header) = rows.next().map_err(unreadable)? else { return Ok(()) };
-                // Create the table in the first batch, so that a failure leaves none.
-                batch.push(create(table, &header));
-                header.len()
+        let columns = self.columns(table)?;
+        self.wait(self.session.execute("SAVEPOINT import", ()))?;
+        let imported = self.insert_rows(name, rows, table, columns);
+        let imported =
+            imported.and_then(|()| self.wait(self.session.execute("RELEASE import", ())));
+        if imported.is_err() {
+            // These must also run after Ctrl-C. They fail if the error has ended the transaction.
+            for sql in ["ROLLBACK TO import", "RELEASE import"] {
+                _ = self.connection.threads.block_on(self.session.execute(sql, ()));
             }
-            columns => columns,
-        };
+        }
+        imported.map(drop)
+    }
+
+    /// If `table` has no `columns`, the first row names them.
+    fn insert_rows(
+        &self,
+        name: &str,
+        mut rows: Separated<File>,
+        table: &str,
+        mut columns: usize,
+    ) -> Result<(), Failure> {
+        let mut next = || rows.next().map_err(|e| unreadable(name, e));
+        if columns == 0 {
+            let Some(header) = next()? else { return Ok(()) };
+            self.wait(self.session.execute(create(table, &header), ()))?;
+            columns = header.len();
+        }
         let marks = vec!["?"; columns].join(",");
         let insert = format!("INSERT INTO {} VALUES({marks})", identifier(table));
-        let (mut bytes, mut read, mut inserted, mut uneven) = (0, 0, 0, 0);
+        let mut uneven = 0;
         loop {
-            let row = rows.next().map_err(|e| after(inserted, unreadable(e)))?;
-            let size = row.as_ref().map_or(0, |row| {
-                insert.len() + columns * VALUE_OVERHEAD + row.iter().map(String::len).sum::<usize>()
-            });
-            let is_full = batch.len() > ROWS || (bytes > 0 && bytes + size > BYTES);
-            if (is_full || row.is_none()) && !batch.is_empty() {
-                let written = self.wait(self.session.execute_batch(std::mem::take(&mut batch)));
-                written.map_err(|failure| after(inserted, failure))?;
-                (inserted, bytes) = (read, 0);
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while batch.len() < ROWS
+                && bytes < BYTES
+                && let Some(row) = next()?
+            {
+                bytes += columns * size_of::<Value>() + row.iter().map(String::len).sum::<usize>();
+                uneven += usize::from(row.len() != columns);
+                batch.push(values(row, columns));
             }
-            let Some(row) = row else { break };
-            (read, bytes) = (read + 1, bytes + size);
-            uneven += usize::from(row.len() != columns);
-            batch.push(Statement::new(&*insert, values(row, columns)));
+            if batch.is_empty() {
+                break;
+            }
+            self.wait(self.session.execute_many(&*insert, batch))?;
         }
         if uneven > 0 {
             print_error(format_args!(
@@ -102,24 +116,18 @@ impl Shell {
 }
 
 /// Makes a table with the columns that the first line names.
-fn create(table: &str, header: &[String]) -> Statement {
+fn create(table: &str, header: &[String]) -> String {
     let columns: Vec<String> =
         header.iter().map(|name| format!("{} TEXT", identifier(name))).collect();
-    format!("CREATE TABLE {}({})", identifier(table), columns.join(", ")).into()
+    format!("CREATE TABLE {}({})", identifier(table), columns.join(", "))
 }
 
 /// Pads the row with NULL or truncates it to `columns` values.
-fn values(row: Vec<String>, columns: usize) -> Vec<Value> {
+fn values(row: Vec<String>, columns: usize) -> Params {
     let mut row = row.into_iter();
-    (0..columns).map(|_| row.next().into()).collect()
+    Params::Positional((0..columns).map(|_| row.next().into()).collect())
 }
 
-/// Adds the number of rows already inserted to `failure`.
-fn after(inserted: usize, failure: Failure) -> Failure {
-    match failure {
-        Failure::Node(error) if inserted > 0 => {
-            error.context(format!("after {inserted} rows, which remain in the table")).into()
-        }
-        failure => failure,
-    }
+fn unreadable(name: &str, error: io::Error) -> Failure {
+    Failure::usage(format!("{name} cannot be read: {error}"))
 }

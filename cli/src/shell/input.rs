@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, Cursor, Read};
 
+use quorumlite::Node;
+
 use super::editor::{Editor, Next};
 use crate::failure::Failure;
 
@@ -18,9 +20,9 @@ pub enum Input {
 
 impl Input {
     /// Waits for the next line. `is_continuation`: a statement has begun and not ended.
-    pub fn next(&mut self, is_continuation: bool) -> Result<Next, Failure> {
+    pub fn next(&mut self, is_continuation: bool, node: &Node) -> Result<Next, Failure> {
         let source: &mut dyn BufRead = match self {
-            Input::Terminal(editor) => return editor.next(is_continuation),
+            Input::Terminal(editor) => return editor.next(is_continuation, node),
             Input::Text(source) => source,
             Input::Argument(source) => source,
         };

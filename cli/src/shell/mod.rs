@@ -18,7 +18,10 @@ mod separated;
 use std::io::{self, BufReader, Cursor, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Consistency, Error, ErrorKind, Session, SessionOptions, complete_statements};
+use quorumlite::pages::MAIN;
+use quorumlite::{
+    Consistency, Error, ErrorKind, Node, Rows, Session, SessionOptions, complete_statements,
+};
 
 use self::editor::{Editor, Next};
 pub use self::format::json_value;
@@ -27,9 +30,11 @@ use self::input::{Input, MAX_INPUT_BYTES};
 use self::interrupts::Interrupts;
 use crate::args::ShellArgs;
 use crate::connect::NodeConnection;
+use crate::database::require_main;
 use crate::failure::{DAMAGED, Failure, RETRY_LATER};
 use crate::mode::Mode;
 use crate::output::Output;
+use crate::run::require_database;
 
 /// Effectively no timeout: a standalone node has no other users, and Ctrl-C cancels a statement.
 const STANDALONE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -52,6 +57,9 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     style.null = args.nullvalue.unwrap_or_default();
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
+    if args.database.name.is_some() && args.node.flags.join.is_none() {
+        require_database(&args.dir)?;
+    }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     if args.node.flags.listen.is_none() && !connection.is_attached() {
         options.timeout.get_or_insert(STANDALONE_TIMEOUT);
@@ -61,6 +69,8 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     let session = connection.node.session(options.clone())?;
     let mut shell = Shell {
         consistency: consistency.unwrap_or_default(),
+        node: connection.node.clone(),
+        database: None,
         session,
         options,
         interrupts,
@@ -78,9 +88,12 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         depth: 0,
         connection,
     };
-    let ended = shell.run_first(args.init, args.cmd).and_then(|()| match is_interactive {
-        true => shell.greet_and_run(),
-        false => shell.run_all(args.commands),
+    let chosen = args.database.name.map_or(Ok(()), |name| shell.use_database(&name));
+    let ended = chosen.and_then(|()| shell.run_first(args.init, args.cmd)).and_then(|()| {
+        match is_interactive {
+            true => shell.greet_and_run(),
+            false => shell.run_all(args.commands),
+        }
     });
     let errors = shell.errors;
     let ended = ended.and(shell.output.settle().map_err(Failure::from));
@@ -93,6 +106,10 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
 
 struct Shell {
     connection: NodeConnection,
+    /// The handle on the current database.
+    node: Node,
+    /// Its name; `None` for `main`, until that has been chosen or checked.
+    database: Option<String>,
     session: Session,
     options: SessionOptions,
     consistency: Consistency,
@@ -126,14 +143,14 @@ impl Shell {
         self.show_version()?;
         writeln!(self.output, "Enter \".help\" for usage hints.")?;
         if self.directory == ":memory:" {
-            writeln!(self.output, "The database is in memory and is lost on exit.")?;
+            writeln!(self.output, "The database is temporary and is lost on exit.")?;
         }
         if self.connection.is_attached() {
             writeln!(self.output, "Attached to the node that runs in {}.", self.directory)?;
         }
         self.output.flush()?;
         let names = commands::COMMANDS.iter().map(|command| command.name).collect();
-        let editor = Editor::new(self.connection.node.clone(), self.connection.threads, names)?;
+        let editor = Editor::new(self.node.clone(), self.connection.threads, names)?;
         self.run(Input::Terminal(Box::new(editor)))?;
         // End the prompt's line before exiting.
         Ok(writeln!(self.output)?)
@@ -174,7 +191,7 @@ impl Shell {
         let (mut text, mut is_text) = (String::new(), true);
         let (mut line_number, mut begin) = (0_u64, 0);
         while !stops(self) {
-            let line = match input.next(!text.is_empty())? {
+            let line = match input.next(!text.is_empty(), &self.node)? {
                 Next::Line { text: line, is_text: whole } => {
                     is_text &= whole;
                     line
@@ -296,9 +313,21 @@ impl Shell {
         self.connection.threads.block_on(self.interrupts.unless(work))
     }
 
+    /// Fails if no database was chosen on a node that has only others than `main`.
+    fn require_choice(&mut self) -> Result<(), Failure> {
+        if self.database.is_none() {
+            self.wait(require_main(&self.node))?;
+            self.database = Some(MAIN.to_owned());
+        }
+        Ok(())
+    }
+
     /// Runs statements that came together, up to the first error.
     fn statements(&mut self, statements: &[&str], is_text: bool) -> Result<(), Failure> {
         check_text(is_text)?;
+        if !statements.is_empty() {
+            self.require_choice()?;
+        }
         let began = Instant::now();
         for sql in statements {
             if self.echo {
@@ -328,14 +357,18 @@ impl Shell {
 
     /// Runs one statement, and shows its rows as they come.
     fn statement(&mut self, sql: &str) -> Result<(), Failure> {
-        let Some(stream) = self.wait(self.session.query_stream(&sql.into()))? else {
-            let rows = self.wait(self.session.execute(sql, ()))?.take_rows();
-            let mut printer = Printer::new(&self.style, sql, rows.columns());
-            printer.rows(rows.values(), &mut self.output)?;
-            return Ok(printer.end(&mut self.output)?);
+        let (first, stream) = match self.wait(self.session.query_stream(&sql.into()))? {
+            None => self
+                .wait(self.session.execute_streaming(sql, ()))
+                .map(|(mut result, stream)| (result.take_rows(), stream))?,
+            stream => (Rows::default(), stream),
         };
-        let mut printer = Printer::new(&self.style, sql, stream.columns());
-        while let Some(rows) = self.wait(stream.next_batch())? {
+        let columns = stream.as_ref().map_or(first.columns(), |stream| stream.columns());
+        let mut printer = Printer::new(&self.style, sql, columns);
+        printer.rows(first.values(), &mut self.output)?;
+        while let Some(stream) = &stream
+            && let Some(rows) = self.wait(stream.next_batch())?
+        {
             printer.rows(rows.values(), &mut self.output)?;
         }
         Ok(printer.end(&mut self.output)?)

@@ -5,14 +5,11 @@ use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
 pub struct RunArgs {
-    /// An SQLite file of the application, in addition to those in QUORUMLITE_DATABASES. It need not
-    /// exist. May be repeated.
+    /// An SQLite file of the application, a folder, or a pattern such as 'users/*.db'. It need not
+    /// exist. May be repeated, and follows those in QUORUMLITE_DATABASES. The node's data directory
+    /// is beside or in the first.
     #[arg(long, value_name = "PATH")]
     pub database: Vec<PathBuf>,
-    /// Replicate the files themselves, under the application's own SQLite driver (experimental).
-    /// --database then also takes a folder or a pattern, and all databases belong to one node.
-    #[arg(long)]
-    pub pages: bool,
     /// On how many machines of a cluster the command runs. It is started again whenever it ends.
     /// The default is `one`.
     #[arg(long, value_name = "COUNT")]

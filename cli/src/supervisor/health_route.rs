@@ -9,12 +9,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
-use quorumlite::{Error, Result};
+use quorumlite::{Error, Node, Result};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use super::monitor::Monitor;
-use super::nodes::Nodes;
 
 /// Limits the file descriptors that clients can take from the node.
 const MAX_CONNECTIONS: usize = 128;
@@ -36,8 +35,7 @@ pub async fn bind(address: Option<&str>) -> Result<Option<TcpListener>> {
 }
 
 /// Serves `/active` and `/metrics` until the process exits.
-pub fn serve(listener: TcpListener, nodes: &Nodes, monitor: &Monitor) {
-    let node = nodes.members().next().unwrap_or(&nodes.databases[0]).node.clone();
+pub fn serve(listener: TcpListener, node: Node, monitor: &Monitor) {
     let (intent, condition) = (monitor.intent.subscribe(), monitor.condition.clone());
     let answer = move |path: &str| match path {
         "/active" => match condition.borrow().unfit(&intent.borrow()) {

@@ -1,24 +1,18 @@
-//! Runs one command with redirection, until it and its descendants have ended or must stop.
+//! Runs one command with the VFS, until it and its descendants have ended or must stop.
 
 use std::ffi::OsStr;
-use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use futures_util::FutureExt;
-use futures_util::future::OptionFuture;
-use quorumlite::Result;
-use quorumlite::pages::Mount;
 use quorumlite::supervision::{Fence, Instance};
 
+use super::held_node::HeldNode;
 use super::monitor::{Condition, Monitor};
-use super::nodes::Nodes;
 use super::process::{ProcessTree, Signals};
-use super::{pages, say};
-use crate::redirect::hooks::{self, Variables};
-use crate::redirect::{create_placeholder_for_data, invalid};
+use super::{replication, say};
+use crate::hooks;
 
 /// How long a command may take to stop, when `run` is stopped or the application is moved.
 const STOP_TIME: Duration = Duration::from_secs(30);
@@ -60,31 +54,33 @@ pub fn cannot_run(program: &OsStr, error: &io::Error) -> (String, i32) {
     }
 }
 
-/// Runs `command` under the fences that `monitor` reports now.
+/// Runs `command` under the fence that `monitor` reports now.
 pub async fn run(
     mut command: Command,
     kind: Kind,
-    nodes: &Nodes,
+    held: &HeldNode,
     monitor: &mut Monitor,
     signals: &mut Signals,
 ) -> End {
-    let fences = monitor.intent.borrow().fences.clone();
-    let (variables, folder, mount) = match environment(nodes, &fences).await {
+    let (fence, dir) = (monitor.intent.borrow().fence, held.replication.dir());
+    // A `run` within the active instance belongs to that instance.
+    let writes_as = Instance::of(dir).and_then(|instance| instance.fence).or(fence);
+    let variables = held.replication.variables(writes_as);
+    let (variables, folder) = match variables.and_then(|it| hooks::with_startup_folder(dir, it)) {
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
     // A command that runs once in a cluster has no fence, so it cannot drop or replace a database.
-    let is_active = nodes.instances.is_some() || nodes.members().next().is_none();
-    let supervision =
-        OptionFuture::from(mount.map(|it| pages::supervise(it, is_active))).await.flatten();
+    let is_active = held.instances().is_some() || !held.is_member;
+    let supervision = held.replication.supervise(writes_as, is_active).await;
     // The command would never see a Ctrl-C that was pressed before it existed.
     let may_start = signals.stop_requested().now_or_never().is_none();
     let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {
         None => End::Stopped(None),
         Some(Ok(tree)) => {
             monitor.intent.send_modify(|it| it.is_serving = kind == Kind::Application);
-            let running = Running { tree, fences, kind, exited: None, end: None, kill_at: None };
-            running.wait(nodes, monitor, signals).await
+            let running = Running { tree, fence, kind, exited: None, end: None, kill_at: None };
+            running.wait(held, monitor, signals).await
         }
         Some(Err(error)) => {
             let (reason, status) = cannot_run(command.get_program(), &error);
@@ -94,7 +90,7 @@ pub async fn run(
     monitor.intent.send_modify(|intent| intent.is_serving = false);
     if let Some(supervision) = supervision {
         let has_time = matches!(end, End::Exited(_) | End::Stopped(_));
-        pages::finish(supervision, if has_time { STOP_TIME } else { Duration::ZERO }).await;
+        replication::finish(supervision, if has_time { STOP_TIME } else { Duration::ZERO }).await;
     }
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {
@@ -104,39 +100,9 @@ pub async fn run(
     end
 }
 
-/// The variables for a command, the folder that it needs while it runs, and its mount with `--pages`.
-async fn environment(
-    nodes: &Nodes,
-    fences: &[Fence],
-) -> Result<(Variables, PathBuf, Option<Arc<Mount>>)> {
-    let (mut fences, mut instances, mut files) = (fences.iter().copied(), Vec::new(), Vec::new());
-    for database in &nodes.databases {
-        if nodes.replication.is_none() {
-            create_placeholder_for_data(&database.file, &database.node).await?;
-        }
-        // A `run` within the active instance belongs to that instance.
-        let inherited = Instance::of(&database.dir).and_then(|instance| instance.fence);
-        let fence = database.is_member.then(|| fences.next()).flatten();
-        instances.push((database.dir.clone(), Instance { fence: inherited.or(fence) }));
-        files.push(database.file.clone());
-    }
-    let mount = nodes.replication.as_ref().map(|it| it.mount(instances[0].1.fence));
-    let mut variables = match &mount {
-        Some(mount) => mount.variables().into(),
-        None => hooks::listing(&files)?,
-    };
-    let instances = Instance::encode(&instances).map_err(|error| invalid(error.to_string()))?;
-    variables.push((Instance::VARIABLE, instances));
-    // Process IDs repeat between containers that share a cache.
-    let owner = format!("{} {:?}", std::process::id(), std::time::SystemTime::now());
-    let (variables, folder) =
-        hooks::with_startup_folder(&nodes.databases[0].dir, variables, &owner)?;
-    Ok((variables, folder, mount))
-}
-
 struct Running {
     tree: ProcessTree,
-    fences: Vec<Fence>,
+    fence: Option<Fence>,
     kind: Kind,
     /// The command's own status, and when it ended. Its descendants may still run.
     exited: Option<(ExitStatus, Instant)>,
@@ -146,8 +112,8 @@ struct Running {
 }
 
 impl Running {
-    async fn wait(mut self, nodes: &Nodes, monitor: &mut Monitor, signals: &mut Signals) -> End {
-        let is_supervised = nodes.instances.is_some();
+    async fn wait(mut self, held: &HeldNode, monitor: &mut Monitor, signals: &mut Signals) -> End {
+        let is_supervised = held.instances().is_some();
         let (mut is_terminated, mut has_noticed, mut has_killed) = (false, false, false);
         loop {
             tokio::select! {
@@ -172,7 +138,7 @@ impl Running {
                     if is_supervised && signal.requests_stop() {
                         self.end = Some(End::Stopped(None));
                         self.kill_within(STOP_TIME);
-                        nodes.stop_supervising();
+                        held.stop_supervising();
                     }
                 }
                 now = monitor.next() => {
@@ -184,7 +150,7 @@ impl Running {
                         }
                         self.kill_within(stop_time);
                     }
-                    if !self.fences.is_empty() {
+                    if self.fence.is_some() {
                         self.tree.keep_alive();
                     }
                 }
@@ -227,9 +193,9 @@ impl Running {
     fn reason_to_yield(&self, now: &Condition, is_supervised: bool) -> Option<(String, Duration)> {
         if let Some(reason) = now.stopped.as_ref().filter(|_| is_supervised) {
             return Some((format!("the node has stopped: {reason}"), SHORT_STOP_TIME));
-        } else if self.fences.is_empty() {
+        } else if self.fence.is_none() {
             return None;
-        } else if now.is_replaced(&self.fences) {
+        } else if now.is_replaced(self.fence) {
             let reason = "the cluster has not heard from this machine, and has replaced it";
             return Some((reason.to_owned(), Duration::ZERO));
         }

@@ -8,13 +8,12 @@ use quorumlite::{Error, ErrorKind, Lock};
 use tokio::time::{sleep, timeout};
 
 use super::args::{Instances, RunArgs};
+use super::held_node::HeldNode;
 use super::instance::{self, End, Kind};
 use super::monitor::{Condition, Monitor};
-use super::nodes::Nodes;
 use super::process::Signals;
 use super::say;
 use crate::failure::Failure;
-use crate::redirect::monitor::expect_connections;
 use crate::system::shell;
 
 /// The timeout for acquiring or releasing a lock. The leader releases one that is left behind.
@@ -28,7 +27,7 @@ const HOOK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the command of one `run`.
 pub struct Supervisor<'a> {
-    pub nodes: &'a Nodes,
+    pub held: &'a HeldNode,
     pub args: &'a RunArgs,
     pub monitor: Monitor,
     pub signals: Signals,
@@ -46,7 +45,7 @@ struct Backoff {
 impl Supervisor<'_> {
     /// Returns the command's status, or `None` if `run` was stopped while no command was running.
     pub async fn run(mut self) -> Result<Option<ExitStatus>, Failure> {
-        let Some(instances) = self.nodes.instances else {
+        let Some(instances) = self.held.instances() else {
             return match self.run_here().await? {
                 End::Failed { reason, status } => {
                     Failure::usage(reason).report(false);
@@ -62,16 +61,16 @@ impl Supervisor<'_> {
         self.become_standby().await;
         loop {
             let lock = (instances == Instances::One).then_some(ACTIVE_LOCK);
-            let Some(locks) = self.wait_for_turn(lock, backoff.until).await? else {
+            let Some(turn) = self.wait_for_turn(lock, backoff.until).await? else {
                 return Ok(None);
             };
             let began = Instant::now();
             let end = self.run_active(lock.is_some()).await;
             if matches!(end, Ok(End::Stopped(_))) {
-                self.nodes.stop_supervising();
+                self.held.stop_supervising();
             }
             self.become_standby().await;
-            self.release(locks).await;
+            self.release(turn).await;
             let reason = match end? {
                 End::Stopped(status) => return Ok(status),
                 End::Yielded(_) => continue,
@@ -106,14 +105,14 @@ impl Supervisor<'_> {
     async fn run_here(&mut self) -> Result<End, Failure> {
         if let Some(line) = &self.args.before {
             // The active instance's lock already keeps the other machines out.
-            let needs_lock = self.monitor.intent.borrow().fences.is_empty();
-            let locks = match needs_lock {
+            let needs_lock = self.monitor.intent.borrow().fence.is_none();
+            let turn = match needs_lock {
                 true => self.wait_for_turn(Some(BEFORE_LOCK), Instant::now()).await?,
-                false => Some(Vec::new()),
+                false => Some(None),
             };
-            let Some(locks) = locks else { return Ok(End::Stopped(None)) };
+            let Some(turn) = turn else { return Ok(End::Stopped(None)) };
             let end = self.run_command(shell(line), Kind::Before).await;
-            self.release(locks).await;
+            self.release(turn).await;
             match end {
                 End::Exited(status) if status.success() => {}
                 End::Exited(status) => {
@@ -125,25 +124,20 @@ impl Supervisor<'_> {
         }
         let mut command = Command::new(&self.args.command[0]);
         command.args(&self.args.command[1..]);
-        expect_connections(true);
-        let end = self.run_command(command, Kind::Application).await;
-        if self.nodes.instances.is_some() || !matches!(end, End::Exited(it) if it.success()) {
-            expect_connections(false);
-        }
-        Ok(end)
+        Ok(self.run_command(command, Kind::Application).await)
     }
 
     async fn run_command(&mut self, command: Command, kind: Kind) -> End {
-        instance::run(command, kind, self.nodes, &mut self.monitor, &mut self.signals).await
+        instance::run(command, kind, self.held, &mut self.monitor, &mut self.signals).await
     }
 
-    /// Waits until `not_before`, and acquires `lock` in every cluster. Returns `None` if `run` is
-    /// told to stop meanwhile.
+    /// Waits until `not_before`, and acquires `lock` if there is one and this is a cluster. Returns
+    /// `None` if `run` is told to stop meanwhile.
     async fn wait_for_turn(
         &mut self,
         lock: Option<&str>,
         not_before: Instant,
-    ) -> Result<Option<Vec<Lock>>, Failure> {
+    ) -> Result<Option<Option<Lock>>, Failure> {
         let mut said = String::new();
         loop {
             let now = tokio::select! {
@@ -159,15 +153,18 @@ impl Supervisor<'_> {
             // This machine's own claim may be left from a `run` that was killed.
             let may_be_free = now.active_node.as_ref().is_none_or(|id| *id == now.node_id);
             let may_try = match lock {
-                None if is_due && may_be_free => return Ok(Some(Vec::new())),
+                None if is_due && may_be_free => return Ok(Some(None)),
                 None => false,
+                Some(BEFORE_LOCK) if !self.held.is_member => return Ok(Some(None)),
                 Some(BEFORE_LOCK) => true,
                 Some(_) => may_be_free && now.unfenced.is_empty() && is_target.unwrap_or(is_due),
             };
-            if let Some(name) = lock.filter(|_| may_try && now.has_fences && now.outage.is_none())
-                && let Some(locks) = self.try_locks(name).await
+            if let Some(name) = lock.filter(|_| may_try && now.outage.is_none())
+                && let Ok(Some(lock)) =
+                    supervision::try_lock(&self.held.node, name, LOCK_TIMEOUT).await
             {
-                return Ok(Some(locks));
+                self.monitor.intent.send_modify(|it| it.fence = Some(supervision::fence(&lock)));
+                return Ok(Some(Some(lock)));
             }
             if let Some(line) = waiting_line(lock, &now).filter(|line| *line != said) {
                 say(&line).await;
@@ -176,32 +173,10 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Only the holder of the first cluster's lock asks for the others, so nobody gets a part.
-    async fn try_locks(&self, name: &str) -> Option<Vec<Lock>> {
-        let mut locks = Vec::new();
-        for database in self.nodes.members() {
-            match supervision::try_lock(&database.node, name, LOCK_TIMEOUT).await {
-                Ok(Some(lock)) => {
-                    let fence = supervision::fence(&lock);
-                    self.monitor.intent.send_modify(|intent| intent.fences.push(fence));
-                    locks.push(lock);
-                }
-                Ok(None) | Err(_) => {
-                    self.release(locks).await;
-                    return None;
-                }
-            }
-        }
-        Some(locks)
-    }
-
-    async fn release(&self, locks: Vec<Lock>) {
-        if locks.is_empty() {
-            return;
-        }
-        self.monitor.intent.send_modify(|intent| intent.fences.clear());
-        let released = futures_util::future::join_all(locks.iter().map(Lock::release));
-        _ = timeout(LOCK_TIMEOUT, released).await;
+    async fn release(&self, lock: Option<Lock>) {
+        let Some(lock) = lock else { return };
+        self.monitor.intent.send_modify(|intent| intent.fence = None);
+        _ = timeout(LOCK_TIMEOUT, lock.release()).await;
     }
 }
 
@@ -233,7 +208,6 @@ fn waiting_line(lock: Option<&str>, now: &Condition) -> Option<String> {
     match lock {
         _ if now.outage.is_some() => None,
         None => other.map(|id| format!("standby: {id} runs the only instance: {MIXED}")),
-        _ if !now.has_fences => Some("standby: waiting until all members are upgraded".to_owned()),
         Some(BEFORE_LOCK) => Some("waiting for another machine's --before command".to_owned()),
         _ if now.unfenced.is_empty() => {
             other.map(|id| format!("standby: the command runs on {id}"))
@@ -245,7 +219,7 @@ fn waiting_line(lock: Option<&str>, now: &Condition) -> Option<String> {
     }
 }
 
-/// Runs a hook to its end. It is not redirected, and may leave background processes behind.
+/// Runs a hook to its end. It does not get the VFS, and may leave background processes behind.
 async fn run_hook(flag: &str, line: &Option<String>) -> Result<(), String> {
     let Some(line) = line else { return Ok(()) };
     let failed = |cause: &dyn std::fmt::Display| format!("the {flag} command has failed ({cause})");

@@ -1,36 +1,38 @@
-//! `quorumlite run`: holds the nodes of an application's databases, and runs its command.
+//! `quorumlite run`: holds the node of an application's databases, and runs its command.
 //!
-//! [`nodes`] opens the nodes, and [`monitor`] checks them ten times a second. In a cluster,
+//! [`held_node`] opens the node, and [`monitor`] checks it ten times a second. In a cluster,
 //! [`lifecycle`] waits until this machine may run the command, and [`instance`] runs it until it
 //! ends or must stop. Only the fence in the log keeps two instances from writing: everything here
 //! decides merely where and when the command runs.
 
+mod alarms;
 mod args;
 #[cfg(feature = "http")]
 mod health_route;
+mod held_node;
 mod instance;
 mod lifecycle;
 mod monitor;
 pub mod move_command;
-mod nodes;
-mod pages;
+mod options;
 #[cfg_attr(windows, path = "windows.rs")]
 mod process;
+mod replication;
 #[cfg(unix)]
 mod subreaper;
+mod summary;
 mod supervisor_file;
 
 use std::io;
 use std::time::Duration;
 
 pub use args::RunArgs;
+use held_node::HeldNode;
 use lifecycle::Supervisor;
 use monitor::Monitor;
-use nodes::Nodes;
 use process::{Signals, exit_code};
 
 use crate::failure::{Failure, print_without_blocking};
-use crate::redirect::{self, hooks};
 use crate::run::threads;
 
 /// How long opening may take before `run` says that it is waiting.
@@ -38,8 +40,6 @@ const QUIET_OPEN: Duration = Duration::from_secs(3);
 
 /// Runs `quorumlite run`. It always ends with a [`Failure`], which carries the exit status.
 pub fn run(args: RunArgs, json: bool) -> Result<(), Failure> {
-    let files = if args.pages { Vec::new() } else { hooks::list(&args.database)? };
-    hooks::monitor(&files)?;
     // A mistyped command must not add a member to a cluster.
     if args.before.is_none() && which::which(&args.command[0]).is_err() {
         let exists = std::path::Path::new(&args.command[0]).is_file();
@@ -54,27 +54,28 @@ pub fn run(args: RunArgs, json: bool) -> Result<(), Failure> {
         let listener = health_route::bind(args.health.as_deref()).await;
         #[cfg(not(feature = "http"))]
         let listener = Ok(());
-        let opening = Nodes::open(files, &args, listener.as_ref().err());
+        let opening = HeldNode::open(&args, listener.as_ref().err());
         let waiting = async {
             if tokio::time::timeout(QUIET_OPEN, signals.stop_requested()).await.is_err() {
                 say("starting the node: waiting for the other members, or copying data").await;
                 signals.stop_requested().await;
             }
         };
-        let nodes = tokio::select! {
-            nodes = opening => nodes?,
+        let held = tokio::select! {
+            held = opening => held?,
             () = waiting => return Err(Failure::Interrupted),
         };
-        let monitor = Monitor::start(&nodes);
+        let monitor = Monitor::start(&held);
         #[cfg(feature = "http")]
-        if let Some(listener) = listener.ok().flatten().filter(|_| !nodes.is_beside_supervisor) {
-            health_route::serve(listener, &nodes, &monitor);
+        if let Some(listener) =
+            listener.ok().flatten().filter(|_| !matches!(held.duty, held_node::Duty::Beside))
+        {
+            health_route::serve(listener, held.node.clone(), &monitor);
         }
-        let ended = Supervisor { nodes: &nodes, args: &args, monitor, signals }.run().await;
-        nodes.close().await;
+        let ended = Supervisor { held: &held, args: &args, monitor, signals }.run().await;
+        held.close().await;
         ended
     });
-    redirect::finish();
     Err(Failure::Ended(status?.map_or(0, exit_code)))
 }
 

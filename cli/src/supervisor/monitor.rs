@@ -1,4 +1,4 @@
-//! [`Monitor`]: the task that tells the nodes what `run` is doing, and checks whether they can serve.
+//! [`Monitor`]: the task that tells the node what `run` is doing, and checks whether it can serve.
 //!
 //! It runs beside the command's lifecycle, so that a slow hook or a slow stop does not make the
 //! leader think that this supervisor is gone.
@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite::supervision::{self, Activity, FENCING_FEATURE_VERSION, Fence};
-use quorumlite::{Member, Role, Status};
+use quorumlite::supervision::{self, Activity, Fence};
+use quorumlite::{Member, Node, Role, Status};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::nodes::{Database, Nodes};
+use super::held_node::HeldNode;
 use super::supervisor_file::SupervisorFile;
 
 /// The time between two checks.
@@ -32,8 +32,8 @@ const TRANSFER_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_s
 /// What the lifecycle is doing.
 #[derive(Clone, Default)]
 pub struct Intent {
-    /// The fence for each member database, while this `run` holds their locks.
-    pub fences: Vec<Fence>,
+    /// Set while this `run` holds a lock.
+    pub fence: Option<Fence>,
     /// The command is running, and is not being stopped.
     pub is_serving: bool,
     /// When the lifecycle last waited for a check.
@@ -44,19 +44,16 @@ pub struct Intent {
 #[derive(Clone)]
 pub struct Condition {
     checked: Instant,
-    /// Why a node cannot serve writes, and since when.
+    /// Why the node cannot serve writes, and since when.
     pub outage: Option<(String, Instant)>,
-    /// Since the last outage or suspension, the nodes have caught up with a majority.
+    /// Since the last outage or suspension, the node has caught up with a majority.
     is_verified: bool,
     /// The fence that has lost its lock, if one has.
     pub replaced: Option<Fence>,
-    /// Why a node has stopped for good.
+    /// Why the node has stopped for good.
     pub stopped: Option<String>,
-    /// False if a node cannot reach a majority, and its disk is not the reason.
+    /// False if the node cannot reach a majority, and its disk is not the reason.
     pub has_leader: bool,
-    /// Whether all members run a version that has fences.
-    pub has_fences: bool,
-    /// This node's ID. It and the following fields describe the first member database.
     pub node_id: String,
     pub active_node: Option<String>,
     pub move_target: Option<String>,
@@ -74,12 +71,13 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub fn start(nodes: &Nodes) -> Monitor {
+    pub fn start(held: &HeldNode) -> Monitor {
         let intent = watch::Sender::new(Intent::default());
         let (sender, condition) = watch::channel(Condition::unknown());
         let mut checker = Checker {
-            databases: nodes.databases.clone(),
-            file: nodes.supervisor_file.clone(),
+            node: held.node.clone(),
+            is_member: held.is_member,
+            file: held.supervisor_file().cloned(),
             next_transfer: (Instant::now(), TRANSFER_PAUSES[0]),
         };
         let (mut task, mut current) = (JoinSet::new(), intent.subscribe());
@@ -115,7 +113,6 @@ impl Condition {
             replaced: None,
             stopped: None,
             has_leader: true,
-            has_fences: true,
             node_id: String::new(),
             active_node: None,
             move_target: None,
@@ -128,20 +125,21 @@ impl Condition {
     pub fn unfit(&self, intent: &Intent) -> Option<&str> {
         match &self.outage {
             Some((reason, since)) if since.elapsed() > IGNORED_OUTAGE => Some(reason),
-            _ if !intent.is_serving || self.is_replaced(&intent.fences) => Some("standby"),
+            _ if !intent.is_serving || self.is_replaced(intent.fence) => Some("standby"),
             _ if !self.is_verified || self.checked.elapsed() > MAX_AGE => Some("catching up"),
             _ => None,
         }
     }
 
-    /// Whether one of `fences` has lost its lock.
-    pub fn is_replaced(&self, fences: &[Fence]) -> bool {
-        self.replaced.is_some_and(|fence| fences.contains(&fence))
+    /// Whether `fence` has lost its lock.
+    pub fn is_replaced(&self, fence: Option<Fence>) -> bool {
+        fence.is_some() && self.replaced == fence
     }
 }
 
 struct Checker {
-    databases: Vec<Database>,
+    node: Node,
+    is_member: bool,
     /// Present if this `run` supervises.
     file: Option<Arc<SupervisorFile>>,
     /// When leadership may be moved here next, and the pause after that.
@@ -155,15 +153,10 @@ impl Checker {
         now.is_verified = last.is_verified && !was_out && last.checked.elapsed() < MAX_AGE;
         // This comes first, so that the locks below are current if it succeeds.
         if !now.is_verified && last.outage.is_none() {
-            let members = self.databases.iter().filter(|database| database.is_member);
-            let all = members.map(|database| supervision::catch_up(&database.node, CALL_TIMEOUT));
-            now.is_verified = futures_util::future::try_join_all(all).await.is_ok();
+            now.is_verified =
+                !self.is_member || supervision::catch_up(&self.node, CALL_TIMEOUT).await.is_ok();
         }
-        let (mut reason, mut fences) = (None, intent.fences.iter().copied());
-        for database in self.databases.clone() {
-            let fence = database.is_member.then(|| fences.next()).flatten();
-            reason = self.check_node(&database, fence, intent, &mut now).await.or(reason);
-        }
+        let mut reason = self.check_node(intent, &mut now).await;
         // The previous supervisor may have had the file when this one started.
         self.file.iter().for_each(|file| _ = file.try_lock());
         if self.file.as_ref().is_some_and(|file| file.disk_hangs(intent.is_serving)) {
@@ -175,14 +168,9 @@ impl Checker {
         now
     }
 
-    /// Adds one node to `now`, and returns why it cannot serve, if it cannot.
-    async fn check_node(
-        &mut self,
-        Database { node, is_member, .. }: &Database,
-        fence: Option<Fence>,
-        intent: &Intent,
-        now: &mut Condition,
-    ) -> Option<String> {
+    /// Fills in `now`, and returns why the node cannot serve, if it cannot.
+    async fn check_node(&mut self, intent: &Intent, now: &mut Condition) -> Option<String> {
+        let (node, fence) = (&self.node, intent.fence);
         let unlocked = if intent.is_serving { Activity::Unfenced } else { Activity::Standby };
         let activity = fence.map(Activity::Fenced).or(self.file.is_some().then_some(unlocked));
         let activity =
@@ -195,34 +183,30 @@ impl Checker {
         if status.state == "stopped" {
             now.stopped = status.not_serving.clone();
         }
-        if *is_member {
-            now.replaced = now.replaced.or(fence.filter(|_| view.is_replaced));
-            now.has_leader &= status.leader_id.is_some();
-            now.has_fences &= status.cluster_feature_version >= FENCING_FEATURE_VERSION;
-            if now.node_id.is_empty() {
-                let is_other = |member: &&Member| member.node_id != status.node_id;
-                now.has_standby = status.members.iter().filter(is_other).any(is_standby);
-                // Nobody must wait for a target that has failed since the move began.
-                let has_failed =
-                    |member: &&Member| member.reachable == Some(false) || member.problem.is_some();
-                let mut failed = status.members.iter().filter(has_failed);
-                now.move_target = view.move_target.filter(|id| failed.all(|it| it.node_id != *id));
-                now.node_id = status.node_id.clone();
-                now.active_node = status.active_node.clone();
-                now.unfenced = (status.members.iter().filter(is_other))
-                    .filter(|member| member.application.as_deref() == Some("active"))
-                    .map(|member| member.node_id.clone())
-                    .filter(|id| Some(id) != status.active_node.as_ref())
-                    .collect();
-            }
-            self.attract_leadership(node, &status, fence.is_some() && intent.is_serving);
+        if self.is_member {
+            now.replaced = fence.filter(|_| view.is_replaced);
+            now.has_leader = status.leader_id.is_some();
+            let others = || status.members.iter().filter(|it| it.node_id != status.node_id);
+            now.has_standby = others().any(is_standby);
+            // Nobody must wait for a target that has failed since the move began.
+            let has_failed = |it: &&Member| it.reachable == Some(false) || it.problem.is_some();
+            let mut failed = status.members.iter().filter(has_failed);
+            now.move_target = view.move_target.filter(|id| failed.all(|it| it.node_id != *id));
+            now.node_id = status.node_id.clone();
+            now.active_node = status.active_node.clone();
+            now.unfenced = others()
+                .filter(|member| member.application.as_deref() == Some("active"))
+                .map(|member| member.node_id.clone())
+                .filter(|id| Some(id) != status.active_node.as_ref())
+                .collect();
+            self.attract_leadership(&status, fence.is_some() && intent.is_serving);
         }
         status.not_serving
     }
 
     /// A commit on the leader takes one round trip instead of two. The pauses grow, so that a
     /// machine that keeps losing leadership does not keep disturbing the cluster.
-    fn attract_leadership(&mut self, node: &quorumlite::Node, status: &Status, is_active: bool) {
+    fn attract_leadership(&mut self, status: &Status, is_active: bool) {
         let (due, pause) = self.next_transfer;
         if !is_active {
             self.next_transfer.1 = TRANSFER_PAUSES[0];
@@ -240,7 +224,7 @@ impl Checker {
             return;
         }
         self.next_transfer = (Instant::now() + pause, TRANSFER_PAUSES[1].min(pause * 2));
-        let (node, node_id) = (node.clone(), status.node_id.clone());
+        let (node, node_id) = (self.node.clone(), status.node_id.clone());
         tokio::spawn(async move { node.transfer_leadership(&node_id, Some(pause)).await });
     }
 }

@@ -113,7 +113,7 @@ fn a_dump_ends_by_ctrl_c() {
 }
 
 #[test]
-fn a_redirected_file_or_its_folder_is_refused_with_the_right_path() {
+fn a_replicated_file_or_its_folder_is_refused_with_the_right_path() {
     let project = tempfile::tempdir().expect("a directory");
     let (file, data) = (project.path().join("app.db"), project.path().join("app.db.quorumlite"));
     std::fs::write(&file, "").expect("a file");
@@ -204,7 +204,7 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 25 + usize::from(cfg!(feature = "http")));
+    assert_eq!(count, 24 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     // The program itself and the five actions of `feeds` and `tokens` also have pages.
@@ -228,7 +228,7 @@ fn load_warns_about_settings() {
     let file = home.path().join("old.db").display().to_string();
     let assert_warns = |command: Command, input: &str| {
         let (status, _, err) = outcome(&run(command, input));
-        assert!(status == Some(0) && err.contains("quorumlite_foreign_keys"), "{err}");
+        assert!(status == Some(0) && err.contains("rqlite_defaults"), "{err}");
     };
     assert_warns(on("load", &dumped, "-"), "CREATE TABLE t(a PRIMARY KEY, b REFERENCES t);");
     json(on("backup --json", &dumped, &file));

@@ -62,7 +62,7 @@ fn serve_reads_the_environment_and_accepts_a_hashed_password() {
     ]);
     let mut served = Served::spawn(command);
     let url = http_url(&mut served);
-    ask(&data, "CREATE TABLE t(a); INSERT INTO t VALUES (\"text\")");
+    ask(&data, "CREATE TABLE t(a); INSERT INTO t VALUES ('text')");
     assert!(query(&url, "").starts_with("HTTP/1.1 401"));
     let response = query(&url, "Authorization: Basic YW5uOnNlY3JldA==\r\n");
     assert!(response.contains(r#"[["text"]]"#), "{response}");

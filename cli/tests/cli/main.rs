@@ -4,6 +4,7 @@
 
 mod attached;
 mod commands;
+mod databases;
 mod feeds;
 #[cfg(feature = "http")]
 mod http;

@@ -79,7 +79,7 @@ fn a_link_gives_the_service_no_other_file() {
     let [secret, missing] = ["secret", "missing"].map(|name| home.path().join(name));
     fs::write(&secret, "of root").expect("a file");
     ask(&data, "CREATE TABLE t(a)");
-    for name in ["applying", "quorumlite.lock"] {
+    for name in ["main.db-wal", "quorumlite.lock"] {
         let path = data.join(name);
         for target in [&secret, &missing] {
             _ = fs::remove_file(&path);

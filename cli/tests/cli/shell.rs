@@ -61,6 +61,15 @@ fn transactions_belong_to_the_whole_script() {
 }
 
 #[test]
+fn the_shell_has_a_connection_of_its_own() {
+    let script = "CREATE TEMP TABLE a AS SELECT 1 AS x; ATTACH ':memory:' AS other;
+        CREATE TABLE other.b AS SELECT 2; CREATE TABLE t AS SELECT * FROM a, b; SELECT * FROM t;
+        BEGIN; WITH c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 3000) SELECT n FROM c;";
+    let numbers: String = (1..=3000).map(|n| format!("{n}\n")).collect();
+    assert_eq!(shown("shell", script), format!("1|2\n{numbers}"));
+}
+
+#[test]
 fn hostile_input_only_causes_errors() {
     let (status, out, err) = outcome(&run(
         quorumlite("shell"),
@@ -70,10 +79,7 @@ fn hostile_input_only_causes_errors() {
     assert!(err.contains("near line 1") && err.contains("UTF-8"), "{err}");
 
     let long = |length| format!("SELECT length('{}');\nSELECT 1;", "x".repeat(length));
-    assert_eq!(outcome(&run(quorumlite("shell"), long(1_000_000))).1, "1000000\n1\n");
-    let (status, out, err) = outcome(&run(quorumlite("shell"), long(2_000_000)));
-    assert_eq!((status, &*out), (Some(1), "1\n"));
-    assert!(err.contains("SQLITE_TOOBIG"), "{err}");
+    assert_eq!(outcome(&run(quorumlite("shell"), long(2_000_000))).1, "2000000\n1\n");
     let name = "n".repeat(70_000);
     let script =
         format!("CREATE TABLE {name}(a);\n.tables\n.mode line\nSELECT 1 AS {name}, 2 AS b;");
@@ -139,14 +145,14 @@ fn import_accepts_empty_rows_and_fails_atomically() {
         path.display().to_string()
     };
     let empty = file("empty.csv", "1\n\n3\n");
-    let damaged = file("damaged.csv", "a,b\n1,2\n3,\"4\n");
+    let damaged = file("damaged.csv", &format!("a,b\n{}3,\"4\n", "1,2\n".repeat(60_000)));
     let script = format!(
         "CREATE TABLE t(a);\n.import {empty} t\nSELECT count(*), count(nullif(a, '')) FROM t;\n\
          .import {damaged} damaged\n.tables\n"
     );
     let (status, out, err) = outcome(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "3|2\nt\n"), "{err}");
-    assert!(err.contains("line 3") && err.lines().count() == 1, "{err}");
+    assert!(err.contains("line 60002") && err.lines().count() == 1, "{err}");
 }
 
 #[test]

@@ -16,6 +16,7 @@
 mod backup;
 mod cluster;
 mod console;
+mod databases;
 mod error;
 mod events;
 mod flags;

@@ -9,7 +9,7 @@ use crate::security::permission::{
     ALL, BACKUP, EXECUTE, LEADER_OPS, LOAD, NONE, QUERY, READY, REMOVE, SNAPSHOT, STATUS, UI,
 };
 use crate::server::Route;
-use crate::{backup, cluster, console, sql, streams};
+use crate::{backup, cluster, console, databases, sql, streams};
 
 const GET: Method = Method::GET;
 const POST: Method = Method::POST;
@@ -43,6 +43,7 @@ pub fn table() -> Vec<Route> {
         Route::new(GET, "/api/tokens", ALL, cluster::list_tokens),
         Route::new(POST, "/api/tokens/{name}", ALL, cluster::issue_token),
         Route::new(DELETE, "/api/tokens/{name}", ALL, cluster::revoke_token),
+        Route::new(GET, "/api/databases", QUERY, databases::list),
         Route::new(GET, "/api/backups", STATUS, backup::health),
         Route::new(GET, "/api/feeds", STATUS, streams::list_feeds),
         Route::new(PUT, "/api/feeds/{name}", QUERY.and(EXECUTE), streams::create_feed),

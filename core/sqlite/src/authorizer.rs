@@ -200,6 +200,14 @@ impl Action<'_> {
                 "FORBIDDEN_ATTACH",
                 "ATTACH and DETACH need a connection of their own: use a session",
             ),
+            ffi::SQLITE_INSERT
+                if !is_trusted && self.first.eq_ignore_ascii_case(CONDITIONS_TABLE) =>
+            {
+                (
+                    "FORBIDDEN_STATEMENT",
+                    "SQL from the network cannot guard locks or acknowledge feeds: use /api/feeds instead",
+                )
+            }
             ffi::SQLITE_PRAGMA => return self.check_pragma(scope),
             _ if is_shared && self.is_temporary() => (
                 "FORBIDDEN_TEMP",

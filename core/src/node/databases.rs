@@ -17,25 +17,26 @@ impl Node {
     /// As [`Node::query`].
     pub fn databases(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
         boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => {
-                    self.backend.catch_up_at(None).await?;
-                    let others = node
-                        .core()?
-                        .consensus
-                        .store()
-                        .catalog()
-                        .into_iter()
-                        .map(|(name, _)| name)
-                        .filter(|name| name != MAIN);
-                    Ok([MAIN.to_owned()].into_iter().chain(others).collect())
-                }
-                Route::Remote(node) => match node.look_up(Call::Databases(Empty {})).await? {
-                    Some(reply::Body::Names(list)) => Ok(list.names),
-                    _ => Err(unexpected()),
-                },
-            }
+            self.backend.catch_up_at(None).await?;
+            let others = self.stored_databases().await?.into_iter().filter(|name| name != MAIN);
+            Ok([MAIN.to_owned()].into_iter().chain(others).collect())
         })
+    }
+
+    /// The names of the databases that this replica has now, sorted. It needs no leader, and includes
+    /// `main` only after its first commit.
+    #[doc(hidden)]
+    pub async fn stored_databases(&self) -> Result<Vec<String>> {
+        match self.backend.route() {
+            Route::Local(node) => {
+                let catalog = node.core()?.consensus.store().catalog();
+                Ok(catalog.into_iter().map(|(name, _)| name).collect())
+            }
+            Route::Remote(node) => match node.look_up(Call::Databases(Empty {})).await? {
+                Some(reply::Body::Names(list)) => Ok(list.names),
+                _ => Err(unexpected()),
+            },
+        }
     }
 
     /// The same handle on another of the node's [databases](Node::databases). Closing either closes both.
@@ -43,7 +44,9 @@ impl Node {
     /// # Errors
     /// `Config` (`CONFIG_DATABASE_UNKNOWN`) if there is none of this name; as [`Node::query`].
     pub async fn database(&self, name: &str) -> Result<Node> {
-        if name == MAIN || self.databases().await?.iter().any(|known| known == name) {
+        let is_in = |names: Vec<String>| names.iter().any(|known| known == name);
+        // A known name must work without a leader, as reads at `none` do.
+        if name == MAIN || is_in(self.stored_databases().await?) || is_in(self.databases().await?) {
             return self.backend.check_open().map(|()| self.on_database(name));
         }
         let message = format!(

@@ -19,24 +19,10 @@ public enum ErrorCode {
     public static let `sqlParameters` = "SQL_PARAMETERS"
     /// A TEXT value in the result is not UTF-8.
     public static let `sqlInvalidUtf8` = "SQL_INVALID_UTF8"
-    /// A table has used its largest rowid, after which SQLite would pick at random.
-    public static let `sqlRowidExhausted` = "SQL_ROWID_EXHAUSTED"
-    /// Compiling the statement takes too much work, usually because of deeply nested views.
-    public static let `sqlTooComplex` = "SQL_TOO_COMPLEX"
     /// The write was not applied: the disks are full, `max_database_bytes` is reached, or a
     /// table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
     /// space to open or for a temporary file, or the leader is waiting for space.
     public static let `sqliteFull` = "SQLITE_FULL"
-    /// The cluster skipped the write, because it or another write in its log entry stalled or
-    /// crashed the nodes.
-    public static let `commandVoided` = "COMMAND_VOIDED"
-    /// A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
-    /// TABLE` can do so if triggers or views are very long.
-    public static let `sqlTooLong` = "SQL_TOO_LONG"
-    /// The value of `PRAGMA quorumlite_write_steps` is not a number in the allowed range.
-    public static let `sqlWriteSteps` = "SQL_WRITE_STEPS"
-    /// The value of a setting such as `PRAGMA quorumlite_foreign_keys` is not ON or OFF.
-    public static let `sqlSwitch` = "SQL_SWITCH"
     /// The statement builds more than 256 MiB of values or expands deeply nested views; or, on
     /// an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
     public static let `sqlTooMuchMemory` = "SQL_TOO_MUCH_MEMORY"
@@ -55,22 +41,18 @@ public enum ErrorCode {
     /// A write in the outbox reached the log before the previous one had an outcome, or was
     /// voided and has none yet.
     public static let `outboxOrder` = "OUTBOX_ORDER"
-    /// With `run --pages`, a transaction lost the write lock in a failover, or built on a
-    /// commit that then failed. Nothing was applied.
+    /// A transaction lost the write lock in a failover, or built on a commit that then failed.
+    /// Nothing was applied.
     public static let `commitConflict` = "COMMIT_CONFLICT"
-    /// With `run --pages`, a transaction could not continue to read after its file was repaired
-    /// or its commit failed.
+    /// The connection was lost during a write, which was not applied and never will be.
+    public static let `notApplied` = "NOT_APPLIED"
+    /// A transaction could not continue to read after its file was repaired or its commit
+    /// failed.
     public static let `snapshotLost` = "SNAPSHOT_LOST"
-    /// With `run --pages`, the database was deleted or replaced after this connection had
-    /// opened it.
+    /// The database was deleted or replaced after this connection had opened it.
     public static let `databaseReplaced` = "DATABASE_REPLACED"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
-    /// Another file was loaded into the cluster during this load, which changed nothing.
-    public static let `loadSuperseded` = "LOAD_SUPERSEDED"
-    /// A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
-    /// other transactions.
-    public static let `conflictSnapshotGone` = "CONFLICT_SNAPSHOT_GONE"
     /// A snapshot was offered to a node that is already ahead of it; only other nodes see this
     /// error.
     public static let `imageTooOld` = "IMAGE_TOO_OLD"
@@ -87,18 +69,14 @@ public enum ErrorCode {
     public static let `noQuorum` = "NO_QUORUM"
     /// Another membership change is in progress.
     public static let `membershipChanging` = "MEMBERSHIP_CHANGING"
-    /// With `run --pages`, a file is locked by another program, cannot be opened, or is being
-    /// copied.
+    /// A file is locked by another program, cannot be opened, or is being copied.
     public static let `databaseUnavailable` = "DATABASE_UNAVAILABLE"
-    /// With `run --pages`, the process that holds the node is gone.
+    /// The process that holds the node is gone.
     public static let `nodeUnreachable` = "NODE_UNREACHABLE"
     /// This node stopped after a local error.
     public static let `nodeStopped` = "NODE_STOPPED"
     /// This replica is quarantined until it has repaired itself.
     public static let `replicaDamaged` = "REPLICA_DAMAGED"
-    /// This node or the leader has stopped applying the log at a command that repeatedly ended
-    /// its process; reads at `none` and `session` still work.
-    public static let `applyHalted` = "APPLY_HALTED"
     /// This node stopped during the write, which may still be applied; the message says why.
     public static let `stoppedMaybeApplied` = "STOPPED_MAYBE_APPLIED"
     /// The files of the outbox cannot be read or written.
@@ -174,12 +152,8 @@ public enum ErrorCode {
     public static let `internalThreads` = "INTERNAL_THREADS"
     /// The operating system's random number generator failed.
     public static let `noRandomness` = "NO_RANDOMNESS"
-    /// SQLite ended this node's transaction without giving a reason, and the node has stopped.
-    public static let `transactionLost` = "TRANSACTION_LOST"
     /// This node detected a bug in Quorumlite and stopped to protect its data.
     public static let `applyOutOfOrder` = "APPLY_OUT_OF_ORDER"
-    /// This node detected a bug in Quorumlite and stopped to protect its data.
-    public static let `indexOverflow` = "INDEX_OVERFLOW"
     /// The contacted node failed unexpectedly.
     public static let `internal` = "INTERNAL"
     /// `/readyz` found that the node does not serve writes.
@@ -210,16 +184,8 @@ public enum ErrorCode {
     public static let `busyResultTooLarge` = "BUSY_RESULT_TOO_LARGE"
     /// One statement with its parameters exceeds 16 MiB.
     public static let `busyCommandTooLarge` = "BUSY_COMMAND_TOO_LARGE"
-    /// A checkpoint interrupted a long read twice, or a stream once; rows already returned are
-    /// correct but incomplete.
-    public static let `busyReadInterrupted` = "BUSY_READ_INTERRUPTED"
     /// A read timed out waiting to start; a node runs four reads per core, and at least 16.
     public static let `busyReadQueue` = "BUSY_READ_QUEUE"
-    /// The node named in the message lacks disk space to load a file, which takes several times
-    /// the file's size; nothing was changed.
-    public static let `busyDisk` = "BUSY_DISK"
-    /// A stream timed out waiting for others to finish, or its thread could not be started.
-    public static let `busyStreams` = "BUSY_STREAMS"
     /// The process that owns the node has 512 clients, or one client has 10,000 locks, or
     /// 100,000 running calls or open objects.
     public static let `busyAttached` = "BUSY_ATTACHED"
@@ -240,21 +206,12 @@ public enum ErrorCode {
     /// `idle_timeout` while others waited, or its process was suspended while they waited, or a
     /// part of it could not be replicated. Nothing was applied.
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
-    /// A session's temporary tables would exceed 64 MiB, or their copies for open savepoints
-    /// 256 MiB; the statement has no effect.
-    public static let `busyTempTooLarge` = "BUSY_TEMP_TOO_LARGE"
     /// The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     /// not queued.
     public static let `busyQueue` = "BUSY_QUEUE"
     /// The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     /// 10 minutes; nothing was written.
     public static let `busyKeys` = "BUSY_KEYS"
-    /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-    /// owner exited during a client's backup or upload.
-    public static let `busyReads` = "BUSY_READS"
-    /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-    /// owner exited during a client's backup or upload.
-    public static let `busyCheckpoint` = "BUSY_CHECKPOINT"
     /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
     /// owner exited during a client's backup or upload.
     public static let `busyImage` = "BUSY_IMAGE"
@@ -299,15 +256,13 @@ public enum ErrorCode {
     /// The process that owns the node runs a version that does not support this client or this
     /// call.
     public static let `configAttach` = "CONFIG_ATTACH"
-    /// The command line tool or its shell was used incorrectly.
+    /// The command line tool or its shell was used incorrectly, or a variable of `run` is
+    /// invalid.
     public static let `configCommand` = "CONFIG_COMMAND"
     /// The data directory is already open and cannot be shared. This call is `exclusive`; one
     /// side has no `socket`, or is a check or a recovery; the `token` differs; or, within one
     /// process, `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
     public static let `configInUse` = "CONFIG_IN_USE"
-    /// The application or a library overrides SQLite's functions or collations on every
-    /// connection (`sqlite3_auto_extension`).
-    public static let `configSqlFunctions` = "CONFIG_SQL_FUNCTIONS"
     /// This process was forked from the directory's owner, so it can only be a client, and no
     /// owner is running; or it was forked during an operation that the fork could not wait for.
     public static let `configForked` = "CONFIG_FORKED"
@@ -409,20 +364,18 @@ public enum ErrorCode {
     /// `import_file` changed after the import, or differs from the file that the cluster
     /// started from.
     public static let `configImportDiffers` = "CONFIG_IMPORT_DIFFERS"
-    /// A `--database` of `run --pages` is invalid or differs from the running node's, the
-    /// application's SQLite cannot use the extension, or its user is not that of `run`.
+    /// A `--database` of `run` is invalid or differs from the running node's, the application's
+    /// SQLite cannot use the extension, or its user is not that of `run`.
     public static let `configDatabases` = "CONFIG_DATABASES"
-    /// A path or environment variable for redirecting SQLite is missing or unusable.
-    public static let `configRedirect` = "CONFIG_REDIRECT"
+    /// The node has no database of this name, or none was named and it has only others than
+    /// `main`.
+    public static let `configDatabaseUnknown` = "CONFIG_DATABASE_UNKNOWN"
     /// `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
     /// combined with `join`, `peers` or the learner role.
     public static let `configBoot` = "CONFIG_BOOT"
     /// `recover_lost_quorum` was interrupted in this directory, or there is nothing in it to
     /// recover.
     public static let `configRecovery` = "CONFIG_RECOVERY"
-    /// The command cannot be voided: a node has applied it, no node has halted at it, or there
-    /// is no command at that index.
-    public static let `configVoid` = "CONFIG_VOID"
     /// `reset_clock` was called, but the last command's time is not ahead of the leader's
     /// clock.
     public static let `configClock` = "CONFIG_CLOCK"
@@ -441,7 +394,8 @@ public enum ErrorCode {
     /// A newer release wrote the database or the log, or the cluster uses a feature version
     /// that this release does not support.
     public static let `formatTooNew` = "FORMAT_TOO_NEW"
-    /// The data uses a feature version that this release no longer supports.
+    /// The directory or backup is from version 0.2, or uses a feature version that this release
+    /// no longer supports.
     public static let `formatTooOld` = "FORMAT_TOO_OLD"
     /// Another version wrote the log, in a format that this one does not read.
     public static let `logVersion` = "LOG_VERSION"
@@ -452,8 +406,6 @@ public enum ErrorCode {
     public static let `corruptionLog` = "CORRUPTION_LOG"
     /// `check` or `backup` found damaged database pages, or the WAL has lost synced frames.
     public static let `corruptionDatabase` = "CORRUPTION_DATABASE"
-    /// A page fails its checksum, and the replica is quarantined.
-    public static let `sqliteIoerrData` = "SQLITE_IOERR_DATA"
     /// An object in the backup store was modified, truncated or renamed; nothing was restored.
     public static let `corruptionBackup` = "CORRUPTION_BACKUP"
     /// `quorumlite verify` found that the cluster had writes that the backups lack, because its
@@ -465,64 +417,30 @@ public enum ErrorCode {
     /// This node has applied writes that its cluster lacks, usually because members were
     /// restored from older copies.
     public static let `corruptionHistory` = "CORRUPTION_HISTORY"
-    /// The cluster has voided a command that this node has applied: its data differs.
-    public static let `corruptionVoided` = "CORRUPTION_VOIDED"
     /// The directory's identity file is damaged, missing or from a newer release.
     public static let `corruptionIdentity` = "CORRUPTION_IDENTITY"
-    /// With `run --pages`, a file is damaged, missing, or was changed by another program. The
-    /// other databases continue.
+    /// A file is damaged, missing, or was changed by another program. The other databases
+    /// continue.
     public static let `corruptionPages` = "CORRUPTION_PAGES"
     /// A received snapshot is damaged; the node keeps its old state.
     public static let `corruptionSnapshot` = "CORRUPTION_SNAPSHOT"
     /// A received snapshot is damaged; the node keeps its old state.
     public static let `badImage` = "BAD_IMAGE"
-    /// A log entry gave different results than on the release that first applied it, and was
-    /// rolled back.
-    public static let `corruptionDigest` = "CORRUPTION_DIGEST"
-    /// The database file is not one that Quorumlite wrote, or has lost its own tables.
-    public static let `notAReplica` = "NOT_A_REPLICA"
     /// A stored record or another node's message cannot be decoded.
     public static let `malformedMessage` = "MALFORMED_MESSAGE"
     /// A statement that writes was passed to `query` or `watch`.
     public static let `forbiddenWriteInQuery` = "FORBIDDEN_WRITE_IN_QUERY"
     /// BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call.
     public static let `forbiddenTransactionControl` = "FORBIDDEN_TRANSACTION_CONTROL"
-    /// A write uses a user-defined aggregate or collation, or an indexed function that is not
-    /// declared deterministic; a `CHECK` or generated column uses a user-defined function; or
-    /// an authorizer ignores part of a write.
-    public static let `forbiddenCallback` = "FORBIDDEN_CALLBACK"
     /// ATTACH and DETACH are not supported.
     public static let `forbiddenAttach` = "FORBIDDEN_ATTACH"
-    /// `VACUUM INTO` was sent over HTTP, or in a session with an authorizer.
-    public static let `forbiddenVacuum` = "FORBIDDEN_VACUUM"
     /// The PRAGMA would change a fixed setting.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
-    /// The leader refused a write in the outbox before running it, and the reason was lost with
-    /// the connection.
-    public static let `outboxRefused` = "OUTBOX_REFUSED"
     /// The statement creates a temporary table or view outside a session, or a temporary
     /// trigger or virtual table.
     public static let `forbiddenTemp` = "FORBIDDEN_TEMP"
-    /// A write to a replicated table reads a temporary table or view, or shares a batch with a
-    /// statement that uses one.
-    public static let `forbiddenTempInWrite` = "FORBIDDEN_TEMP_IN_WRITE"
-    /// A statement combines a temporary table or view with replicated tables or schema that the
-    /// open transaction may have changed; the transaction stays open.
-    public static let `forbiddenTempAfterWrite` = "FORBIDDEN_TEMP_AFTER_WRITE"
-    /// The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
-    /// feature version 9.
-    public static let `forbiddenModule` = "FORBIDDEN_MODULE"
-    /// A write uses `localtime` or `utc`, which depend on the node's time zone.
-    public static let `forbiddenLocalTime` = "FORBIDDEN_LOCAL_TIME"
     /// The statement cannot be replicated, or is not allowed in this call.
     public static let `forbiddenStatement` = "FORBIDDEN_STATEMENT"
-    /// The statement calls a function whose result differs between nodes or versions.
-    public static let `forbiddenFunction` = "FORBIDDEN_FUNCTION"
-    /// The statement puts an index, trigger or foreign key on a virtual table's shadow table.
-    public static let `forbiddenShadowTable` = "FORBIDDEN_SHADOW_TABLE"
-    /// The statement reads an internal table of Quorumlite, writes to one of Quorumlite or
-    /// SQLite, or creates a virtual table whose shadow tables would have reserved names.
-    public static let `forbiddenInternalTable` = "FORBIDDEN_INTERNAL_TABLE"
     /// The contacted node runs an older version, which does not know the request.
     public static let `unknownMethod` = "UNKNOWN_METHOD"
     /// The device's token was revoked or replaced, has expired, or does not match the contacted

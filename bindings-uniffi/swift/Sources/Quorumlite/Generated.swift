@@ -135,10 +135,9 @@ public struct Config: Sendable, Hashable {
     /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
     /// used.
     public var maxLogBytes: UInt64?
-    /// How often this node, while it leads, starts a scrub: from one second to one day, which
-    /// is the default. Every replica then verifies its pages and compares its content with the
-    /// others, in the background. One that differs from the majority repairs itself. Given in
-    /// seconds.
+    /// How often this node scrubs its files: from one second to one day, which is the default.
+    /// It then verifies all pages in the background, and repairs damaged ones from another
+    /// node. Given in seconds.
     public var checkInterval: TimeInterval?
     /// A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
     /// maintains its voters automatically spreads them across the labels.
@@ -208,9 +207,8 @@ public struct Config: Sendable, Hashable {
     /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
     /// stored, instead of converting them as rqlite does.
     public var httpStoredValues: Bool
-    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
-    /// settings belong to the whole cluster, so opening needs a leader if they have to change.
-    /// They survive a load, and stay when the node is opened without this option.
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+    /// statements of this handle and of its HTTP server.
     public var rqliteDefaults: Bool
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
@@ -219,9 +217,9 @@ public struct Config: Sendable, Hashable {
     /// time in three rounds: accept the new secret; present it and accept the old one; drop the
     /// old one.
     public var acceptedSecrets: [String]
-    /// An approximate limit in bytes for the database's used pages. Above it, writes that add
-    /// data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
-    /// default there is no limit.
+    /// The limit in bytes for the size of each database. Writes that would make one larger fail
+    /// with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
+    /// applies. By default there is no limit.
     public var maxDatabaseBytes: UInt64?
     /// The SQLite file that an application has used so far. The node that creates the cluster
     /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
@@ -513,29 +511,22 @@ public struct Status: Sendable, Hashable {
     public let commitIndex: UInt64
     /// The highest log index applied to this node's database.
     public let appliedIndex: UInt64
-    /// The highest log index that the database file keeps after a power failure without
-    /// replaying the log.
+    /// The highest log index that the files keep after a power failure without replaying the
+    /// log.
     public let durableIndex: UInt64
     /// The highest index purged from the log.
     public let purgedIndex: UInt64
     /// The size of the log on disk, in bytes.
     public let logBytes: UInt64
-    /// The number of writes waiting for this node, as leader, to append them to the log.
+    /// The number of writes that this node, as leader, is running or has yet to run.
     public let waitingProposals: UInt64
     /// The number of committed log entries that this node has yet to apply.
     public let waitingEntries: UInt64
-    /// The number of reads and streams running on this node.
-    public let runningReads: UInt64
-    /// The number of reads and streams waiting for a permit to run.
-    public let waitingReads: UInt64
     /// The address at which other nodes reach this one, or `nil` for a standalone node.
     public let address: String?
-    /// The latest log index at which this replica was verified to equal a majority, or 0 if it
-    /// never was. See `Config.checkInterval`.
+    /// The log index at which the last scrub that found no damage began, or 0 if there was none
+    /// since the node opened. See `Config.checkInterval`.
     public let checkedIndex: UInt64
-    /// A difference between replicas that no majority of the voters settles, with the log index
-    /// and what to do. A replica that differs from a majority repairs itself instead.
-    public let divergence: String?
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or
     /// missing TLS.
     public let lastRefusal: String?
@@ -557,13 +548,6 @@ public struct Status: Sendable, Hashable {
     /// leader raises it once every member supports a newer one. It is 0 until this node has
     /// received an entry.
     public let clusterFeatureVersion: UInt32
-    /// A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal
-    /// digits. Only members with equal fingerprints replicate to each other. SQLite's version
-    /// may differ.
-    public let fingerprint: String
-    /// The command at which this node stopped applying the log, if any. See `Node.voidCommand`
-    /// and `Node.retryApply`.
-    public let halted: Halted?
     /// The progress of the current or latest snapshot transfer to this node, or `nil` if there
     /// was none since it was opened.
     public let snapshot: SnapshotProgress?
@@ -572,14 +556,6 @@ public struct Status: Sendable, Hashable {
     public let voters: UInt32?
     /// All members, as of the last poll a few seconds ago. `Node.members` polls them now.
     public let members: [Member]
-    /// The node whose transaction holds the write lock, or `nil` if it is free. Nodes other
-    /// than the holder and the leader learn of it after about 250 ms.
-    public let writeLockHolder: String?
-    /// How long that transaction has held the write lock, in microseconds.
-    public let writeLockHeldUs: UInt64?
-    /// The number of writers queued on this node for the write lock. A writer that waits only
-    /// for other nodes is queued on the leader.
-    public let writeLockWaiters: UInt64
     /// The change feeds, by name, as far as this node has applied the log.
     public let feeds: [FeedInfo]
     /// The URL of this node's HTTP server, or `nil` if it has none. See `Config.http`.
@@ -592,8 +568,6 @@ public struct Status: Sendable, Hashable {
     public let spaceWarning: String?
     /// Why this replica is quarantined, and what its repair waits for. `nil` if it is sound.
     public let damage: String?
-    /// Whether the database's pages have checksums. `VACUUM` adds them to an older database.
-    public let pageChecksums: Bool
     /// Whether the node is suspended. See `Node.suspend`.
     public let suspended: Bool
     /// Whether this dial-out replica has a connection to a member, or this member has a leader.
@@ -652,11 +626,8 @@ extension Status {
         logBytes = native.logBytes
         waitingProposals = native.waitingProposals
         waitingEntries = native.waitingEntries
-        runningReads = native.runningReads
-        waitingReads = native.waitingReads
         address = native.address
         checkedIndex = native.checkedIndex
-        divergence = native.divergence
         lastRefusal = native.lastRefusal
         clockWarning = native.clockWarning
         backupIndex = native.backupIndex
@@ -665,20 +636,14 @@ extension Status {
         sqliteVersion = native.sqliteVersion
         featureVersion = native.featureVersion
         clusterFeatureVersion = native.clusterFeatureVersion
-        fingerprint = native.fingerprint
-        halted = native.halted.map { Halted($0) }
         snapshot = native.snapshot.map { SnapshotProgress($0) }
         voters = native.voters
         members = native.members.map { Member($0) }
-        writeLockHolder = native.writeLockHolder
-        writeLockHeldUs = native.writeLockHeldUs
-        writeLockWaiters = native.writeLockWaiters
         feeds = native.feeds.map { FeedInfo($0) }
         httpUrl = native.httpUrl
         ownerPid = native.ownerPid
         spaceWarning = native.spaceWarning
         damage = native.damage
-        pageChecksums = native.pageChecksums
         suspended = native.suspended
         connected = native.connected
         stalenessUs = native.stalenessUs
@@ -752,25 +717,6 @@ extension Member {
         problem = native.problem
         application = native.application
         hasReadLease = native.hasReadLease
-    }
-}
-
-/// A command that ended the process or stopped the node at every attempt. The node applies
-/// neither this command nor any later one.
-public struct Halted: Sendable, Hashable {
-    /// The command's log index.
-    public let index: UInt64
-    /// The number of attempts to apply it.
-    public let attempts: UInt32
-    /// How the attempts failed.
-    public let reason: String
-}
-
-extension Halted {
-    init(_ native: QuorumliteFFI.Halted) {
-        index = native.index
-        attempts = native.attempts
-        reason = native.reason
     }
 }
 
@@ -875,16 +821,15 @@ extension ContentHash {
 /// A change on a node or in its cluster.
 public struct Event: Sendable, Hashable {
     /// The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
-    /// `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
-    /// `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-    /// `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `connected`,
-    /// `disconnected`, `missed`.
+    /// `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `snapshot_begun`,
+    /// `snapshot_installed`, `backup_made`, `backup_failed`, `alarm`, `alarm_cleared`,
+    /// `outbox_changed`, `connected`, `disconnected`, `missed`.
     public let kind: String
     /// The ID of the node concerned, such as the new leader or an unreachable member.
     public let nodeId: String?
     /// The leader's Raft term.
     public let term: UInt64?
-    /// The log index of a halted or voided command, or of a backup.
+    /// The log index of a backup.
     public let index: UInt64?
     /// The number of events dropped, if the kind is `missed`.
     public let missed: UInt64

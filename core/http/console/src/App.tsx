@@ -5,6 +5,7 @@ import { BackupsPage } from "./backups/BackupsPage";
 import { ChangesPage } from "./changes/ChangesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { DataPage } from "./data/DataPage";
+import { useDatabases } from "./databases";
 import { DevicesPage } from "./devices/DevicesPage";
 import { useAction } from "./hooks";
 import { NodeContext, usePolling } from "./node";
@@ -12,6 +13,7 @@ import { QueryPage } from "./query/QueryPage";
 import { link, useRoute } from "./route";
 import { DarkContext, useTheme } from "./theme";
 import { Badge, ErrorNotice, NeedsPermission } from "./ui/basics";
+import { Select } from "./ui/controls";
 
 /** A user needs one of a page's permissions to open it. */
 const PAGES = [
@@ -28,6 +30,7 @@ export function App() {
   const theme = useTheme();
   const signIn = useAction();
   const { data: node, error } = usePolling();
+  const databases = useDatabases(node);
   const status = node?.overview?.status;
   const allowed = PAGES.filter(({ permissions }) => permissions.some((name) => node?.can(name)));
   const page = PAGES.find(({ id }) => id === route.page) ?? allowed[0] ?? PAGES[0];
@@ -51,6 +54,15 @@ export function App() {
           ))}
         </nav>
         <div class="row end">
+          {databases.names.some((name) => name !== "main") && (
+            <Select
+              label="Database"
+              hideLabel
+              options={databases.names}
+              value={databases.current!}
+              onChange={databases.choose}
+            />
+          )}
           {status && (
             <Badge tone={error || status.not_serving ? "bad" : "good"}>
               {status.node_id} · {error ? "offline" : status.state}
@@ -77,8 +89,9 @@ export function App() {
         {!node?.session.user && <ErrorNotice error={signIn.error} />}
         <DarkContext.Provider value={theme.dark}>
           {node &&
+            databases.isKnown &&
             (allowed.includes(page) ? (
-              <page.View params={route.params} />
+              <page.View key={databases.current ?? "main"} params={route.params} />
             ) : (
               <NeedsPermission name={page.permissions[0]} />
             ))}

@@ -1,4 +1,6 @@
 import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { HTML } from "./data";
 import { cluster, scenario } from "./harness";
 
@@ -104,4 +106,22 @@ scenario("`quorumlite console` works with its token only", null, async (tab) => 
   await tab.sees("Oslo");
   await tab.link("Backups").click();
   assert.equal((await tab.download("Download")).toString("ascii", 0, 15), "SQLite format 3");
+});
+
+scenario("chooses one of several databases", null, async (tab) => {
+  mkdirSync(join(cluster.folder, "apps"));
+  for (const name of ["first", "second"]) {
+    await cluster.sql(`CREATE TABLE only_in_${name}(a)`);
+    await cluster.spawn("backup", ["backup", "n1", `apps/${name}.db`]);
+    await cluster.sql(`DROP TABLE only_in_${name}`);
+  }
+  await cluster.spawn("run", ["run", "--database", "apps/", "sh", "-c", "echo; exec sleep 600"]);
+  await tab.page.goto(await cluster.spawn("chooser", ["console", "apps/.quorumlite"]));
+  await tab.link("Data").click();
+  await tab.sees("only_in_first");
+  await tab.page.getByRole("combobox", { name: "Database" }).selectOption("second.db");
+  await tab.sees("only_in_second");
+  await tab.page.reload();
+  await tab.sees("only_in_second");
+  await tab.review("databases");
 });

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { setTimeout } from "node:timers/promises";
 import { cluster, scenario } from "./harness";
 
 scenario("gives a result for each statement, and keeps a history", "admin", async (tab) => {
@@ -52,24 +51,16 @@ scenario("exports exact values", "admin", async (tab) => {
   );
 });
 
-scenario("cancels a read on the node", "admin", async (tab) => {
-  async function untilReading(expected: boolean) {
-    for (let attempt = 0; attempt < 50; attempt++) {
-      const { status } = await (
-        await tab.page.request.get(`${cluster.url("n1")}/api/status`)
-      ).json();
-      if (Boolean(status.running_reads) === expected) return;
-      await setTimeout(100);
-    }
-    assert.fail(expected ? "the read did not start" : "the read still runs");
-  }
+scenario("cancels a read by closing its request", "admin", async (tab) => {
   await tab.open("query");
   await tab.labelled("Read level").selectOption("none");
   await tab.run("SELECT count(*) FROM customer a, customer b, customer c, customer d;");
-  await untilReading(true);
+  const closed = tab.page.waitForEvent("requestfailed", (it) =>
+    /customer d/.test(it.postData() ?? ""),
+  );
   await tab.button("Cancel").click();
   await tab.sees("Cancelled");
-  await untilReading(false);
+  await closed;
 });
 
 scenario("follows a live query", "admin", async (tab) => {

@@ -14,8 +14,8 @@ use crate::cluster::catch_up;
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::json::{respond, unix_ms};
-use crate::redirect;
 use crate::state::AppState;
+use crate::{databases, redirect};
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -37,7 +37,7 @@ pub async fn download(State(state): State<AppState>, flags: Flags) -> Result<Res
 
     // The file is complete and checked before its first chunk, so most errors get a status. A
     // later one aborts the response, which the client sees as an incomplete transfer.
-    let backup = state.node.begin_backup(None, options);
+    let backup = databases::choose(&state, &flags).await?.begin_backup(None, options);
     let first = next_chunk(&backup).await?;
     let rest = stream::try_unfold(backup, |backup| async move {
         let chunk = next_chunk(&backup).await?;

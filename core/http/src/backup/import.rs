@@ -5,15 +5,15 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
-use quorumlite::{Error, ErrorKind, LoadOptions, Upload, WriteOptions};
+use quorumlite::{Error, ErrorKind, LoadOptions, Node, Upload, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::json::respond;
-use crate::redirect;
 use crate::state::AppState;
+use crate::{databases, redirect};
 
 /// `POST /db/load`. The content decides between a file and a script, not the content type.
 pub async fn load(
@@ -24,7 +24,8 @@ pub async fn load(
     if let Some(redirect) = redirect::to_leader(&state, &flags)? {
         return Ok(redirect);
     }
-    let upload = receive(&state, &flags, body).await?;
+    let node = databases::choose(&state, &flags).await?;
+    let upload = receive(&state, &node, &flags, body).await?;
     let mut results = Vec::new();
     if upload.is_database().await? {
         replace_database(&upload, &flags).await?;
@@ -32,7 +33,7 @@ pub async fn load(
         results.extend(run_script(&upload, &flags).await?);
     }
     let mut answer = json!({ "results": results });
-    if let Some(warnings) = warnings(&state).await {
+    if let Some(warnings) = warnings(&node).await {
         answer["warnings"] = warnings.into();
     }
     Ok(respond(&flags, &answer))
@@ -47,20 +48,26 @@ pub async fn boot(
     if let Some(redirect) = redirect::to_leader(&state, &flags)? {
         return Ok(redirect);
     }
-    let upload = receive(&state, &flags, body).await?;
+    let node = databases::choose(&state, &flags).await?;
+    let upload = receive(&state, &node, &flags, body).await?;
     if !upload.is_database().await? {
         return Err(ApiError::bad_request("invalid SQLite data"));
     }
     replace_database(&upload, &flags).await?;
-    Ok(match warnings(&state).await {
+    Ok(match warnings(&node).await {
         Some(warnings) => respond(&flags, &json!({ "warnings": warnings })),
         None => ().into_response(),
     })
 }
 
 /// Stages the whole body, and checks for a quorum while a 503 response is still safe.
-async fn receive(state: &AppState, flags: &Flags, body: Body) -> Result<Upload, ApiError> {
-    let upload = state.node.begin_load();
+async fn receive(
+    state: &AppState,
+    node: &Node,
+    flags: &Flags,
+    body: Body,
+) -> Result<Upload, ApiError> {
+    let upload = node.begin_load();
     let mut chunks = body.into_data_stream();
     while let Some(chunk) = chunks.next().await {
         if state.shutdown.is_cancelled() {
@@ -69,7 +76,7 @@ async fn receive(state: &AppState, flags: &Flags, body: Body) -> Result<Upload, 
         let chunk = chunk.map_err(|e| ApiError::bad_request(format!("the upload failed: {e}")))?;
         upload.write(chunk.into()).await?;
     }
-    catch_up(&state.node, flags).await?;
+    catch_up(node, flags).await?;
     Ok(upload)
 }
 
@@ -117,8 +124,8 @@ fn bare_message(message: &str) -> &str {
 }
 
 /// The load is already applied, so a failure here must not fail the request.
-async fn warnings(state: &AppState) -> Option<Vec<String>> {
-    match state.node.load_warnings().await {
+async fn warnings(node: &Node) -> Option<Vec<String>> {
+    match node.load_warnings().await {
         Ok(warnings) => (!warnings.is_empty()).then_some(warnings),
         Err(error) => Some(vec![format!("cannot compare the schema with the settings: {error}")]),
     }

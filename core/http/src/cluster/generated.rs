@@ -17,11 +17,8 @@ pub struct Status {
     pub log_bytes: u64,
     pub waiting_proposals: u64,
     pub waiting_entries: u64,
-    pub running_reads: u64,
-    pub waiting_reads: u64,
     pub address: Option<String>,
     pub checked_index: u64,
-    pub divergence: Option<String>,
     pub last_refusal: Option<String>,
     pub clock_warning: Option<String>,
     pub backup_index: u64,
@@ -30,20 +27,14 @@ pub struct Status {
     pub sqlite_version: String,
     pub feature_version: u32,
     pub cluster_feature_version: u32,
-    pub fingerprint: String,
-    pub halted: Option<Halted>,
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
-    pub write_lock_holder: Option<String>,
-    pub write_lock_held_us: Option<u64>,
-    pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
     pub space_warning: Option<String>,
     pub damage: Option<String>,
-    pub page_checksums: bool,
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<u64>,
@@ -79,11 +70,8 @@ impl From<quorumlite::Status> for Status {
             log_bytes: from.log_bytes,
             waiting_proposals: from.waiting_proposals,
             waiting_entries: from.waiting_entries,
-            running_reads: from.running_reads,
-            waiting_reads: from.waiting_reads,
             address: from.address,
             checked_index: from.checked_index,
-            divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
             backup_index: from.backup_index,
@@ -92,20 +80,14 @@ impl From<quorumlite::Status> for Status {
             sqlite_version: Into::into(from.sqlite_version),
             feature_version: from.feature_version,
             cluster_feature_version: from.cluster_feature_version,
-            fingerprint: from.fingerprint,
-            halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
-            write_lock_holder: from.write_lock_holder,
-            write_lock_held_us: from.write_lock_held_us,
-            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
             space_warning: from.space_warning,
             damage: from.damage,
-            page_checksums: from.page_checksums,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
@@ -161,19 +143,6 @@ impl From<quorumlite::Member> for Member {
             application: from.application,
             has_read_lease: from.has_read_lease,
         }
-    }
-}
-
-#[derive(serde::Serialize)]
-pub struct Halted {
-    pub index: u64,
-    pub attempts: u32,
-    pub reason: String,
-}
-
-impl From<quorumlite::Halted> for Halted {
-    fn from(from: quorumlite::Halted) -> Self {
-        Self { index: from.index, attempts: from.attempts, reason: from.reason }
     }
 }
 

@@ -33,8 +33,14 @@ pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> R
     let workers = workers::Worker::start_all()?;
     let server: Server = Box::new(move |listener, node, shutdown| {
         let events = EventLog::start(&node);
-        let state =
-            Arc::new(ServerState { node, options, shutdown, started: SystemTime::now(), events });
+        let state = Arc::new(ServerState {
+            node,
+            has_main: false.into(),
+            options,
+            shutdown,
+            started: SystemTime::now(),
+            events,
+        });
         let (bodies, interrupt) = (body::Budget::default(), CancellationToken::new());
         let pipeline = Pipeline {
             router: router::Router::new(routes),

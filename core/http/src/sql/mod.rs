@@ -26,8 +26,8 @@ use self::plan::Plan;
 use self::values::write_string;
 use crate::error::ApiError;
 use crate::flags::Flags;
-use crate::redirect;
 use crate::state::AppState;
+use crate::{databases, redirect};
 
 /// Larger requests are parsed on a blocking thread, so that they do not delay other tasks.
 const MAX_INLINE_BYTES: usize = 64 << 10;
@@ -112,7 +112,7 @@ async fn serve(
     }
     // Parse the other waiting requests first, so that their writes share a log entry.
     tokio::task::yield_now().await;
-    let (pretty, node) = (flags.has("pretty"), state.node.clone());
+    let (pretty, node) = (flags.has("pretty"), databases::choose(&state, &flags).await?);
     response::streamed(pretty, move |chunks| run::run(node, options, plan, chunks)).await
 }
 

@@ -15,10 +15,6 @@ use crate::error::ApiError;
 /// The limit on all statements with their values. A named value counts once for each statement.
 const MAX_BYTES: usize = 256 << 20;
 
-/// The `PRAGMA quorumlite_…` names that clients may use. The others operate locks and feeds, which
-/// the permission `execute` does not cover.
-const SETTINGS: [&str; 4] = ["foreign_keys", "dqs_dml", "dqs_ddl", "write_steps"];
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Only whitespace and comments.
@@ -26,7 +22,7 @@ pub(super) enum Kind {
     Read,
     Write,
     /// It changes the state of a connection: BEGIN, a savepoint, a PRAGMA or a temporary table.
-    /// Also VACUUM, which cannot share a log entry.
+    /// Also VACUUM, which cannot run within a transaction.
     Connection,
     /// COMMIT or ROLLBACK.
     TransactionEnd,
@@ -87,12 +83,8 @@ impl Plan {
         let Options { transaction, qualify_columns, .. } = *options;
         self.steps.iter().any(|(step, Statement { sql, .. })| match step.kind {
             Kind::Connection | Kind::TransactionEnd => true,
-            // A command cannot describe columns or the node, and would show the internal tables.
-            Kind::Read if transaction => {
-                qualify_columns
-                    || is_one_of(first_keyword(sql), &["EXPLAIN", "PRAGMA"])
-                    || mentions(sql, "sqlite_")
-            }
+            // A command cannot describe columns.
+            Kind::Read if transaction => qualify_columns,
             _ => !transaction && step.position > 0 && reads_counters(sql),
         })
     }
@@ -144,7 +136,7 @@ fn classify_pragma(sql: &str) -> Result<Kind, Error> {
         // rqlite refuses these, although a session accepts them.
         "journal_mode" | "query_only" | "synchronous" | "wal_autocheckpoint" => has_value,
         "wal_checkpoint" => true,
-        name => name.strip_prefix("quorumlite_").is_some_and(|name| !SETTINGS.contains(&name)),
+        _ => false,
     };
     if is_refused {
         return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_PRAGMA", "disallowed pragma"));

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::cluster::{catch_up, generated};
+use crate::databases;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
 use crate::json::{parse, respond};
@@ -57,22 +58,24 @@ pub async fn list_feeds(
 pub async fn create_feed(
     State(state): State<AppState>,
     PathParameter(name): PathParameter,
+    flags: Flags,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let options = feed_options(&body)?;
     check_route(options.webhook.is_none())?;
-    Ok(state.node.create_feed(&name, options).await?)
+    Ok(databases::choose(&state, &flags).await?.create_feed(&name, options).await?)
 }
 
 /// `PUT /api/webhooks/{name}`.
 pub async fn create_webhook(
     State(state): State<AppState>,
     PathParameter(name): PathParameter,
+    flags: Flags,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let options = feed_options(&body)?;
     check_route(options.webhook.is_some())?;
-    Ok(state.node.create_feed(&name, options).await?)
+    Ok(databases::choose(&state, &flags).await?.create_feed(&name, options).await?)
 }
 
 /// `DELETE /api/feeds/{name}`.

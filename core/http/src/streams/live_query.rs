@@ -14,6 +14,7 @@ use quorumlite::Rows;
 use serde_json::json;
 
 use super::sse::{self, begin_object, write_array, write_row};
+use crate::databases;
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::sql::single::{Input, single_statement};
@@ -32,7 +33,8 @@ pub async fn watch(
     let mut known_id = sse::last_event_id(&headers)?.map(str::to_owned);
     let statement = single_statement(input, &flags).await?;
 
-    let results = state.node.watch(statement.sql, statement.params).await?;
+    let node = databases::choose(&state, &flags).await?;
+    let results = node.watch(statement.sql, statement.params).await?;
     let events = results.filter_map(move |result| {
         let known_id = known_id.take();
         async move {

@@ -87,6 +87,30 @@ async fn a_failed_script_reports_the_line_and_what_was_applied() {
     server.close().await;
 }
 
+/// rqlite writes the tables in alphabetical order.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_may_set_a_sequence_before_it_creates_the_table() {
+    for earlier in ["", "CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT);"] {
+        let server = Server::start().await;
+        let dump = format!(
+            r#"PRAGMA foreign_keys=OFF;
+            BEGIN TRANSACTION;
+            {earlier}
+            DELETE FROM "sqlite_sequence";
+            INSERT INTO "sqlite_sequence" VALUES('t',7);
+            CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT);
+            INSERT INTO "t" VALUES(3);
+            COMMIT;"#
+        );
+        let answer = upload(&server, "/db/load", dump).await.json();
+        assert!(answer["results"][0]["error"].is_null(), "{answer}");
+        let next = server.node.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap();
+        assert_eq!(next.last_insert_rowid, 8);
+        assert_eq!(tables(&server).await.len(), 2 + usize::from(!earlier.is_empty()));
+        server.close().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_load_warns_about_foreign_keys() {
     let server = Server::start().await;

@@ -9,20 +9,20 @@ use crate::support::{Request, Server, encode, in_time};
 
 const CHANGES: &str = "/api/feeds/f/changes";
 
-struct Events {
+pub struct Events {
     body: Incoming,
     buffer: String,
 }
 
 #[derive(Debug)]
-struct Event {
+pub struct Event {
     name: String,
     id: String,
-    data: Value,
+    pub data: Value,
 }
 
 impl Events {
-    async fn open(request: Request) -> Events {
+    pub async fn open(request: Request) -> Events {
         let response = request.stream().await;
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
@@ -48,7 +48,7 @@ impl Events {
         }
     }
 
-    async fn expect(&mut self, name: &str) -> Event {
+    pub async fn expect(&mut self, name: &str) -> Event {
         let event = in_time(self.next()).await.unwrap();
         assert_eq!(event.name, name, "{event:?}");
         event

@@ -19,6 +19,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("ready", &["GET /readyz"]),
     ("query", &["GET /db/query", "POST /db/query", "GET /db/sql", "POST /db/sql"]),
     ("query", &["GET /api/watch", "POST /api/watch", "GET /api/feeds/{name}/changes"]),
+    ("query", &["GET /api/databases"]),
     ("execute", &["POST /db/execute"]),
     ("query execute", &["POST /db/request", "POST /api/feeds/{name}/ack"]),
     ("query execute", &["PUT /api/feeds/{name}", "DELETE /api/feeds/{name}"]),
@@ -145,11 +146,17 @@ async fn a_read_only_user_changes_nothing_by_any_route() {
         "BEGIN IMMEDIATE; DELETE FROM t; COMMIT",
         "PRAGMA query_only = OFF; DELETE FROM t",
         "PRAGMA user_version = 7",
-        "PRAGMA quorumlite_foreign_keys = OFF",
+        "PRAGMA auto_vacuum = FULL",
+        "PRAGMA incremental_vacuum",
+        "PRAGMA optimize = 0x10002",
+        "VACUUM",
+        "CREATE TABLE u(a)",
         "ANALYZE",
     ] {
         for (route, _) in expected().filter(|(_, required)| *required == "query") {
-            for flags in ["level=none", "transaction", "queue&wait", "exact&qualify_columns"] {
+            for flags in
+                ["level=none", "transaction", "queue&wait", "db=main&exact&qualify_columns"]
+            {
                 assert_ne!(attempt(&server, READ_ONLY[0], route, sql, flags).await, 401);
             }
         }

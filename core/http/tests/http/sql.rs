@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use http_body_util::BodyExt;
 use quorumlite::{Consistency, ReadOptions, TransactionMode, TransactionOptions};
 use serde_json::{Value, json};
 
-use crate::support::{Server, encode, eventually, in_time};
+use crate::support::{Server, encode, eventually};
 
 const TABLE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, v)";
 const INSERT: &str = "INSERT INTO t(v) VALUES (0)";
@@ -33,23 +32,20 @@ fn log_index(server: &Server) -> u64 {
     server.node.status().unwrap().applied_index
 }
 
-async fn wait_for_reads(server: &Server, count: u64) {
-    let what = format!("{count} reads run");
-    eventually(&what, async || server.node.status().unwrap().running_reads == count).await;
+/// Waits until the node has answered `count` reads, which shows how far a request has come.
+async fn wait_for_reads(server: &Server, count: usize) {
+    let line = format!("\nquorumlite_reads_total{{node=\"n1\"}} {count}\n");
+    eventually(&line, async || server.node.metrics_text().unwrap().contains(&line)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vacuum_runs_in_a_list_but_writes_no_file() {
+async fn vacuum_runs_in_a_list() {
     let server = start().await;
-    let path = server.users_file().with_file_name("copy.db");
-    let into = format!("VACUUM INTO '{}'", path.display());
-    let list = json!([INSERT, "VACUUM", "PRAGMA incremental_vacuum", into]);
+    let large = "INSERT INTO t(v) VALUES (zeroblob(100000))";
+    let list = json!([large, "DELETE FROM t", "VACUUM", "PRAGMA incremental_vacuum"]);
     let answers = results(&server, "/db/execute", list).await;
-    let failed = [0, 1, 2, 3].map(|i: usize| answers[i]["error"].is_string());
-    assert_eq!(failed, [false, false, false, true], "{answers}");
-    let reply = server.request("POST", "/db/load").body(into).send().await;
-    assert_eq!(reply.json()["results"][0]["code"], "FORBIDDEN_VACUUM");
-    assert!(!path.exists());
+    assert!(!answers.to_string().contains("error"), "{answers}");
+    assert_eq!(scalar(&server, "PRAGMA page_count").await, 2);
     server.close().await;
 }
 
@@ -66,8 +62,6 @@ async fn query_changes_nothing() {
         "PRAGMA user_version = 7",
         "PRAGMA main.\"application_id\"(7)",
         "PRAGMA query_only = OFF; PRAGMA user_version = 7",
-        "PRAGMA quorumlite_foreign_keys = OFF",
-        "PRAGMA quorumlite_lock_take",
     ] {
         for path in ["/db/query?queue", "/db/query?transaction"] {
             let results = results(&server, path, json!([sql, "SELECT 1"])).await;
@@ -86,7 +80,7 @@ async fn connection_state_lasts_for_one_request() {
     let (orphan, rowid) = ("INSERT INTO child VALUES (9)", "SELECT last_insert_rowid()");
     let body = json!([
         "PRAGMA foreign_keys = OFF; CREATE TEMP TABLE u(a)",
-        orphan,
+        "INSERT INTO u VALUES (9); INSERT INTO child SELECT a FROM u",
         rowid,
         "SELECT * FROM u"
     ]);
@@ -180,7 +174,7 @@ async fn the_status_is_503_only_if_nothing_was_applied() {
     let holder = server.node.begin(options).unwrap();
     // The lock is taken while the read between the two writes runs into its timeout.
     let lock = async {
-        wait_for_reads(&server, 1).await;
+        eventually("the first write", async || scalar(&server, COUNT).await == 1).await;
         holder.execute(INSERT, ()).await.unwrap();
     };
     let request = server.post("/db/request?timeout=1s", json!([INSERT, slow, INSERT]));
@@ -222,27 +216,6 @@ async fn large_results_are_streamed() {
     let cut = results(&server, "/db/query?max_rows=1", ending("0")).await;
     assert_eq!(cut[0]["values"].as_array().unwrap().len(), 1);
     assert_eq!((&cut[0]["truncated"], &cut[1]["truncated"]), (&json!(true), &Value::Null));
-    server.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_read_ends_when_its_client_disconnects() {
-    let server = Server::start().await;
-    let path = |columns: &str| {
-        format!("/db/query?timeout=1h&q={}", encode(&format!("{NUMBERS} SELECT {columns} FROM c")))
-    };
-    let request =
-        format!("GET {} HTTP/1.1\r\nHost: {}\r\n\r\n", path("count(*)"), server.address());
-    let connection = server.connect(request).await;
-    wait_for_reads(&server, 1).await;
-    drop(connection);
-    wait_for_reads(&server, 0).await;
-
-    let mut endless = server.request("GET", &path("n")).stream().await.into_body();
-    in_time(endless.frame()).await.unwrap().unwrap();
-    wait_for_reads(&server, 1).await;
-    drop(endless);
-    wait_for_reads(&server, 0).await;
     server.close().await;
 }
 
@@ -314,12 +287,31 @@ async fn unusual_requests_are_answered_as_by_rqlite() {
 mod slow {
     use super::*;
 
+    /// A node runs at most 128 reads and 256 streams, so it would stall if they went on.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_read_ends_when_its_client_disconnects() {
+        let server = Server::start().await;
+        let body = json!(["SELECT 1", format!("{NUMBERS} SELECT count(*) FROM c")]).to_string();
+        let head = format!("POST /db/query?timeout=1h HTTP/1.1\r\nContent-Length: {}", body.len());
+        for count in 1..=130 {
+            let _connection = server.connect(format!("{head}\r\n\r\n{body}")).await;
+            wait_for_reads(&server, count).await;
+        }
+        let endless = encode(&format!("{NUMBERS} SELECT zeroblob(600000) FROM c"));
+        for _ in 0..260 {
+            let response =
+                server.request("GET", &format!("/db/query?timeout=1h&q={endless}")).stream().await;
+            assert_eq!(response.headers()["transfer-encoding"], "chunked");
+        }
+        server.close().await;
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn close_answers_an_unfinished_request_with_503_only_if_it_cannot_write() {
         let endless = format!("{NUMBERS} SELECT count(*) FROM c");
         for (path, status) in [("/db/request", 200), ("/db/query", 503)] {
             let server = start().await;
-            let body = if status == 200 { json!([INSERT, endless]) } else { json!([endless]) };
+            let body = json!([if status == 200 { INSERT } else { "" }, "SELECT 1", endless]);
             let running = tokio::spawn(server.request("POST", path).json(body).send());
             wait_for_reads(&server, 1).await;
             server.close().await;

@@ -15,8 +15,19 @@ export function authorization(): { Authorization?: string } {
   return token ? { Authorization: `Bearer ${token}` } : {};
 }
 
+let database: string | undefined;
+
+/** Names the database in later requests. Routes that concern the whole node ignore it. */
+export function setDatabase(name: string | undefined) {
+  database = name;
+}
+
 /** Resolves `path` beside /console/, which keeps a reverse proxy's prefix. */
-export const url = (path: string) => new URL(`..${path}`, location.origin + location.pathname).href;
+export function url(path: string) {
+  const resolved = new URL(`..${path}`, location.origin + location.pathname);
+  if (database) resolved.searchParams.set("db", database);
+  return resolved.href;
+}
 
 export class ApiError extends Error {
   constructor(

@@ -47,7 +47,7 @@ export interface Status {
   log_bytes: number;
   version: string;
   sqlite_version: string;
-  divergence: string | null;
+  database_warning: string | null;
   clock_warning: string | null;
   backup_error: string | null;
   backup_age_us: number | null;
@@ -57,12 +57,8 @@ export interface Status {
   options_warning: string | null;
   space_warning: string | null;
   damage: string | null;
-  halted: { index: number; reason: string } | null;
   database_used_bytes: number;
   disk_free_bytes: number | null;
-  write_lock_holder: string | null;
-  write_lock_held_us: number | null;
-  write_lock_waiters: number;
   members: Member[];
   feeds: Feed[];
 }

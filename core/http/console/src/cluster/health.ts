@@ -20,9 +20,8 @@ export function alarms(status: Status): Alarm[] {
     problem ? `${node_id}: ${problem}` : [],
   );
   const all: Alarm[] = [
-    ["bad", "A write cannot be applied", "stuck-write", status.halted?.reason],
     ["bad", "This replica is damaged", "damaged-replica", status.damage],
-    ["bad", "The replicas differ", "damaged-replica", status.divergence],
+    ["bad", "A database cannot be used", "damaged-replica", status.database_warning],
     ["warn", "A member is down", "lost-member", names && `No response from ${names}`],
     ["warn", "There is no failover", "lost-member", status.failover_warning],
     ["warn", "A member is slow", "slow-member", problems.join(". ")],

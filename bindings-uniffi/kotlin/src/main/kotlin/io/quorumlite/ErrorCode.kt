@@ -24,30 +24,12 @@ public object ErrorCode {
     public const val SQL_PARAMETERS: String = "SQL_PARAMETERS"
     /** A TEXT value in the result is not UTF-8. */
     public const val SQL_INVALID_UTF8: String = "SQL_INVALID_UTF8"
-    /** A table has used its largest rowid, after which SQLite would pick at random. */
-    public const val SQL_ROWID_EXHAUSTED: String = "SQL_ROWID_EXHAUSTED"
-    /** Compiling the statement takes too much work, usually because of deeply nested views. */
-    public const val SQL_TOO_COMPLEX: String = "SQL_TOO_COMPLEX"
     /**
      * The write was not applied: the disks are full, `max_database_bytes` is reached, or a
      * table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
      * space to open or for a temporary file, or the leader is waiting for space.
      */
     public const val SQLITE_FULL: String = "SQLITE_FULL"
-    /**
-     * The cluster skipped the write, because it or another write in its log entry stalled or
-     * crashed the nodes.
-     */
-    public const val COMMAND_VOIDED: String = "COMMAND_VOIDED"
-    /**
-     * A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
-     * TABLE` can do so if triggers or views are very long.
-     */
-    public const val SQL_TOO_LONG: String = "SQL_TOO_LONG"
-    /** The value of `PRAGMA quorumlite_write_steps` is not a number in the allowed range. */
-    public const val SQL_WRITE_STEPS: String = "SQL_WRITE_STEPS"
-    /** The value of a setting such as `PRAGMA quorumlite_foreign_keys` is not ON or OFF. */
-    public const val SQL_SWITCH: String = "SQL_SWITCH"
     /**
      * The statement builds more than 256 MiB of values or expands deeply nested views; or, on
      * an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
@@ -77,29 +59,21 @@ public object ErrorCode {
      */
     public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
     /**
-     * With `run --pages`, a transaction lost the write lock in a failover, or built on a commit
-     * that then failed. Nothing was applied.
+     * A transaction lost the write lock in a failover, or built on a commit that then failed.
+     * Nothing was applied.
      */
     public const val COMMIT_CONFLICT: String = "COMMIT_CONFLICT"
+    /** The connection was lost during a write, which was not applied and never will be. */
+    public const val NOT_APPLIED: String = "NOT_APPLIED"
     /**
-     * With `run --pages`, a transaction could not continue to read after its file was repaired
-     * or its commit failed.
+     * A transaction could not continue to read after its file was repaired or its commit
+     * failed.
      */
     public const val SNAPSHOT_LOST: String = "SNAPSHOT_LOST"
-    /**
-     * With `run --pages`, the database was deleted or replaced after this connection had opened
-     * it.
-     */
+    /** The database was deleted or replaced after this connection had opened it. */
     public const val DATABASE_REPLACED: String = "DATABASE_REPLACED"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
-    /** Another file was loaded into the cluster during this load, which changed nothing. */
-    public const val LOAD_SUPERSEDED: String = "LOAD_SUPERSEDED"
-    /**
-     * A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
-     * other transactions.
-     */
-    public const val CONFLICT_SNAPSHOT_GONE: String = "CONFLICT_SNAPSHOT_GONE"
     /**
      * A snapshot was offered to a node that is already ahead of it; only other nodes see this
      * error.
@@ -120,22 +94,14 @@ public object ErrorCode {
     public const val NO_QUORUM: String = "NO_QUORUM"
     /** Another membership change is in progress. */
     public const val MEMBERSHIP_CHANGING: String = "MEMBERSHIP_CHANGING"
-    /**
-     * With `run --pages`, a file is locked by another program, cannot be opened, or is being
-     * copied.
-     */
+    /** A file is locked by another program, cannot be opened, or is being copied. */
     public const val DATABASE_UNAVAILABLE: String = "DATABASE_UNAVAILABLE"
-    /** With `run --pages`, the process that holds the node is gone. */
+    /** The process that holds the node is gone. */
     public const val NODE_UNREACHABLE: String = "NODE_UNREACHABLE"
     /** This node stopped after a local error. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
     /** This replica is quarantined until it has repaired itself. */
     public const val REPLICA_DAMAGED: String = "REPLICA_DAMAGED"
-    /**
-     * This node or the leader has stopped applying the log at a command that repeatedly ended
-     * its process; reads at `none` and `session` still work.
-     */
-    public const val APPLY_HALTED: String = "APPLY_HALTED"
     /** This node stopped during the write, which may still be applied; the message says why. */
     public const val STOPPED_MAYBE_APPLIED: String = "STOPPED_MAYBE_APPLIED"
     /** The files of the outbox cannot be read or written. */
@@ -231,12 +197,8 @@ public object ErrorCode {
     public const val INTERNAL_THREADS: String = "INTERNAL_THREADS"
     /** The operating system's random number generator failed. */
     public const val NO_RANDOMNESS: String = "NO_RANDOMNESS"
-    /** SQLite ended this node's transaction without giving a reason, and the node has stopped. */
-    public const val TRANSACTION_LOST: String = "TRANSACTION_LOST"
     /** This node detected a bug in Quorumlite and stopped to protect its data. */
     public const val APPLY_OUT_OF_ORDER: String = "APPLY_OUT_OF_ORDER"
-    /** This node detected a bug in Quorumlite and stopped to protect its data. */
-    public const val INDEX_OVERFLOW: String = "INDEX_OVERFLOW"
     /** The contacted node failed unexpectedly. */
     public const val INTERNAL: String = "INTERNAL"
     /** `/readyz` found that the node does not serve writes. */
@@ -275,20 +237,8 @@ public object ErrorCode {
     public const val BUSY_RESULT_TOO_LARGE: String = "BUSY_RESULT_TOO_LARGE"
     /** One statement with its parameters exceeds 16 MiB. */
     public const val BUSY_COMMAND_TOO_LARGE: String = "BUSY_COMMAND_TOO_LARGE"
-    /**
-     * A checkpoint interrupted a long read twice, or a stream once; rows already returned are
-     * correct but incomplete.
-     */
-    public const val BUSY_READ_INTERRUPTED: String = "BUSY_READ_INTERRUPTED"
     /** A read timed out waiting to start; a node runs four reads per core, and at least 16. */
     public const val BUSY_READ_QUEUE: String = "BUSY_READ_QUEUE"
-    /**
-     * The node named in the message lacks disk space to load a file, which takes several times
-     * the file's size; nothing was changed.
-     */
-    public const val BUSY_DISK: String = "BUSY_DISK"
-    /** A stream timed out waiting for others to finish, or its thread could not be started. */
-    public const val BUSY_STREAMS: String = "BUSY_STREAMS"
     /**
      * The process that owns the node has 512 clients, or one client has 10,000 locks, or
      * 100,000 running calls or open objects.
@@ -322,11 +272,6 @@ public object ErrorCode {
      */
     public const val BUSY_WRITE_LOCK_LOST: String = "BUSY_WRITE_LOCK_LOST"
     /**
-     * A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
-     * MiB; the statement has no effect.
-     */
-    public const val BUSY_TEMP_TOO_LARGE: String = "BUSY_TEMP_TOO_LARGE"
-    /**
      * The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
      * not queued.
      */
@@ -336,16 +281,6 @@ public object ErrorCode {
      * 10 minutes; nothing was written.
      */
     public const val BUSY_KEYS: String = "BUSY_KEYS"
-    /**
-     * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-     * owner exited during a client's backup or upload.
-     */
-    public const val BUSY_READS: String = "BUSY_READS"
-    /**
-     * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-     * owner exited during a client's backup or upload.
-     */
-    public const val BUSY_CHECKPOINT: String = "BUSY_CHECKPOINT"
     /**
      * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
      * owner exited during a client's backup or upload.
@@ -404,7 +339,10 @@ public object ErrorCode {
      * call.
      */
     public const val CONFIG_ATTACH: String = "CONFIG_ATTACH"
-    /** The command line tool or its shell was used incorrectly. */
+    /**
+     * The command line tool or its shell was used incorrectly, or a variable of `run` is
+     * invalid.
+     */
     public const val CONFIG_COMMAND: String = "CONFIG_COMMAND"
     /**
      * The data directory is already open and cannot be shared. This call is `exclusive`; one
@@ -412,11 +350,6 @@ public object ErrorCode {
      * process, `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
      */
     public const val CONFIG_IN_USE: String = "CONFIG_IN_USE"
-    /**
-     * The application or a library overrides SQLite's functions or collations on every
-     * connection (`sqlite3_auto_extension`).
-     */
-    public const val CONFIG_SQL_FUNCTIONS: String = "CONFIG_SQL_FUNCTIONS"
     /**
      * This process was forked from the directory's owner, so it can only be a client, and no
      * owner is running; or it was forked during an operation that the fork could not wait for.
@@ -552,12 +485,15 @@ public object ErrorCode {
      */
     public const val CONFIG_IMPORT_DIFFERS: String = "CONFIG_IMPORT_DIFFERS"
     /**
-     * A `--database` of `run --pages` is invalid or differs from the running node's, the
-     * application's SQLite cannot use the extension, or its user is not that of `run`.
+     * A `--database` of `run` is invalid or differs from the running node's, the application's
+     * SQLite cannot use the extension, or its user is not that of `run`.
      */
     public const val CONFIG_DATABASES: String = "CONFIG_DATABASES"
-    /** A path or environment variable for redirecting SQLite is missing or unusable. */
-    public const val CONFIG_REDIRECT: String = "CONFIG_REDIRECT"
+    /**
+     * The node has no database of this name, or none was named and it has only others than
+     * `main`.
+     */
+    public const val CONFIG_DATABASE_UNKNOWN: String = "CONFIG_DATABASE_UNKNOWN"
     /**
      * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
      * combined with `join`, `peers` or the learner role.
@@ -568,11 +504,6 @@ public object ErrorCode {
      * recover.
      */
     public const val CONFIG_RECOVERY: String = "CONFIG_RECOVERY"
-    /**
-     * The command cannot be voided: a node has applied it, no node has halted at it, or there
-     * is no command at that index.
-     */
-    public const val CONFIG_VOID: String = "CONFIG_VOID"
     /**
      * `reset_clock` was called, but the last command's time is not ahead of the leader's clock.
      */
@@ -598,7 +529,10 @@ public object ErrorCode {
      * this release does not support.
      */
     public const val FORMAT_TOO_NEW: String = "FORMAT_TOO_NEW"
-    /** The data uses a feature version that this release no longer supports. */
+    /**
+     * The directory or backup is from version 0.2, or uses a feature version that this release
+     * no longer supports.
+     */
     public const val FORMAT_TOO_OLD: String = "FORMAT_TOO_OLD"
     /** Another version wrote the log, in a format that this one does not read. */
     public const val LOG_VERSION: String = "LOG_VERSION"
@@ -611,8 +545,6 @@ public object ErrorCode {
     public const val CORRUPTION_LOG: String = "CORRUPTION_LOG"
     /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
     public const val CORRUPTION_DATABASE: String = "CORRUPTION_DATABASE"
-    /** A page fails its checksum, and the replica is quarantined. */
-    public const val SQLITE_IOERR_DATA: String = "SQLITE_IOERR_DATA"
     /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
     public const val CORRUPTION_BACKUP: String = "CORRUPTION_BACKUP"
     /**
@@ -630,82 +562,34 @@ public object ErrorCode {
      * restored from older copies.
      */
     public const val CORRUPTION_HISTORY: String = "CORRUPTION_HISTORY"
-    /** The cluster has voided a command that this node has applied: its data differs. */
-    public const val CORRUPTION_VOIDED: String = "CORRUPTION_VOIDED"
     /** The directory's identity file is damaged, missing or from a newer release. */
     public const val CORRUPTION_IDENTITY: String = "CORRUPTION_IDENTITY"
     /**
-     * With `run --pages`, a file is damaged, missing, or was changed by another program. The
-     * other databases continue.
+     * A file is damaged, missing, or was changed by another program. The other databases
+     * continue.
      */
     public const val CORRUPTION_PAGES: String = "CORRUPTION_PAGES"
     /** A received snapshot is damaged; the node keeps its old state. */
     public const val CORRUPTION_SNAPSHOT: String = "CORRUPTION_SNAPSHOT"
     /** A received snapshot is damaged; the node keeps its old state. */
     public const val BAD_IMAGE: String = "BAD_IMAGE"
-    /**
-     * A log entry gave different results than on the release that first applied it, and was
-     * rolled back.
-     */
-    public const val CORRUPTION_DIGEST: String = "CORRUPTION_DIGEST"
-    /** The database file is not one that Quorumlite wrote, or has lost its own tables. */
-    public const val NOT_A_REPLICA: String = "NOT_A_REPLICA"
     /** A stored record or another node's message cannot be decoded. */
     public const val MALFORMED_MESSAGE: String = "MALFORMED_MESSAGE"
     /** A statement that writes was passed to `query` or `watch`. */
     public const val FORBIDDEN_WRITE_IN_QUERY: String = "FORBIDDEN_WRITE_IN_QUERY"
     /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
     public const val FORBIDDEN_TRANSACTION_CONTROL: String = "FORBIDDEN_TRANSACTION_CONTROL"
-    /**
-     * A write uses a user-defined aggregate or collation, or an indexed function that is not
-     * declared deterministic; a `CHECK` or generated column uses a user-defined function; or an
-     * authorizer ignores part of a write.
-     */
-    public const val FORBIDDEN_CALLBACK: String = "FORBIDDEN_CALLBACK"
     /** ATTACH and DETACH are not supported. */
     public const val FORBIDDEN_ATTACH: String = "FORBIDDEN_ATTACH"
-    /** `VACUUM INTO` was sent over HTTP, or in a session with an authorizer. */
-    public const val FORBIDDEN_VACUUM: String = "FORBIDDEN_VACUUM"
     /** The PRAGMA would change a fixed setting. */
     public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
-    /**
-     * The leader refused a write in the outbox before running it, and the reason was lost with
-     * the connection.
-     */
-    public const val OUTBOX_REFUSED: String = "OUTBOX_REFUSED"
     /**
      * The statement creates a temporary table or view outside a session, or a temporary trigger
      * or virtual table.
      */
     public const val FORBIDDEN_TEMP: String = "FORBIDDEN_TEMP"
-    /**
-     * A write to a replicated table reads a temporary table or view, or shares a batch with a
-     * statement that uses one.
-     */
-    public const val FORBIDDEN_TEMP_IN_WRITE: String = "FORBIDDEN_TEMP_IN_WRITE"
-    /**
-     * A statement combines a temporary table or view with replicated tables or schema that the
-     * open transaction may have changed; the transaction stays open.
-     */
-    public const val FORBIDDEN_TEMP_AFTER_WRITE: String = "FORBIDDEN_TEMP_AFTER_WRITE"
-    /**
-     * The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
-     * feature version 9.
-     */
-    public const val FORBIDDEN_MODULE: String = "FORBIDDEN_MODULE"
-    /** A write uses `localtime` or `utc`, which depend on the node's time zone. */
-    public const val FORBIDDEN_LOCAL_TIME: String = "FORBIDDEN_LOCAL_TIME"
     /** The statement cannot be replicated, or is not allowed in this call. */
     public const val FORBIDDEN_STATEMENT: String = "FORBIDDEN_STATEMENT"
-    /** The statement calls a function whose result differs between nodes or versions. */
-    public const val FORBIDDEN_FUNCTION: String = "FORBIDDEN_FUNCTION"
-    /** The statement puts an index, trigger or foreign key on a virtual table's shadow table. */
-    public const val FORBIDDEN_SHADOW_TABLE: String = "FORBIDDEN_SHADOW_TABLE"
-    /**
-     * The statement reads an internal table of Quorumlite, writes to one of Quorumlite or
-     * SQLite, or creates a virtual table whose shadow tables would have reserved names.
-     */
-    public const val FORBIDDEN_INTERNAL_TABLE: String = "FORBIDDEN_INTERNAL_TABLE"
     /** The contacted node runs an older version, which does not know the request. */
     public const val UNKNOWN_METHOD: String = "UNKNOWN_METHOD"
     /**

@@ -120,9 +120,8 @@ public data class Config(
      */
     val maxLogBytes: Long? = null,
     /**
-     * How often this node, while it leads, starts a scrub: from one second to one day, which is
-     * the default. Every replica then verifies its pages and compares its content with the
-     * others, in the background. One that differs from the majority repairs itself.
+     * How often this node scrubs its files: from one second to one day, which is the default.
+     * It then verifies all pages in the background, and repairs damaged ones from another node.
      */
     val checkInterval: Duration? = null,
     /**
@@ -226,9 +225,8 @@ public data class Config(
      */
     val httpStoredValues: Boolean = false,
     /**
-     * Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
-     * settings belong to the whole cluster, so opening needs a leader if they have to change.
-     * They survive a load, and stay when the node is opened without this option.
+     * Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+     * statements of this handle and of its HTTP server.
      */
     val rqliteDefaults: Boolean = false,
     /**
@@ -243,9 +241,9 @@ public data class Config(
      */
     val acceptedSecrets: List<String> = emptyList(),
     /**
-     * An approximate limit in bytes for the database's used pages. Above it, writes that add
-     * data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
-     * default there is no limit.
+     * The limit in bytes for the size of each database. Writes that would make one larger fail
+     * with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
+     * applies. By default there is no limit.
      */
     val maxDatabaseBytes: Long? = null,
     /**
@@ -430,34 +428,25 @@ public data class Status(
     /** The highest log index applied to this node's database. */
     val appliedIndex: Long,
     /**
-     * The highest log index that the database file keeps after a power failure without
-     * replaying the log.
+     * The highest log index that the files keep after a power failure without replaying the
+     * log.
      */
     val durableIndex: Long,
     /** The highest index purged from the log. */
     val purgedIndex: Long,
     /** The size of the log on disk, in bytes. */
     val logBytes: Long,
-    /** The number of writes waiting for this node, as leader, to append them to the log. */
+    /** The number of writes that this node, as leader, is running or has yet to run. */
     val waitingProposals: Long,
     /** The number of committed log entries that this node has yet to apply. */
     val waitingEntries: Long,
-    /** The number of reads and streams running on this node. */
-    val runningReads: Long,
-    /** The number of reads and streams waiting for a permit to run. */
-    val waitingReads: Long,
     /** The address at which other nodes reach this one, or `null` for a standalone node. */
     val address: String?,
     /**
-     * The latest log index at which this replica was verified to equal a majority, or 0 if it
-     * never was. See `Config.checkInterval`.
+     * The log index at which the last scrub that found no damage began, or 0 if there was none
+     * since the node opened. See `Config.checkInterval`.
      */
     val checkedIndex: Long,
-    /**
-     * A difference between replicas that no majority of the voters settles, with the log index
-     * and what to do. A replica that differs from a majority repairs itself instead.
-     */
-    val divergence: String?,
     /**
      * Why this node last rejected a connection, such as a wrong secret, another cluster or
      * missing TLS.
@@ -488,17 +477,6 @@ public data class Status(
      */
     val clusterFeatureVersion: Int,
     /**
-     * A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
-     * Only members with equal fingerprints replicate to each other. SQLite's version may
-     * differ.
-     */
-    val fingerprint: String,
-    /**
-     * The command at which this node stopped applying the log, if any. See `Node.voidCommand`
-     * and `Node.retryApply`.
-     */
-    val halted: Halted?,
-    /**
      * The progress of the current or latest snapshot transfer to this node, or `null` if there
      * was none since it was opened.
      */
@@ -510,18 +488,6 @@ public data class Status(
     val voters: Int?,
     /** All members, as of the last poll a few seconds ago. `Node.members` polls them now. */
     val members: List<Member>,
-    /**
-     * The node whose transaction holds the write lock, or `null` if it is free. Nodes other
-     * than the holder and the leader learn of it after about 250 ms.
-     */
-    val writeLockHolder: String?,
-    /** How long that transaction has held the write lock, in microseconds. */
-    val writeLockHeldUs: Long?,
-    /**
-     * The number of writers queued on this node for the write lock. A writer that waits only
-     * for other nodes is queued on the leader.
-     */
-    val writeLockWaiters: Long,
     /** The change feeds, by name, as far as this node has applied the log. */
     val feeds: List<FeedInfo>,
     /** The URL of this node's HTTP server, or `null` if it has none. See `Config.http`. */
@@ -538,8 +504,6 @@ public data class Status(
     val spaceWarning: String?,
     /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
     val damage: String?,
-    /** Whether the database's pages have checksums. `VACUUM` adds them to an older database. */
-    val pageChecksums: Boolean,
     /** Whether the node is suspended. See `Node.suspend`. */
     val suspended: Boolean,
     /**
@@ -617,11 +581,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     logBytes = logBytes.toLong(),
     waitingProposals = waitingProposals.toLong(),
     waitingEntries = waitingEntries.toLong(),
-    runningReads = runningReads.toLong(),
-    waitingReads = waitingReads.toLong(),
     address = address,
     checkedIndex = checkedIndex.toLong(),
-    divergence = divergence,
     lastRefusal = lastRefusal,
     clockWarning = clockWarning,
     backupIndex = backupIndex.toLong(),
@@ -630,20 +591,14 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     sqliteVersion = sqliteVersion,
     featureVersion = featureVersion.toInt(),
     clusterFeatureVersion = clusterFeatureVersion.toInt(),
-    fingerprint = fingerprint,
-    halted = halted?.toPublic(),
     snapshot = snapshot?.toPublic(),
     voters = voters?.toInt(),
     members = members.map { it.toPublic() },
-    writeLockHolder = writeLockHolder,
-    writeLockHeldUs = writeLockHeldUs?.toLong(),
-    writeLockWaiters = writeLockWaiters.toLong(),
     feeds = feeds.map { it.toPublic() },
     httpUrl = httpUrl,
     ownerPid = ownerPid.toInt(),
     spaceWarning = spaceWarning,
     damage = damage,
-    pageChecksums = pageChecksums,
     suspended = suspended,
     connected = connected,
     stalenessUs = stalenessUs?.toLong(),
@@ -727,25 +682,6 @@ internal fun io.quorumlite.ffi.Member.toPublic() = Member(
     problem = problem,
     application = application,
     hasReadLease = hasReadLease,
-)
-
-/**
- * A command that ended the process or stopped the node at every attempt. The node applies
- * neither this command nor any later one.
- */
-public data class Halted(
-    /** The command's log index. */
-    val index: Long,
-    /** The number of attempts to apply it. */
-    val attempts: Int,
-    /** How the attempts failed. */
-    val reason: String,
-)
-
-internal fun io.quorumlite.ffi.Halted.toPublic() = Halted(
-    index = index.toLong(),
-    attempts = attempts.toInt(),
-    reason = reason,
 )
 
 /** The progress of a snapshot transfer, which copies the database from one node to another. */
@@ -846,17 +782,16 @@ internal fun io.quorumlite.ffi.ContentHash.toPublic() = ContentHash(
 public data class Event(
     /**
      * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
-     * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
-     * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-     * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `connected`, `disconnected`,
-     * `missed`.
+     * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `snapshot_begun`,
+     * `snapshot_installed`, `backup_made`, `backup_failed`, `alarm`, `alarm_cleared`,
+     * `outbox_changed`, `connected`, `disconnected`, `missed`.
      */
     val kind: String,
     /** The ID of the node concerned, such as the new leader or an unreachable member. */
     val nodeId: String?,
     /** The leader's Raft term. */
     val term: Long?,
-    /** The log index of a halted or voided command, or of a backup. */
+    /** The log index of a backup. */
     val index: Long?,
     /** The number of events dropped, if the kind is `missed`. */
     val missed: Long,

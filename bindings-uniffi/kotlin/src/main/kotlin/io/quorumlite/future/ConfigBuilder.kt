@@ -105,9 +105,8 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(maxLogBytes = value) }
 
     /**
-     * How often this node, while it leads, starts a scrub: from one second to one day, which is
-     * the default. Every replica then verifies its pages and compares its content with the
-     * others, in the background. One that differs from the majority repairs itself.
+     * How often this node scrubs its files: from one second to one day, which is the default.
+     * It then verifies all pages in the background, and repairs damaged ones from another node.
      */
     public fun checkInterval(value: Duration): ConfigBuilder =
         apply { config = config.copy(checkInterval = value.toKotlinDuration()) }
@@ -256,9 +255,8 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(httpStoredValues = value) }
 
     /**
-     * Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
-     * settings belong to the whole cluster, so opening needs a leader if they have to change.
-     * They survive a load, and stay when the node is opened without this option.
+     * Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+     * statements of this handle and of its HTTP server.
      */
     public fun rqliteDefaults(value: Boolean): ConfigBuilder =
         apply { config = config.copy(rqliteDefaults = value) }
@@ -279,9 +277,9 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(acceptedSecrets = value.toList()) }
 
     /**
-     * An approximate limit in bytes for the database's used pages. Above it, writes that add
-     * data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
-     * default there is no limit.
+     * The limit in bytes for the size of each database. Writes that would make one larger fail
+     * with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
+     * applies. By default there is no limit.
      */
     public fun maxDatabaseBytes(value: Long): ConfigBuilder =
         apply { config = config.copy(maxDatabaseBytes = value) }

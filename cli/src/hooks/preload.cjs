@@ -1,4 +1,4 @@
-// Redirects the SQLite drivers in each Node.js process and worker under `quorumlite run`.
+// Loads the VFS into the SQLite drivers of each Node.js process and worker under `quorumlite run`.
 
 const { readFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
@@ -21,12 +21,12 @@ for (const entry of readFileSync(resolve(__dirname, "variables"), "utf8").split(
   process.env[entry.slice(0, equals)] ??= entry.slice(equals + 1);
 }
 
-if (process.env.QUORUMLITE_DATABASES || process.env.QUORUMLITE_PAGES) {
+if (process.env.QUORUMLITE_VFS) {
   const register = find();
   if (register) require(register);
   else {
     console.error(
-      `quorumlite: warning: SQLite is not redirected in ${process.argv[1] ?? process.execPath}: ` +
+      `quorumlite: warning: SQLite is not replicated in ${process.argv[1] ?? process.execPath}: ` +
         "install the package quorumlite there",
     );
   }

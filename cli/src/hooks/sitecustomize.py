@@ -1,4 +1,4 @@
-"""Redirects sqlite3 in each Python process under `quorumlite run`."""
+"""Loads the VFS into the sqlite3 module of each Python process under `quorumlite run`."""
 
 import os
 import sys
@@ -24,18 +24,6 @@ def _run_shadowed():
             raise
     finally:
         sys.modules.setdefault(__name__, this)
-
-
-def _package():
-    """Import the application's quorumlite, or else the one that started this process."""
-    from importlib import util
-
-    fallback = os.environ.get("QUORUMLITE_PYTHON_PACKAGE")
-    if fallback and sys.version_info >= (3, 10) and not util.find_spec("quorumlite"):
-        spec = util.spec_from_file_location("quorumlite", os.path.join(fallback, "__init__.py"))
-        sys.modules["quorumlite"] = module = util.module_from_spec(spec)
-        spec.loader.exec_module(module)
-    return __import__("quorumlite")
 
 
 def _load_vfs():
@@ -64,18 +52,18 @@ def _load_vfs():
         connection.close()
 
 
-def _redirect():
+def _replicate():
     try:
-        _load_vfs() if os.environ.get("QUORUMLITE_PAGES") else _package().install()
+        _load_vfs()
     except ImportError as error:
         # This may be a helper that uses no database.
         sys.stderr.write(
-            "quorumlite: warning: sqlite3 is not redirected in %s (%s): install the package "
+            "quorumlite: warning: sqlite3 is not replicated in %s (%s): install the package "
             "quorumlite there\n" % (sys.executable, error)
         )
     except Exception as error:
         # Python would report an exception and then run the application on the plain file.
-        sys.stderr.write("quorumlite: error: %s (%s)\n" % (error, getattr(error, "code", "")))
+        sys.stderr.write("quorumlite: error: %s\n" % error)
         sys.stderr.flush()
         os._exit(1)
 
@@ -84,5 +72,5 @@ try:
     _restore_variables()
     _run_shadowed()
 finally:
-    if os.environ.get("QUORUMLITE_DATABASES") or os.environ.get("QUORUMLITE_PAGES"):
-        _redirect()
+    if os.environ.get("QUORUMLITE_VFS"):
+        _replicate()

@@ -1,14 +1,11 @@
-//! Prints the problems of a redirected node, whose application never asks for its status.
+//! Prints the problems of the node, because the application never asks for its status.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use quorumlite::{Node, Status};
-use tokio::task::JoinHandle;
 
-use crate::failure::print_without_blocking;
+use super::say;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// An election or a member's restart ends sooner than this many polls.
@@ -18,35 +15,25 @@ const DATABASE_POLLS: u64 = 5;
 /// A cluster has no failover while it starts or a member restarts, so that must last for a minute.
 const FAILOVER_POLLS: u64 = 60 / POLL_INTERVAL.as_secs();
 
-/// By process ID and file, because a forked child inherits the map but not the tasks.
-static TASKS: Mutex<BTreeMap<(u32, PathBuf), JoinHandle<()>>> = Mutex::new(BTreeMap::new());
-
-/// Reports the problems of `node` on standard error, in place of any earlier handle for `file`.
-/// Of the processes that share a node, only its owner and a supervisor do.
-pub fn report(file: &Path, node: &Node, is_supervisor: bool) {
-    let task = tokio::spawn(poll(file.to_owned(), node.clone(), is_supervisor));
-    let mut tasks = TASKS.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(earlier) = tasks.insert((std::process::id(), file.to_owned()), task) {
-        earlier.abort();
-    }
-}
-
-async fn poll(file: PathBuf, node: Node, is_supervisor: bool) {
-    let mut alarms = Alarms::default();
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        if !node.is_owner() && !is_supervisor {
-            continue;
+/// Reports the problems of `node` on standard error until it closes. Of the processes that share a
+/// node, only its owner and a supervisor do.
+pub fn report(node: Node, is_supervisor: bool) {
+    tokio::spawn(async move {
+        let mut alarms = Alarms::default();
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if !node.is_owner() && !is_supervisor {
+                continue;
+            }
+            let Ok(status) = node.status() else { return };
+            for change in alarms.update(status) {
+                match change {
+                    Change::Began(text) => say(format!("warning: {text}")).await,
+                    Change::Ended(text) => say(text).await,
+                }
+            }
         }
-        let Ok(status) = node.status() else { return };
-        for change in alarms.update(status) {
-            print_without_blocking(match change {
-                Change::Began(text) => format!("quorumlite: warning: {}: {text}", file.display()),
-                Change::Ended(text) => format!("quorumlite: {}: {text}", file.display()),
-            })
-            .await;
-        }
-    }
+    });
 }
 
 #[derive(Debug, PartialEq)]
@@ -77,7 +64,6 @@ impl Alarms {
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");
         check(status.database_warning, DATABASE_POLLS, "all databases can be used again");
-        check(status.divergence, 1, "the replicas are equal again");
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");
         check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");

@@ -1,0 +1,127 @@
+//! [`HeldNode`]: opens the node, and decides whether `run` supervises its command.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumlite::supervision::Instance;
+use quorumlite::{Error, Node, Result};
+
+use super::args::{Instances, RunArgs};
+use super::options::Variables;
+use super::replication::Replication;
+use super::supervisor_file::SupervisorFile;
+use super::{alarms, say, summary};
+use crate::failure::{Failure, print_error, unusable};
+use crate::paths;
+
+/// The open node of one `run`.
+pub struct HeldNode {
+    pub node: Node,
+    /// Whether the node is a member of a cluster.
+    pub is_member: bool,
+    pub duty: Duty,
+    pub replication: Replication,
+}
+
+/// How a `run` treats its command.
+pub enum Duty {
+    Once,
+    /// The command runs once, because another `run` supervises this node.
+    Beside,
+    Supervise(Instances, Arc<SupervisorFile>),
+}
+
+impl HeldNode {
+    /// Opens the node or attaches to it, and prints what it is.
+    ///
+    /// # Errors
+    /// Those of [`Node::open`], and `Config` for invalid variables. `port_error` is returned before
+    /// a cluster is joined, unless a supervisor is expected to have that port.
+    pub async fn open(args: &RunArgs, port_error: Option<&Error>) -> Result<HeldNode, Failure> {
+        log_warnings()?;
+        let variables = Variables::read()?;
+        let replication = Replication::prepare(&args.database, &variables)?;
+        let (dir, listens) = (replication.dir(), variables.node.flags.listen.is_some());
+        let is_new = !paths::is_data_directory(dir);
+        // Opening can take long, and a `run` that starts meanwhile must not become the supervisor.
+        let early = listens.then(|| Duty::choose(dir, args, true, port_error)).transpose()?;
+        let stays = matches!(early, Some(Duty::Supervise(..)));
+        let node = Node::open(variables.config(dir, stays)?).await?;
+        let described = async {
+            // Without any variables, this process may have attached to a member.
+            let is_member = node.status()?.address.is_some();
+            let duty = early.map_or_else(|| Duty::choose(dir, args, is_member, port_error), Ok)?;
+            let has_peers =
+                variables.node.flags.join.is_some() || variables.node.flags.peers.is_some();
+            summary::print(&replication, &node, is_new, has_peers).await?;
+            Ok::<_, Error>((is_member, duty))
+        };
+        let (is_member, duty) = match described.await {
+            Ok(described) => described,
+            Err(error) => {
+                _ = node.close().await;
+                return Err(error.into());
+            }
+        };
+        let held = HeldNode { node, is_member, duty, replication };
+        alarms::report(held.node.clone(), held.instances().is_some());
+        held.replication.adopt_files().await;
+        if matches!(held.duty, Duty::Beside) {
+            say("another `run` supervises this database, so this command runs once, here").await;
+        }
+        Ok(held)
+    }
+
+    /// `None` if the command runs once.
+    pub fn instances(&self) -> Option<Instances> {
+        if let Duty::Supervise(instances, _) = self.duty { Some(instances) } else { None }
+    }
+
+    /// `None` if the command runs once.
+    pub fn supervisor_file(&self) -> Option<&Arc<SupervisorFile>> {
+        if let Duty::Supervise(_, file) = &self.duty { Some(file) } else { None }
+    }
+
+    /// Lets the next `run` in the same directory become its supervisor.
+    pub fn stop_supervising(&self) {
+        self.supervisor_file().inspect(|file| file.release());
+    }
+
+    /// Closes the handle, which hands leadership over.
+    pub async fn close(&self) {
+        self.stop_supervising();
+        // Closing can fail only if writes are queued.
+        _ = self.node.close().await;
+    }
+}
+
+impl Duty {
+    fn choose(
+        dir: &Path,
+        args: &RunArgs,
+        is_member: bool,
+        port_error: Option<&Error>,
+    ) -> Result<Duty> {
+        let mut duty = Duty::Once;
+        if is_member && !args.once {
+            let file = SupervisorFile::open(dir).map_err(|e| unusable(dir, e))?;
+            let is_first = file.try_lock().map_err(|e| unusable(dir, e))?;
+            // A part of the active instance would wait for itself.
+            if Instance::of(dir).is_some() || !is_first && args.instances.is_none() {
+                return Ok(Duty::Beside);
+            }
+            duty = Duty::Supervise(args.instances.unwrap_or(Instances::One), file);
+        }
+        port_error.cloned().map_or(Ok(duty), Err)
+    }
+}
+
+/// Prints the warnings about HTTP clients, such as wrong passwords. The node's other warnings
+/// repeat what [`alarms`] says once.
+fn log_warnings() -> Result<()> {
+    quorumlite::host::start_logging("warning", |records| {
+        for record in records.iter().filter(|record| record.target.contains("http")) {
+            print_error(format_args!("quorumlite: warning: {}", record.message));
+        }
+    })
+}

@@ -1,0 +1,74 @@
+//! The options of the node and of the application's connections, from the environment.
+
+use std::env;
+use std::path::Path;
+
+use clap::{Args, Command, FromArgMatches};
+use quorumlite::{Config, Consistency, Role};
+
+use crate::environment::with_variable;
+use crate::failure::Failure;
+use crate::node_options::NodeOptions;
+use crate::serve::DEFAULT_TIMEOUT;
+
+/// Variables that are no field of [`Variables`].
+const OTHERS: [&str; 6] = ["DATABASES", "RUN", "VFS", "SECRET", "TOKEN", "BACKUP_KEY"];
+
+/// Each option NAME comes from `QUORUMLITE_NAME`.
+#[derive(Args)]
+pub struct Variables {
+    #[command(flatten)]
+    pub node: NodeOptions,
+    #[arg(long)]
+    early_unlock: Option<bool>,
+}
+
+impl Variables {
+    /// # Errors
+    /// A usage error if a variable is malformed or misspelled.
+    pub fn read() -> Result<Variables, Failure> {
+        let command = Variables::augment_args(Command::new("quorumlite")).mut_args(with_variable);
+        check_spelling(&command)?;
+        let matches = command.try_get_matches_from(["quorumlite"]);
+        let mut variables = matches.and_then(|m| Variables::from_arg_matches(&m)).map_err(|e| {
+            let text = e.to_string();
+            let reason = text.trim_start_matches("error: ").split("\n\n").next();
+            Failure::usage(format!("check the QUORUMLITE_* variables: {}", reason.unwrap_or(&text)))
+        })?;
+        variables.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
+        Ok(variables)
+    }
+
+    /// `stays` is false for a node that exits with a short command, and so joins without a vote.
+    pub fn config(&self, dir: &Path, stays: bool) -> quorumlite::Result<Config> {
+        // A dial-out replica must ask for its role, so that a forgotten `listen` is an error.
+        let is_voter = stays || self.node.flags.listen.is_none();
+        self.node.config_as(dir, self.node.role.or(is_voter.then_some(Role::Voter)))
+    }
+
+    /// The options of the application's connections, without a fence.
+    pub fn of_connections(&self) -> quorumlite::pages::Options {
+        quorumlite::pages::Options {
+            timeout: self.node.timeout.unwrap_or(DEFAULT_TIMEOUT),
+            consistency: self.node.consistency.unwrap_or(Consistency::Acknowledged),
+            early_unlock: self.early_unlock.unwrap_or(true),
+            fence: None,
+        }
+    }
+}
+
+/// Refuses a variable that is one typing error away from an option. Other unknown names are allowed,
+/// because Kubernetes defines some for each service called `quorumlite`.
+fn check_spelling(command: &Command) -> Result<(), Failure> {
+    let arguments = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
+    let known: Vec<_> = arguments.chain(OTHERS.map(String::from)).collect();
+    for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        let Some(option) = name.strip_prefix("QUORUMLITE_") else { continue };
+        let distances = known.iter().map(|known| (strsim::osa_distance(known, option), known));
+        if let Some((1, meant)) = distances.min() {
+            let message = format!("{name} is not an option: did you mean QUORUMLITE_{meant}?");
+            return Err(Failure::usage(message));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! [`Replication`]: the application's files, and how its connections use them.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite::host::create_data_directory;
+use quorumlite::pages::{Mount, Options, Places, Supervision, check_format, set_places};
+use quorumlite::supervision::{Fence, Instance};
+use quorumlite::{Error, Result};
+use tokio::task::spawn_blocking;
+
+use super::options::Variables;
+use super::say;
+use crate::failure::unusable;
+use crate::{hooks, paths};
+
+/// The variable that lists places, separated as in `PATH`.
+const DATABASES: &str = "QUORUMLITE_DATABASES";
+
+pub struct Replication {
+    /// The first place, as the user has named it.
+    pub first: PathBuf,
+    mount: Arc<Mount>,
+    options: Options,
+}
+
+impl Replication {
+    /// Gives the node the places in [`DATABASES`] and `arguments`, and creates its data directory.
+    ///
+    /// # Errors
+    /// `CONFIG_DATABASES` for an unusable place, and `FORMAT_TOO_OLD`.
+    pub fn prepare(arguments: &[PathBuf], variables: &Variables) -> Result<Replication> {
+        let listed = env::var_os(DATABASES).unwrap_or_default();
+        let listed = env::split_paths(&listed).filter(|path| path != Path::new(""));
+        let all: Vec<_> = listed.chain(arguments.iter().cloned()).collect();
+        let Some(first) = all.first().cloned() else {
+            let message =
+                "no database was specified: pass a file, a folder or a pattern with --database";
+            return Err(Error::config("CONFIG_DATABASES", message));
+        };
+        // These checks come first, so that a refusal leaves nothing behind.
+        let places = Places::parse(&all)?;
+        variables.config(places.dir(), true)?.validate()?;
+        for place in &all {
+            paths::directories_at(place).iter().try_for_each(|dir| refuse_older(dir))?;
+        }
+        #[cfg(unix)]
+        raise_descriptor_limit();
+        let places = set_places(places)?;
+        let mount = Mount::open(&create_data_directory(places.dir())?)?;
+        Ok(Replication { first, mount, options: variables.of_connections() })
+    }
+
+    /// The canonical path of the data directory.
+    pub fn dir(&self) -> &Path {
+        self.mount.dir()
+    }
+
+    /// The variables for the processes of the instance that has `fence`.
+    pub fn variables(&self, fence: Option<Fence>) -> Result<hooks::Variables> {
+        let instance = Instance::encode(&[(self.dir().to_owned(), Instance { fence })]);
+        let instance = instance.map_err(|e| unusable(self.dir(), std::io::Error::other(e)))?;
+        let vfs = self.mount.variables(Options { fence, ..self.options });
+        Ok(vfs.into_iter().chain([(Instance::VARIABLE, instance)]).collect())
+    }
+
+    /// Waits until the cluster has adopted the files with which its machines have started. A file
+    /// that fails does not keep the application from using the others.
+    pub async fn adopt_files(&self) {
+        let (mount, options) = (self.mount.clone(), self.options);
+        warn(spawn_blocking(move || mount.adopt_files(options)).await.unwrap_or(Ok(()))).await;
+    }
+
+    /// Tells the node whether the application `is_active` here, and waits until it has adopted any
+    /// new files.
+    pub async fn supervise(&self, fence: Option<Fence>, is_active: bool) -> Option<Supervision> {
+        let (mount, options) = (self.mount.clone(), Options { fence, ..self.options });
+        let (supervision, result) =
+            spawn_blocking(move || mount.supervise(options, is_active)).await.ok()?;
+        warn(result).await;
+        Some(supervision)
+    }
+}
+
+/// Lets the node record what the application has done to the files, for at most `timeout`.
+pub async fn finish(supervision: Supervision, timeout: Duration) {
+    let finished = spawn_blocking(move || supervision.finish());
+    if let Ok(Ok(result)) = tokio::time::timeout(timeout, finished).await {
+        warn(result).await;
+    }
+}
+
+/// Version 0.2 kept the data in the directory only, so the file beside that is outdated.
+fn refuse_older(dir: &Path) -> Result<()> {
+    check_format(dir).map_err(|error| {
+        error.with_message(format!(
+            "{} was written by Quorumlite 0.2, and the file beside it is outdated; nothing was \
+             changed. Run `quorumlite eject FILE` with version 0.2, which writes the data to the file",
+            dir.display()
+        ))
+    })
+}
+
+/// Each open database needs five descriptors here, and seven in the application, which inherits this.
+#[cfg(unix)]
+fn raise_descriptor_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    // Some programs loop over all possible descriptors, and macOS refuses more than the second value.
+    let raises = |wanted: u64| {
+        let wanted = wanted.min(maximum.unwrap_or(u64::MAX));
+        let current = current.map(|current| current.max(wanted));
+        setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok()
+    };
+    _ = raises(65_536) || raises(10_240);
+}
+
+async fn warn(result: Result<()>) {
+    if let Err(error) = result {
+        say(format!("warning: not all files are replicated yet: {}", error.message())).await;
+    }
+}

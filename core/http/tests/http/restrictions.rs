@@ -1,0 +1,103 @@
+//! What SQL from HTTP may not do, on each of the ways in which it is run.
+
+use serde_json::{Value, json};
+
+use crate::support::Server;
+
+/// Sends `sql` to every route that runs SQL, and returns the error codes, with the way for each.
+async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
+    let write = "DELETE FROM t WHERE 0";
+    let mut ways = vec![
+        ("/db/query", json!([sql])),
+        ("/db/query?transaction", json!(["SELECT 1", sql])),
+        ("/db/query?level=strong&qualify_columns", json!([sql])),
+        ("/db/execute", json!([sql])),
+        ("/db/execute?queue", json!([write, sql])),
+        ("/db/request?transaction", json!([write, sql])),
+        ("/db/request", json!(["PRAGMA foreign_keys = ON", sql])),
+        ("/db/request", json!(["BEGIN", sql, "COMMIT"])),
+        ("/api/watch", json!([sql])),
+    ];
+    ways.extend([sql, &format!("BEGIN; {sql}; COMMIT;")].map(|it| ("/db/load", json!(it))));
+    let mut codes = Vec::new();
+    for (path, body) in ways {
+        let request = server.request("POST", path);
+        let reply = match body.as_str() {
+            Some(script) => request.body(script).send().await,
+            None => request.json(body.clone()).send().await,
+        };
+        let in_results = || {
+            let results: Vec<Value> =
+                serde_json::from_value(reply.json()["results"].take()).ok()?;
+            results.iter().find_map(|result| result["code"].as_str().map(String::from))
+        };
+        let code = reply.header("x-quorumlite-code").map(String::from).or_else(in_results);
+        codes.push((format!("{path} {body}: {reply:?}"), code.unwrap_or_default()));
+    }
+    codes
+}
+
+/// A follower, so that its SQL runs both there and on the leader.
+async fn with_follower(test: impl AsyncFnOnce(&Server)) {
+    let servers = Server::cluster(2).await;
+    servers[1].node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    test(&servers[1]).await;
+    for server in servers.into_iter().rev() {
+        server.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
+    with_follower(async |server| {
+        let file = server.dir.path().join("other.db");
+        for sql in [
+            &format!("ATTACH '{}' AS other", file.display()),
+            &format!("ATTACH '{}' || '' AS other", file.display()),
+            "SELECT count(*) FROM sqlite_dbpage",
+            "CREATE VIRTUAL TABLE pages USING sqlite_dbpage",
+            "PRAGMA quorumlite_options = '1000 none true -'",
+            "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0",
+        ] {
+            for (way, code) in codes(server, sql).await {
+                assert!(code.starts_with("FORBIDDEN_"), "{way}");
+            }
+        }
+        // Dumps of virtual tables need it.
+        for (way, code) in codes(server, "PRAGMA writable_schema = ON").await {
+            assert_eq!(
+                code,
+                if way.starts_with("/db/load") { "" } else { "FORBIDDEN_PRAGMA" },
+                "{way}"
+            );
+        }
+        // Within a transaction, SQLite refuses it first.
+        for (way, code) in codes(server, &format!("VACUUM INTO '{}'", file.display())).await {
+            assert!(
+                code.starts_with("FORBIDDEN_") || way.contains("within a transaction"),
+                "{way}"
+            );
+        }
+        assert!(!file.exists());
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
+    with_follower(async |server| {
+        // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
+        let columns: Vec<_> = (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
+        let rows = "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 3) SELECT n FROM c)";
+        for (sql, expected) in [
+            ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
+            (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_TOO_MUCH_MEMORY"),
+        ] {
+            server.node.query(&sql, ()).await.expect("the application has no such limit");
+            for (way, code) in codes(server, &sql).await {
+                assert_eq!(code, expected, "{way}");
+            }
+        }
+    })
+    .await;
+}
