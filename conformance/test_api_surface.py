@@ -77,14 +77,17 @@ EXCEPTIONS = {
         "Feed": "into_stream",
         "QueuedWrite": "outcome",
     },
-    "for compatibility layers, which offer it in the form of the driver that they replace": {
+    "for the adapters of database libraries": {
         "Node": "serialize written_tables",
-        "Session": "describe_cached execute_many execute_streaming has_temporary load_extension "
-        "query_stream set_callbacks",
+        "Session": "execute_many execute_streaming has_temporary query_stream",
         "Transaction": "execute_many",
     },
+    "the other languages have it in their own SQLite driver": {
+        "Session": "create_aggregate create_collation create_function load_extension",
+    },
     "for the HTTP server and the command line tool": {
-        "Node": "ack_feed admin execute_each read_feed restored stored_backups sync_database",
+        "Node": "ack_feed admin database databases execute_each read_feed restored stored_backups "
+        "sync_database",
     },
 }
 
