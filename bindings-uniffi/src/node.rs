@@ -230,13 +230,13 @@ impl NativeNode {
         detachable(async move { node.keep_voters(policy, timeout).await }).await
     }
 
-    /// Resets command timestamps to the leader's clock if they have run ahead.
+    /// Resets the log's time to the leader's clock if it has run ahead.
     pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.reset_clock(timeout).await }).await
     }
 
-    /// A hash of the local database's content, and the applied index that it belongs to.
+    /// A hash of the pages of the local databases, and the applied index that it belongs to.
     pub async fn content_hash(&self) -> Result<ContentHash> {
         let node = self.node.clone();
         detachable(async move { node.content_hash().await }).await.map(Into::into)

@@ -209,6 +209,10 @@ public enum ErrorCode {
     /// The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     /// not queued.
     public static let `busyQueue` = "BUSY_QUEUE"
+    /// A token has used up its share of the write lock, a quarter of the time; or the leader
+    /// refuses writes from devices and HTTP, because three earlier writes have not stopped at
+    /// their timeout. Nothing was applied.
+    public static let `busyWriteLimit` = "BUSY_WRITE_LIMIT"
     /// The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     /// 10 minutes; nothing was written.
     public static let `busyKeys` = "BUSY_KEYS"

@@ -556,6 +556,15 @@ public struct Status: Sendable, Hashable {
     public let voters: UInt32?
     /// All members, as of the last poll a few seconds ago. `Node.members` polls them now.
     public let members: [Member]
+    /// The node that holds the write lock of a database, or `nil` if this node knows of none.
+    /// Only that node and the leader know, and the leader names another node for a second after
+    /// its last write.
+    public let writeLockHolder: String?
+    /// How long the oldest transaction on this node has held a write lock, in microseconds.
+    public let writeLockHeldUs: UInt64?
+    /// The number of connections that wait on this node for a write lock. Single writes wait on
+    /// the leader, as one connection: see `waitingProposals`.
+    public let writeLockWaiters: UInt64
     /// The change feeds, by name, as far as this node has applied the log.
     public let feeds: [FeedInfo]
     /// The URL of this node's HTTP server, or `nil` if it has none. See `Config.http`.
@@ -602,10 +611,10 @@ public struct Status: Sendable, Hashable {
     /// The percentage of this node's reads at `acknowledged` that used no network, since it
     /// opened. `nil` before the first such read.
     public let localReadPercent: UInt32?
-    /// With `quorumlite run --pages`, a problem with one of the application's files: it is
-    /// damaged, has no place on this machine, or was kept aside.
+    /// A problem with one of the application's files: it is damaged, has no place on this
+    /// machine, or was kept aside.
     public let databaseWarning: String?
-    /// With `quorumlite run --pages`, why this node's last commit failed, if it did.
+    /// Why this node's last commit failed, if it did.
     public let commitError: String?
 }
 
@@ -639,6 +648,9 @@ extension Status {
         snapshot = native.snapshot.map { SnapshotProgress($0) }
         voters = native.voters
         members = native.members.map { Member($0) }
+        writeLockHolder = native.writeLockHolder
+        writeLockHeldUs = native.writeLockHeldUs
+        writeLockWaiters = native.writeLockWaiters
         feeds = native.feeds.map { FeedInfo($0) }
         httpUrl = native.httpUrl
         ownerPid = native.ownerPid
@@ -803,7 +815,7 @@ extension TokenInfo {
     }
 }
 
-/// A hash of a database's schema and rows. It is equal on all nodes at the same log index.
+/// A hash of the pages of all databases. It is equal on all nodes at the same log index.
 public struct ContentHash: Sendable, Hashable {
     /// The SHA-256 hash: 64 hexadecimal digits.
     public let hash: String

@@ -221,8 +221,8 @@ public final class Node: Sendable {
     /// Each iteration reads one snapshot. Avoid long pauses, because SQLite's write-ahead log grows
     /// meanwhile.
     ///
-    /// The iteration throws `busy` if too many streams are open, or this one was idle or delayed a
-    /// checkpoint for too long; other errors as for `query`.
+    /// The iteration throws `busy` if too many streams are open, or this one was idle for too
+    /// long; other errors as for `query`.
     ///
     /// ```swift
     /// for try await row in node.queryStream("SELECT name FROM person") {
@@ -344,7 +344,7 @@ public final class Node: Sendable {
         try mapErrors { try native.attempts(options: options) }
     }
 
-    /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers
+    /// Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers
     /// and tools; in an application, `transaction` is simpler.
     ///
     /// ```swift
@@ -395,14 +395,14 @@ public final class Node: Sendable {
     }
 
     /// Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
-    /// transaction, whatever its size. `timeout` is per write; 60 seconds by default.
+    /// transaction, whatever its size. `timeout` is per statement; 60 seconds by default.
     ///
     /// ```swift
     /// try await node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');")
     /// ```
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `sql` if the script is invalid, uses savepoints or ends inside a transaction.
+    ///   - `sql` if the script is invalid or ends inside a transaction.
     ///   - Other errors as for `execute`. The message names the line.
     @discardableResult
     public func executeScript(
@@ -447,7 +447,6 @@ public final class Node: Sendable {
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the file exists without `overwrite`, or cannot be created.
     ///   - `unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
-    ///   - `busy` if reads or writes prevented a snapshot (`BUSY_IMAGE`).
     ///   - `corruption` if the local database is damaged.
     @discardableResult
     public func backup(
@@ -486,8 +485,8 @@ public final class Node: Sendable {
         return try await runBackup(native.beginBackup(path: nil, options: options), progress, write)
     }
 
-    /// Replaces the database on all nodes with the content of any SQLite file. Reads and writes use
-    /// the old content until the switch.
+    /// Replaces the database on all nodes with the content of any SQLite file. This is one
+    /// transaction, and each node needs about four times the file's size in free space.
     ///
     /// ```swift
     /// try await node.load("backup.db")
@@ -495,8 +494,6 @@ public final class Node: Sendable {
     ///
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the file is unreadable or damaged (`CONFIG_LOAD`).
-    ///   - `busy` if a node lacks the disk space, about four times the file size (`BUSY_DISK`).
-    ///   - `conflict` if another file was loaded at the same time (`LOAD_SUPERSEDED`).
     ///   - Other errors as for `execute`.
     @discardableResult
     public func load(_ path: String) async throws -> BackupSummary {
@@ -650,7 +647,7 @@ public final class Node: Sendable {
         }
     }
 
-    /// Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead.
+    /// Resets the log's time, by which keys and tokens expire, to the leader's clock if it is ahead.
     ///
     /// - Throws: `config` if the cluster's time is not ahead of the leader's clock
     ///   (`CONFIG_CLOCK`).
@@ -658,9 +655,7 @@ public final class Node: Sendable {
         try await detachable { [native] in try await native.resetClock(timeout: timeout) }
     }
 
-    /// Hashes the logical content of the local database: equal on nodes at the same index.
-    ///
-    /// - Throws: `corruption` if the local database is damaged.
+    /// Hashes the pages of the local databases: equal on nodes at the same index.
     public func contentHash() async throws -> ContentHash {
         ContentHash(try await detachable { [native] in try await native.contentHash() })
     }

@@ -277,6 +277,12 @@ public object ErrorCode {
      */
     public const val BUSY_QUEUE: String = "BUSY_QUEUE"
     /**
+     * A token has used up its share of the write lock, a quarter of the time; or the leader
+     * refuses writes from devices and HTTP, because three earlier writes have not stopped at
+     * their timeout. Nothing was applied.
+     */
+    public const val BUSY_WRITE_LIMIT: String = "BUSY_WRITE_LIMIT"
+    /**
      * The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
      * 10 minutes; nothing was written.
      */

@@ -488,6 +488,19 @@ public data class Status(
     val voters: Int?,
     /** All members, as of the last poll a few seconds ago. `Node.members` polls them now. */
     val members: List<Member>,
+    /**
+     * The node that holds the write lock of a database, or `null` if this node knows of none.
+     * Only that node and the leader know, and the leader names another node for a second after
+     * its last write.
+     */
+    val writeLockHolder: String?,
+    /** How long the oldest transaction on this node has held a write lock, in microseconds. */
+    val writeLockHeldUs: Long?,
+    /**
+     * The number of connections that wait on this node for a write lock. Single writes wait on
+     * the leader, as one connection: see `waitingProposals`.
+     */
+    val writeLockWaiters: Long,
     /** The change feeds, by name, as far as this node has applied the log. */
     val feeds: List<FeedInfo>,
     /** The URL of this node's HTTP server, or `null` if it has none. See `Config.http`. */
@@ -557,11 +570,11 @@ public data class Status(
      */
     val localReadPercent: Int?,
     /**
-     * With `quorumlite run --pages`, a problem with one of the application's files: it is
-     * damaged, has no place on this machine, or was kept aside.
+     * A problem with one of the application's files: it is damaged, has no place on this
+     * machine, or was kept aside.
      */
     val databaseWarning: String?,
-    /** With `quorumlite run --pages`, why this node's last commit failed, if it did. */
+    /** Why this node's last commit failed, if it did. */
     val commitError: String?,
 )
 
@@ -594,6 +607,9 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     snapshot = snapshot?.toPublic(),
     voters = voters?.toInt(),
     members = members.map { it.toPublic() },
+    writeLockHolder = writeLockHolder,
+    writeLockHeldUs = writeLockHeldUs?.toLong(),
+    writeLockWaiters = writeLockWaiters.toLong(),
     feeds = feeds.map { it.toPublic() },
     httpUrl = httpUrl,
     ownerPid = ownerPid.toInt(),
@@ -765,7 +781,7 @@ internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
     expiresAtMs = expiresAtMs?.toLong(),
 )
 
-/** A hash of a database's schema and rows. It is equal on all nodes at the same log index. */
+/** A hash of the pages of all databases. It is equal on all nodes at the same log index. */
 public data class ContentHash(
     /** The SHA-256 hash: 64 hexadecimal digits. */
     val hash: String,

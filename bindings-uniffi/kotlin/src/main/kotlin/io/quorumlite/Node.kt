@@ -235,8 +235,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @param maxStaleness as for [query].
      * @param timeout for the start, and for each wait for rows.
      * @param idleTimeout how long the stream may go unread; 5 minutes by default.
-     * @throws QuorumliteException.Busy while collecting, if too many streams are open, or this one was idle or
-     *   delayed a checkpoint for too long.
+     * @throws QuorumliteException.Busy while collecting, if too many streams are open, or this one was idle for too long.
      * @throws QuorumliteException while collecting, as for [query].
      */
     public fun queryStream(
@@ -368,7 +367,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers and tools; in
+     * Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers and tools; in
      * an application, [transaction] is simpler.
      *
      * ```kotlin
@@ -409,13 +408,13 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
 
     /**
      * Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one transaction, whatever
-     * its size. [timeout] is per write; 60 seconds by default.
+     * its size. [timeout] is per statement; 60 seconds by default.
      *
      * ```kotlin
      * node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');")
      * ```
      *
-     * @throws QuorumliteException.Sql if the script is invalid, uses savepoints or ends inside a transaction.
+     * @throws QuorumliteException.Sql if the script is invalid or ends inside a transaction.
      * @throws QuorumliteException as for [execute]. The message names the line.
      */
     public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary =
@@ -445,7 +444,6 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @param progress is called periodically. An exception from it aborts the backup.
      * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
-     * @throws QuorumliteException.Busy if reads or writes prevented a snapshot (`BUSY_IMAGE`).
      * @throws QuorumliteException.Corruption if the local database is damaged.
      */
     public suspend fun backup(
@@ -478,17 +476,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Replaces the database on all nodes with the content of an SQLite file. Reads and writes use the old
-     * content until the switch.
+     * Replaces the database on all nodes with the content of an SQLite file. This is one transaction, and
+     * each node needs about four times the file's size in free space.
      *
      * ```kotlin
      * node.load("backup.db")
      * ```
      *
      * @throws QuorumliteException.Config if the file is unreadable or damaged (`CONFIG_LOAD`).
-     * @throws QuorumliteException.Busy if a node lacks the disk space, about four times the file size
-     *   (`BUSY_DISK`).
-     * @throws QuorumliteException.Conflict if another file was loaded at the same time (`LOAD_SUPERSEDED`).
      * @throws QuorumliteException as for [execute].
      */
     public suspend fun load(path: String): BackupSummary = summary(cancellable { open().load(path(path, "path"), it) })
@@ -791,17 +786,13 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead.
+     * Resets the log's time, by which keys and tokens expire, to the leader's clock if it has run ahead.
      *
      * @throws QuorumliteException.Config if the cluster's time is not ahead of the leader's clock (`CONFIG_CLOCK`).
      */
     public suspend fun resetClock(timeout: Duration? = null): Unit = call { it.resetClock(seconds(timeout, "timeout")) }
 
-    /**
-     * Hashes the logical content of the local database: equal on nodes at the same index.
-     *
-     * @throws QuorumliteException.Corruption if the local database is damaged.
-     */
+    /** Hashes the pages of the local databases: equal on nodes at the same index. */
     public suspend fun contentHash(): ContentHash = call { it.contentHash() }.toPublic()
 
     /** Whether [shutdown] or [close] was called on this handle. */

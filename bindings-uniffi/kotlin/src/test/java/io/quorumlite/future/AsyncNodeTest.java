@@ -70,10 +70,6 @@ class AsyncNodeTest {
         return node.query("SELECT count(*) FROM t").join().get(0).getLong(0);
     }
 
-    private void awaitRunningReads(long reads) throws InterruptedException {
-        while (node.status().getRunningReads() != reads) Thread.sleep(5);
-    }
-
     @Test
     void writesAndReads() {
         assertEquals(1, node.execute("INSERT INTO t(v) VALUES (?)", "ann").join().getLastInsertRowid());
@@ -176,21 +172,18 @@ class AsyncNodeTest {
 
     @Test
     void aReadEndsWithItsFuture() throws Exception {
-        CompletableFuture<Rows> read = node.query(ENDLESS);
-        awaitRunningReads(1);
-        assertTrue(read.cancel(true));
-        awaitRunningReads(0);
+        // More than the node's limits on concurrent queries and streams, so each must have released its place.
+        for (int i = 0; i < 300; i++) {
+            CompletableFuture<Rows> cancelled = node.query(ENDLESS);
+            failure(TimeoutException.class, node.query(ENDLESS).orTimeout(1, TimeUnit.MILLISECONDS));
+            assertTrue(cancelled.cancel(true));
 
-        read = node.query(ENDLESS);
-        awaitRunningReads(1);
-        failure(TimeoutException.class, read.orTimeout(1, TimeUnit.MILLISECONDS));
-        awaitRunningReads(0);
-
-        CountDownLatch flowing = new CountDownLatch(1);
-        CompletableFuture<Void> stream = node.queryStream(new Statement(NUMBERS + "SELECT x FROM c"), row -> flowing.countDown());
-        flowing.await();
-        assertTrue(stream.cancel(true));
-        awaitRunningReads(0);
+            CountDownLatch flowing = new CountDownLatch(1);
+            CompletableFuture<Void> stream = node.queryStream(new Statement(NUMBERS + "SELECT x FROM c"), row -> flowing.countDown());
+            flowing.await();
+            assertTrue(stream.cancel(true));
+        }
+        assertEquals(1000, node.query(NUMBERS + "SELECT x FROM c LIMIT 1000").join().size());
     }
 
     @Test
