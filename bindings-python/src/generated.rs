@@ -220,6 +220,9 @@ pub(crate) struct Status {
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
+    pub write_lock_holder: Option<String>,
+    pub write_lock_held_us: Option<u64>,
+    pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
@@ -273,6 +276,9 @@ impl From<quorumlite::Status> for Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
@@ -529,6 +535,9 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("snapshot", self.snapshot)?;
         dict.set_item("voters", self.voters)?;
         dict.set_item("members", self.members)?;
+        dict.set_item("write_lock_holder", self.write_lock_holder)?;
+        dict.set_item("write_lock_held_us", self.write_lock_held_us)?;
+        dict.set_item("write_lock_waiters", self.write_lock_waiters)?;
         dict.set_item("feeds", self.feeds)?;
         dict.set_item("http_url", self.http_url)?;
         dict.set_item("owner_pid", self.owner_pid)?;

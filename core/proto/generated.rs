@@ -135,7 +135,7 @@ pub mod reply {
         #[prost(message, tag = "4")]
         Moved(super::Empty),
         #[prost(message, tag = "5")]
-        Rows(::quorumlite_cluster::proto::Rows),
+        Rows(::quorumlite_system::proto::Rows),
         #[prost(message, tag = "6")]
         Written(::quorumlite_cluster::proto::GroupResponse),
         #[prost(uint64, tag = "7")]
@@ -440,9 +440,9 @@ pub struct Change {
     pub table: u32,
     /// Empty if there is no such row.
     #[prost(message, repeated, tag = "3")]
-    pub before: ::prost::alloc::vec::Vec<::quorumlite_cluster::proto::Value>,
+    pub before: ::prost::alloc::vec::Vec<::quorumlite_system::proto::Value>,
     #[prost(message, repeated, tag = "4")]
-    pub after: ::prost::alloc::vec::Vec<::quorumlite_cluster::proto::Value>,
+    pub after: ::prost::alloc::vec::Vec<::quorumlite_system::proto::Value>,
     #[prost(sint64, optional, tag = "5")]
     pub old_rowid: ::core::option::Option<i64>,
     #[prost(sint64, optional, tag = "6")]

@@ -272,6 +272,12 @@ export const ErrorCode = {
    */
   BUSY_QUEUE: "BUSY_QUEUE",
   /**
+   * A token has used up its share of the write lock, a quarter of the time; or the leader
+   * refuses writes from devices and HTTP, because three earlier writes have not stopped at
+   * their timeout. Nothing was applied.
+   */
+  BUSY_WRITE_LIMIT: "BUSY_WRITE_LIMIT",
+  /**
    * The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than 10
    * minutes; nothing was written.
    */

@@ -368,6 +368,19 @@ export interface Status {
   voters: number | null;
   /** All members, as of the last poll a few seconds ago. `Node.members` polls them now. */
   members: Member[];
+  /**
+   * The node that holds the write lock of a database, or `null` if this node knows of none.
+   * Only that node and the leader know, and the leader names another node for a second after
+   * its last write.
+   */
+  writeLockHolder: string | null;
+  /** How long the oldest transaction on this node has held a write lock, in microseconds. */
+  writeLockHeldUs: number | null;
+  /**
+   * The number of connections that wait on this node for a write lock. Single writes wait on
+   * the leader, as one connection: see `waitingProposals`.
+   */
+  writeLockWaiters: number;
   /** The change feeds, by name, as far as this node has applied the log. */
   feeds: FeedInfo[];
   /** The URL of this node's HTTP server, or `null` if it has none. See `http`. */
@@ -435,11 +448,11 @@ export interface Status {
    */
   localReadPercent: number | null;
   /**
-   * With `quorumlite run --pages`, a problem with one of the application's files: it is
-   * damaged, has no place on this machine, or was kept aside.
+   * A problem with one of the application's files: it is damaged, has no place on this machine,
+   * or was kept aside.
    */
   databaseWarning: string | null;
-  /** With `quorumlite run --pages`, why this node's last commit failed, if it did. */
+  /** Why this node's last commit failed, if it did. */
   commitError: string | null;
 }
 
@@ -547,7 +560,7 @@ export interface TokenInfo {
   expiresAtMs: number | null;
 }
 
-/** A hash of a database's schema and rows. It is equal on all nodes at the same log index. */
+/** A hash of the pages of all databases. It is equal on all nodes at the same log index. */
 export interface ContentHash {
   /** The SHA-256 hash: 64 hexadecimal digits. */
   hash: string;

@@ -215,6 +215,10 @@ class ErrorCode:
     BUSY_QUEUE: Final = "BUSY_QUEUE"
     """The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     not queued."""
+    BUSY_WRITE_LIMIT: Final = "BUSY_WRITE_LIMIT"
+    """A token has used up its share of the write lock, a quarter of the time; or the leader
+    refuses writes from devices and HTTP, because three earlier writes have not stopped at their
+    timeout. Nothing was applied."""
     BUSY_KEYS: Final = "BUSY_KEYS"
     """The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     10 minutes; nothing was written."""

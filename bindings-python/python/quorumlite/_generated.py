@@ -545,6 +545,15 @@ class Status(Record, Ready):
     application manages them. See ``Node.keep_voters``."""
     members: list[Member]
     """All members, as of the last poll a few seconds ago. ``Node.members`` polls them now."""
+    write_lock_holder: str | None
+    """The node that holds the write lock of a database, or ``None`` if this node knows of none.
+    Only that node and the leader know, and the leader names another node for a second after its
+    last write."""
+    write_lock_held_us: int | None
+    """How long the oldest transaction on this node has held a write lock, in microseconds."""
+    write_lock_waiters: int
+    """The number of connections that wait on this node for a write lock. Single writes wait on
+    the leader, as one connection: see ``waiting_proposals``."""
     feeds: list[FeedInfo]
     """The change feeds, by name, as far as this node has applied the log."""
     http_url: str | None
@@ -595,10 +604,10 @@ class Status(Record, Ready):
     """The percentage of this node's reads at ``acknowledged`` that used no network, since it
     opened. ``None`` before the first such read."""
     database_warning: str | None
-    """With ``quorumlite run --pages``, a problem with one of the application's files: it is
-    damaged, has no place on this machine, or was kept aside."""
+    """A problem with one of the application's files: it is damaged, has no place on this
+    machine, or was kept aside."""
     commit_error: str | None
-    """With ``quorumlite run --pages``, why this node's last commit failed, if it did."""
+    """Why this node's last commit failed, if it did."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -631,6 +640,9 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
         fields["voters"],
         [*map(make_member, fields["members"])],
+        fields["write_lock_holder"],
+        fields["write_lock_held_us"],
+        fields["write_lock_waiters"],
         [*map(make_feed_info, fields["feeds"])],
         fields["http_url"],
         fields["owner_pid"],
@@ -801,8 +813,7 @@ def make_token_info(fields: dict[str, Any]) -> TokenInfo:
 
 
 class ContentHash(Record):
-    """A hash of a database's schema and rows. It is equal on all nodes at the same log
-    index."""
+    """A hash of the pages of all databases. It is equal on all nodes at the same log index."""
 
     hash: str
     """The SHA-256 hash: 64 hexadecimal digits."""

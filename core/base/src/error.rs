@@ -242,12 +242,6 @@ impl Error {
         self.0.effect
     }
 
-    /// The underlying OS error code, if any.
-    #[doc(hidden)]
-    pub fn os_error(&self) -> Option<i32> {
-        self.source()?.downcast_ref::<std::io::Error>()?.raw_os_error()
-    }
-
     /// SQLite's extended result code (<https://www.sqlite.org/rescode.html>), if any.
     pub fn sqlite_code(&self) -> Option<i32> {
         self.0.sqlite_code

@@ -29,10 +29,6 @@ const PRAGMAS: [(&str, ConnectionSetting); 6] = [
 ];
 
 impl ConnectionSetting {
-    /// The settings whose default is a replicated `PRAGMA quorumlite_...`. The others default to off.
-    #[doc(hidden)]
-    pub const WITH_DATABASE_DEFAULT: [Self; 3] = [Self::ForeignKeys, Self::DqsDml, Self::DqsDdl];
-
     /// The setting of a session's PRAGMA. `name` is in lower case.
     #[doc(hidden)]
     pub fn named(name: &str) -> Option<Self> {
@@ -43,7 +39,7 @@ impl ConnectionSetting {
 /// The lower of each setting's two bits, which says that it is set. The higher one is its value.
 const IS_SET: u16 = 0b01_01_01_01_01_01;
 
-/// For each [`ConnectionSetting`]: on, off, or (by default) unset, which means the database's default.
+/// For each [`ConnectionSetting`]: on, off, or (by default) unset, which means the default of the handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionSettings(u16);
 

@@ -165,7 +165,7 @@ impl Rows {
     }
 
     /// Each column's type as declared in CREATE TABLE. `None` for expressions and untyped columns, and when
-    /// unknown: for rows not read from a database, a deduplicated write, or a response from an older version.
+    /// unknown: for rows not read from a database.
     pub fn declared_types(&self) -> impl Iterator<Item = Option<&str>> {
         let mut types = self.declared_types.0.split_terminator('\0');
         self.columns().iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))

@@ -76,6 +76,14 @@ pub struct Status {
     pub voters: Option<u32>,
     /// All members, as of the last poll a few seconds ago. `Node::members` polls them now.
     pub members: Vec<Member>,
+    /// The node that holds the write lock of a database, or `None` if this node knows of none. Only that
+    /// node and the leader know, and the leader names another node for a second after its last write.
+    pub write_lock_holder: Option<String>,
+    /// How long the oldest transaction on this node has held a write lock, in microseconds.
+    pub write_lock_held_us: Option<u64>,
+    /// The number of connections that wait on this node for a write lock. Single writes wait on the
+    /// leader, as one connection: see `waiting_proposals`.
+    pub write_lock_waiters: u64,
     /// The change feeds, by name, as far as this node has applied the log.
     pub feeds: Vec<FeedInfo>,
     /// The URL of this node's HTTP server, or `None` if it has none. See `Config::http`.
@@ -122,10 +130,10 @@ pub struct Status {
     /// The percentage of this node's reads at `acknowledged` that used no network, since it opened.
     /// `None` before the first such read.
     pub local_read_percent: Option<u32>,
-    /// With `quorumlite run --pages`, a problem with one of the application's files: it is damaged,
+    /// A problem with one of the application's files: it is damaged,
     /// has no place on this machine, or was kept aside.
     pub database_warning: Option<String>,
-    /// With `quorumlite run --pages`, why this node's last commit failed, if it did.
+    /// Why this node's last commit failed, if it did.
     pub commit_error: Option<String>,
 }
 
@@ -230,7 +238,7 @@ impl Member {
     }
 }
 
-/// A hash of a database's schema and rows. It is equal on all nodes at the same log index.
+/// A hash of the pages of all databases. It is equal on all nodes at the same log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentHash {
     /// The SHA-256 hash: 64 hexadecimal digits.

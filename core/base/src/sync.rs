@@ -11,28 +11,18 @@ use std::time::{Duration, Instant};
 
 use crate::clock;
 
-/// How often [`Mutex::try_lock_for`] retries.
-const POLL_INTERVAL: Duration = Duration::from_micros(20);
-/// How long [`Mutex::lock`] yields to a thread in [`Mutex::try_lock_for`].
-const BACKOFF: Duration = Duration::from_micros(100);
-
 /// See [`sync::Mutex`].
 #[derive(Default)]
 pub struct Mutex<T> {
-    /// The number of threads waiting with a timeout.
-    bounded: AtomicU32,
     inner: sync::Mutex<T>,
 }
 
 impl<T> Mutex<T> {
     pub const fn new(value: T) -> Mutex<T> {
-        Mutex { bounded: AtomicU32::new(0), inner: sync::Mutex::new(value) }
+        Mutex { inner: sync::Mutex::new(value) }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        if self.bounded.load(Ordering::Relaxed) > 0 {
-            clock::block_for(BACKOFF);
-        }
         self.guard(self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -42,24 +32,6 @@ impl<T> Mutex<T> {
             Err(TryLockError::Poisoned(inner)) => Some(self.guard(inner.into_inner())),
             Err(TryLockError::WouldBlock) => None,
         }
-    }
-
-    /// Waits for up to `bound`. Has priority over [`Mutex::lock`], whose callers could otherwise starve it.
-    pub fn try_lock_for(&self, bound: Duration) -> Option<MutexGuard<'_, T>> {
-        if let Some(guard) = self.try_lock() {
-            return Some(guard);
-        }
-        let deadline = clock::now() + bound;
-        self.bounded.fetch_add(1, Ordering::Relaxed);
-        let guard = loop {
-            clock::block_for(POLL_INTERVAL);
-            let guard = self.try_lock();
-            if guard.is_some() || clock::now() >= deadline {
-                break guard;
-            }
-        };
-        self.bounded.fetch_sub(1, Ordering::Relaxed);
-        guard
     }
 
     fn guard<'a>(&'a self, inner: sync::MutexGuard<'a, T>) -> MutexGuard<'a, T> {
@@ -202,31 +174,8 @@ impl<T> RwLock<T> {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::AtomicBool;
 
     use super::*;
-
-    #[test]
-    fn a_timed_wait_acquires_a_heavily_contended_lock() {
-        let (lock, stop) = (Arc::new(Mutex::new(())), Arc::new(AtomicBool::new(false)));
-        let greedy = std::thread::spawn({
-            let (lock, stop) = (lock.clone(), stop.clone());
-            move || {
-                while !stop.load(Ordering::Relaxed) {
-                    let _guard = lock.lock();
-                    std::thread::sleep(Duration::from_micros(500));
-                }
-            }
-        });
-        for _ in 0..20 {
-            assert!(lock.try_lock_for(Duration::from_secs(20)).is_some());
-        }
-        stop.store(true, Ordering::Relaxed);
-        greedy.join().unwrap();
-        let held = lock.lock();
-        assert!(lock.try_lock_for(Duration::from_millis(1)).is_none());
-        drop(held);
-    }
 
     #[test]
     fn no_notification_is_lost() {

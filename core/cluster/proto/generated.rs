@@ -17,35 +17,13 @@ pub struct Segment {
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<ArchivedEntry>,
 }
-/// One SQL value.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Value {
-    /// Absent means NULL.
-    #[prost(oneof = "value::Kind", tags = "1, 2, 3, 4")]
-    pub kind: ::core::option::Option<value::Kind>,
-}
-/// Nested message and enum types in `Value`.
-pub mod value {
-    /// Absent means NULL.
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Kind {
-        #[prost(sint64, tag = "1")]
-        Integer(i64),
-        #[prost(double, tag = "2")]
-        Real(f64),
-        #[prost(string, tag = "3")]
-        Text(::prost::alloc::string::String),
-        #[prost(bytes, tag = "4")]
-        Blob(::prost::alloc::vec::Vec<u8>),
-    }
-}
 /// One statement with its parameters.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Statement {
     #[prost(string, tag = "1")]
     pub sql: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
-    pub values: ::prost::alloc::vec::Vec<Value>,
+    pub values: ::prost::alloc::vec::Vec<::quorumlite_system::proto::Value>,
     /// As many names as values where the parameters are named, else empty.
     #[prost(string, repeated, tag = "3")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -69,16 +47,6 @@ pub struct Write {
     /// The statements come from the HTTP API.
     #[prost(bool, tag = "4")]
     pub is_http: bool,
-}
-/// An idempotency key.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Key {
-    /// A 16-byte digest of the key.
-    #[prost(bytes = "vec", tag = "1")]
-    pub name: ::prost::alloc::vec::Vec<u8>,
-    /// A 16-byte digest of the statements; zeros for a transaction.
-    #[prost(bytes = "vec", tag = "2")]
-    pub request: ::prost::alloc::vec::Vec<u8>,
 }
 /// A statement of an optimistic transaction, and the results that its caller observed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -116,33 +84,6 @@ pub struct FeatureVersionEntry {
     #[prost(uint32, tag = "1")]
     pub feature_version: u32,
 }
-/// Rows of a result, values in row order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Rows {
-    #[prost(string, repeated, tag = "1")]
-    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(uint64, tag = "2")]
-    pub row_count: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub values: ::prost::alloc::vec::Vec<Value>,
-    /// Each column's type, terminated by NUL. Empty if no column has one.
-    #[prost(string, tag = "4")]
-    pub declared_types: ::prost::alloc::string::String,
-}
-/// The result of one statement.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ExecuteResult {
-    #[prost(uint64, tag = "1")]
-    pub rows_affected: u64,
-    #[prost(sint64, tag = "2")]
-    pub last_insert_rowid: i64,
-    #[prost(uint64, tag = "3")]
-    pub index: u64,
-    #[prost(message, optional, tag = "4")]
-    pub rows: ::core::option::Option<Rows>,
-    #[prost(uint64, tag = "5")]
-    pub indirect_changes: u64,
-}
 /// Asks the leader to append consecutive commits of one database: all of them, or none.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitRequest {
@@ -167,6 +108,9 @@ pub struct CommitRequest {
     pub read_lease: u64,
     #[prost(uint64, tag = "8")]
     pub timeout_ms: u64,
+    /// See `system.Receipts`. Only the leader sets it, for its own commits.
+    #[prost(bool, tag = "9")]
+    pub skips_read_leases: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommitResponse {
@@ -276,12 +220,12 @@ pub struct MemberNode {
     pub node_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
-    /// The id of its data directory; older versions did not say.
+    /// The id of its data directory.
     #[prost(bytes = "vec", tag = "3")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "4")]
     pub failure_domain: ::prost::alloc::string::String,
-    /// 1 voter, 2 learner, 0 whatever it is in this membership.
+    /// 1 voter, 2 learner.
     #[prost(uint32, tag = "5")]
     pub opened_as: u32,
     /// As `opened_as`.
@@ -341,8 +285,7 @@ pub struct AppendRequest {
     pub leader_commit: ::core::option::Option<LogId>,
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
-    /// How long before this message a quorum had followed the leader, in milliseconds; older nodes
-    /// omit it.
+    /// How long before this message a quorum had followed the leader, in milliseconds.
     #[prost(uint64, optional, tag = "5")]
     pub quorum_age_ms: ::core::option::Option<u64>,
     /// CRC32C of the commands at `prev_log_id`, in some of the messages without entries.
@@ -354,7 +297,7 @@ pub struct AppendRequest {
     /// As in `VoteRequest`.
     #[prost(bytes = "vec", tag = "8")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
-    /// When it was sent; older nodes omit it.
+    /// When it was sent.
     #[prost(message, optional, tag = "9")]
     pub echo: ::core::option::Option<TimestampEcho>,
     /// For how long read leases may still be valid; see `consensus/read_leases/mod.rs`.
@@ -381,7 +324,7 @@ pub struct AppendResponse {
     pub log_id: ::core::option::Option<LogId>,
     #[prost(message, optional, tag = "3")]
     pub vote: ::core::option::Option<Vote>,
-    /// To be sent back in an `TimestampEcho`; older nodes have none.
+    /// To be sent back in a `TimestampEcho`.
     #[prost(fixed64, optional, tag = "4")]
     pub timestamp: ::core::option::Option<u64>,
 }
@@ -396,7 +339,7 @@ pub struct VoteRequest {
     pub leadership_transfer: bool,
     #[prost(bool, tag = "4")]
     pub pre_vote: bool,
-    /// The recipient's directory ID in the sender's membership; empty from older versions.
+    /// The recipient's directory ID in the sender's membership.
     #[prost(bytes = "vec", tag = "5")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
 }
@@ -446,7 +389,7 @@ pub struct SnapshotBegin {
     /// Bytes of a page.
     #[prost(uint32, tag = "7")]
     pub page_size: u32,
-    /// The feature version of the content; 0 if it is of none, and from older versions.
+    /// The feature version of the content; 0 if it is of none.
     #[prost(uint32, tag = "8")]
     pub feature_version: u32,
     /// As in `VoteRequest`.
@@ -723,6 +666,9 @@ pub struct ExecuteRequest {
     /// The time in which the statements must have run. Later attempts may wait for them.
     #[prost(uint64, tag = "4")]
     pub run_ms: u64,
+    /// As in `CommandRequest`.
+    #[prost(fixed64, tag = "5")]
+    pub read_lease: u64,
 }
 /// A change of a lock, token or feed for the leader. The response is an `ExecuteResponse`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -754,7 +700,7 @@ pub struct GroupResult {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteResponse {
     #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<ExecuteResult>,
+    pub results: ::prost::alloc::vec::Vec<::quorumlite_system::proto::ExecuteResult>,
 }
 /// A read forwarded to the leader.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -788,7 +734,7 @@ pub struct CancelRequest {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueryResponse {
     #[prost(message, optional, tag = "1")]
-    pub rows: ::core::option::Option<Rows>,
+    pub rows: ::core::option::Option<::quorumlite_system::proto::Rows>,
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }

@@ -1,7 +1,7 @@
 //! [`check`]: offline verification of a data directory.
 
 use quorumlite_pages::Places;
-use quorumlite_pages::store::check_file;
+use quorumlite_pages::store::{check_file, stored_synced_index};
 use std::path::Path;
 
 use quorumlite_base::error::{Error, Result};
@@ -107,16 +107,16 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     // An interrupted rejoin may have no log yet.
     let used = !path.join(REJOIN_MARKER).exists()
         && identity.as_ref().is_some_and(|identity| identity.cluster_id.is_some());
-    let directory_id = identity.as_ref().and_then(|identity| identity.directory_id);
+    let directory_id = identity.as_ref().map(|identity| identity.directory_id);
     match Log::open_read_only(&path.join("log"), directory_id) {
         Ok(_) if used && !Log::exists(&path.join("log"))? => report.error(&directory.lost_log()),
         Ok(log) => {
             let mut summary = repair::summarize(&log, database.as_ref().map(|it| &it.applied));
             if let Some(database) = &database {
-                let owners =
-                    startup_check::check_owners(directory_id, &log, database.owner, &applied);
-                summary.problems.extend(owners.err());
-                summary.problems.extend(check_files(path, &database.catalog, &summary));
+                let check =
+                    |id| startup_check::check_owners(id, &log, database.owner, &applied).err();
+                summary.problems.extend(directory_id.and_then(check));
+                summary.problems.extend(check_files(path, &database.catalog, &applied, &summary));
             }
             // The log is read-only, so closing cannot fail.
             let _ = log.close();
@@ -132,13 +132,17 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     Ok(report)
 }
 
-/// The problems of the files in `catalog`. Each must have a state that it or the log knows.
-fn check_files(dir: &Path, catalog: &Catalog, log: &LogSummary) -> Vec<Error> {
+/// The problems of the files in `catalog`. Each must have a state that it or the log knows, unless the
+/// next start builds it from the log alone, as it does with all databases that are not in `catalog` yet.
+fn check_files(dir: &Path, catalog: &Catalog, applied: &Applied, log: &LogSummary) -> Vec<Error> {
     let places = match Places::load(dir) {
         Ok(places) => places,
         Err(error) => return vec![error],
     };
-    let kept = catalog.iter().filter(|(name, _)| !log.dropped.contains(name));
+    let synced = stored_synced_index(dir).min(applied.index());
+    let kept = catalog
+        .iter()
+        .filter(|(name, _)| log.renewed.get(name).is_none_or(|index| *index <= synced));
     kept.filter_map(|(name, state)| {
         check_file(&places, name, |sum| sum == state.checksum || log.checksums.contains(&sum)).err()
     })

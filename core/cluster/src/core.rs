@@ -199,17 +199,6 @@ impl ClusterCore {
         };
         let consensus = rejoin.start(start, &client, deadline, abandoned.as_mut()).await;
         let entering = rejoin.options(config);
-        // Store the directory ID only after the log and the database carry it.
-        let consensus = match consensus {
-            Ok(consensus) => match identity.complete(consensus.directory_id()) {
-                Ok(()) => Ok(consensus),
-                Err(e) => {
-                    consensus.shutdown().await;
-                    Err(e)
-                }
-            },
-            Err(e) => Err(e),
-        };
         let consensus = match consensus {
             Ok(consensus) => Arc::new(consensus),
             Err(e) => {

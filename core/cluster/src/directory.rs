@@ -66,9 +66,8 @@ pub struct StoredIdentity {
     pub cluster_id: Option<ClusterId>,
     /// This node created the cluster, so its log may legitimately be empty.
     pub(crate) is_bootstrap_node: bool,
-    /// The directory's id, which its log and its database carry too. None if an older version made
-    /// the directory, until it is opened.
-    pub directory_id: Option<DirectoryId>,
+    /// The directory's id, which its log and its database carry too.
+    pub directory_id: DirectoryId,
     /// A recovery started and did not finish.
     pub(crate) recovering: bool,
     /// The directory is being initialized from a file and has no other data.
@@ -225,9 +224,7 @@ impl DataDirectory {
         if identity.is_bootstrap_node {
             text.push_str("bootstrap\n");
         }
-        if let Some(id) = &identity.directory_id {
-            text.push_str(&format!("directory_id {}\n", hex(id)));
-        }
+        text.push_str(&format!("directory_id {}\n", hex(&identity.directory_id)));
         if identity.recovering {
             text.push_str("recovering\n");
         }
@@ -289,14 +286,15 @@ fn parse_identity(text: &str) -> Option<StoredIdentity> {
         match line.split_once(' ').unwrap_or((line, "")) {
             ("node_id", id) => identity.node_id = id.to_owned(),
             ("cluster_id", id) => identity.cluster_id = Some(unhex(id)?),
-            ("directory_id", id) => identity.directory_id = Some(unhex(id)?),
+            ("directory_id", id) => identity.directory_id = unhex(id)?,
             ("bootstrap", "") => identity.is_bootstrap_node = true,
             ("recovering", "") => identity.recovering = true,
             ("booting", "") => identity.booting = true,
             _ => return None,
         }
     }
-    validate_node_id(&identity.node_id).is_ok().then_some(identity)
+    let has_id = text.contains("\ndirectory_id ");
+    (has_id && validate_node_id(&identity.node_id).is_ok()).then_some(identity)
 }
 
 pub(crate) fn unhex(text: &str) -> Option<ClusterId> {
@@ -365,7 +363,7 @@ mod tests {
         data.save_identity(&identity).unwrap();
         assert_eq!(data.identity().unwrap(), Some(identity.clone()));
         (identity.recovering, identity.is_bootstrap_node, identity.booting) = (true, true, true);
-        identity.directory_id = Some(*b"fedcba9876543210");
+        identity.directory_id = *b"fedcba9876543210";
         data.save_identity(&identity).unwrap();
         assert_eq!(data.identity().unwrap(), Some(identity));
         for damaged in

@@ -172,7 +172,10 @@ async fn answer_replica(
     match method {
         Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => {
             let answer = match method {
-                Method::FetchDatabase => Box::pin(services.databases.serve_pages(body)).await?,
+                Method::FetchDatabase => {
+                    let device = peer.device.as_ref().map(|device| device.id);
+                    Box::pin(services.databases.serve_pages(body, device)).await?
+                }
                 _ => services.source.handle(&peer, method, body).await?,
             };
             // A long poll must not return what was written after a revocation.
@@ -237,7 +240,7 @@ impl Services {
                 let request = codec::decode(body, "leases")?;
                 Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
             }
-            Method::FetchDatabase => self.databases.serve_pages(body).await,
+            Method::FetchDatabase => self.databases.serve_pages(body, None).await,
             Method::LogBarrier => {
                 let request: proto::BarrierRequest = codec::decode(body, "a read")?;
                 let index = within(request.timeout_ms, self.consensus.log_barrier()).await?;

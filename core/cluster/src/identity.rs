@@ -148,22 +148,13 @@ impl Identity {
         self.stored.read().is_bootstrap_node
     }
 
-    /// The directory's ID, if one is stored.
-    pub fn directory_id(&self) -> Option<DirectoryId> {
+    pub fn directory_id(&self) -> DirectoryId {
         self.stored.read().directory_id
-    }
-
-    /// Stores the directory's ID if it is missing.
-    pub(crate) fn complete(&self, directory_id: DirectoryId) -> Result<()> {
-        if self.stored.read().directory_id == Some(directory_id) {
-            return Ok(());
-        }
-        self.change(|stored| stored.directory_id = Some(directory_id))
     }
 
     /// Makes this an empty directory of the same node, which can only join its cluster.
     pub(crate) fn replace_directory_id(&self, id: DirectoryId) -> Result<()> {
-        self.change(|stored| (stored.directory_id, stored.is_bootstrap_node) = (Some(id), false))
+        self.change(|stored| (stored.directory_id, stored.is_bootstrap_node) = (id, false))
     }
 
     /// As [`DataDirectory::save_file`], while this process owns the directory.
@@ -395,7 +386,7 @@ pub(crate) fn load_identity(
                 Some(id) => id.clone(),
                 None => random_node_id()?,
             };
-            let directory_id = Some(random_id()?);
+            let directory_id = random_id()?;
             let stored = StoredIdentity { node_id, directory_id, ..Default::default() };
             directory.save_identity(&stored)?;
             stored

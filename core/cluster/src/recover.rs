@@ -42,7 +42,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     // The database must be durable before the log is purged.
     database.flush()?;
     database.close();
-    let options = LogOptions { owner: identity.directory_id, ..Default::default() };
+    let options = LogOptions { owner: Some(identity.directory_id), ..Default::default() };
     let log = Log::open(&path.join("log"), options)?;
     let refuse = |e: Error| {
         // Do not mark the log as cleanly closed.
@@ -62,7 +62,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let listed = summary.members.iter().find(|m| m.node_id == *me);
     let info = MemberInfo {
         address: listed.map(|m| m.info.address.clone()).unwrap_or_default(),
-        directory: identity.directory_id,
+        directory: Some(identity.directory_id),
         failure_domain: listed.map(|m| m.info.failure_domain.clone()).unwrap_or_default(),
         voter_policy: summary.members.iter().find_map(|m| m.info.voter_policy),
         ..Default::default()

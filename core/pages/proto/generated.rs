@@ -159,11 +159,8 @@ pub struct Empty {}
 pub struct Open {
     #[prost(string, tag = "1")]
     pub database: ::prost::alloc::string::String,
-    /// The holder of the lock that makes this instance of the application the active one.
-    #[prost(sfixed64, optional, tag = "2")]
-    pub fence: ::core::option::Option<i64>,
     /// A page did not match its checksum.
-    #[prost(bool, tag = "3")]
+    #[prost(bool, tag = "2")]
     pub is_damaged: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -188,6 +185,9 @@ pub struct Commit {
     /// What the log must remember about the requests that the commit answers. It is opaque here.
     #[prost(bytes = "bytes", tag = "4")]
     pub receipts: ::prost::bytes::Bytes,
+    /// The holder of the lock that makes this instance of the application the active one.
+    #[prost(sfixed64, optional, tag = "5")]
+    pub fence: ::core::option::Option<i64>,
 }
 /// What must hold for a commit to take effect.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -208,7 +208,7 @@ pub struct Condition {
 pub struct Supervise {
     #[prost(bool, tag = "1")]
     pub is_active: bool,
-    /// See `Open.fence`.
+    /// See `Commit.fence`.
     #[prost(sfixed64, optional, tag = "2")]
     pub fence: ::core::option::Option<i64>,
     /// Also waits until the other members have adopted their files.

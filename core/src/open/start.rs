@@ -54,7 +54,7 @@ fn describe(core: &ClusterCore, node: &LocalNode, config: &Config, http_port: u1
         pid: std::process::id(),
         node_id: core.replica.node_id().to_owned(),
         cluster_id: identity.cluster_hex(),
-        directory_id: identity.directory_id().unwrap_or_default().to_vec(),
+        directory_id: identity.directory_id().to_vec(),
         options: digests.map(|(name, sha256)| OptionDigest { name: name.into(), sha256 }).collect(),
         cluster_port: core.port().into(),
         http_port: http_port.into(),

@@ -149,7 +149,7 @@ impl Takeover {
     fn is_same_directory(&self, previous: &Owner) -> Result<bool> {
         let dir = self.config.dir();
         let Some(stored) = StoredIdentity::read(dir)? else { return Ok(false) };
-        Ok(stored.directory_id.is_some_and(|id| id[..] == previous.directory_id[..])
+        Ok(stored.directory_id[..] == previous.directory_id[..]
             && stored.cluster_id.is_some_and(|id| hex(&id) == previous.cluster_id)
             && FileId::at(dir).ok().zip(self.folder).is_none_or(|(now, before)| now == before))
     }

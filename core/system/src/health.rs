@@ -28,11 +28,6 @@ impl Condition {
     pub fn is_full(&self) -> bool {
         self.full_at.is_some() || self.refused_append.is_some()
     }
-
-    /// Whether the replica both stores and applies new entries.
-    pub fn can_catch_up(&self) -> bool {
-        *self == Condition::default()
-    }
 }
 
 /// The current [`Condition`]. Clones share it.

@@ -31,6 +31,9 @@ pub mod proto;
 mod space;
 mod state;
 mod storage;
+#[cfg(test)]
+mod tests;
+pub mod values;
 mod writer;
 
 pub use check::{catalog_of, check_database, verify_image};

@@ -5,8 +5,8 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
-use crate::proto::stored_value::Kind;
-use crate::proto::{Outcome, Receipt, StatementResult, StoredError, StoredValue};
+use crate::proto::{self, Outcome, Receipt, StoredError};
+use crate::values::{result_from_proto, result_to_proto};
 
 /// The most bytes of rows in an outcome, including the names of their columns.
 const MAX_ROW_BYTES: usize = 4096;
@@ -26,7 +26,7 @@ pub(crate) fn encode(result: &CommandResult, max_bytes: usize) -> Vec<u8> {
     let mut outcome = Outcome::default();
     match result {
         Ok(results) if row_bytes(results) > MAX_ROW_BYTES => outcome.is_dropped = true,
-        Ok(results) => outcome.results = results.iter().map(StatementResult::new).collect(),
+        Ok(results) => outcome.results = results.iter().map(result_to_proto).collect(),
         Err(error) => outcome.error = Some(error.into()),
     }
     match outcome.encode_to_vec() {
@@ -49,7 +49,10 @@ pub(crate) fn decode(outcome: &[u8], index: u64) -> CommandResult {
         Ok(Outcome { error: Some(error), .. }) => Err(Error::from(error).with_index(index)),
         Ok(Outcome { is_dropped: true, .. }) | Err(_) => Err(result_dropped(index)),
         Ok(Outcome { results, .. }) if results.is_empty() => Ok(done(index, Rows::default())),
-        Ok(Outcome { results, .. }) => Ok(results.into_iter().map(|it| it.at(index)).collect()),
+        Ok(Outcome { results, .. }) => results
+            .into_iter()
+            .map(|it| result_from_proto(proto::ExecuteResult { index, ..it }))
+            .collect(),
     }
 }
 
@@ -70,42 +73,6 @@ fn row_bytes(results: &[ExecuteResult]) -> usize {
     let names = results.iter().flat_map(|it| it.rows.columns().iter()).map(String::len);
     let values = results.iter().flat_map(|it| it.rows.values()).flatten().map(Value::size);
     names.sum::<usize>() + values.sum::<usize>()
-}
-
-impl StatementResult {
-    fn new(result: &ExecuteResult) -> StatementResult {
-        let stored = |value: &Value| StoredValue {
-            kind: match value {
-                Value::Null => None,
-                Value::Integer(it) => Some(Kind::Integer(*it)),
-                Value::Real(it) => Some(Kind::Real(*it)),
-                Value::Text(it) => Some(Kind::Text(it.clone())),
-                Value::Blob(it) => Some(Kind::Blob(it.clone())),
-            },
-        };
-        StatementResult {
-            rows_affected: result.rows_affected,
-            last_insert_rowid: result.last_insert_rowid,
-            indirect_changes: result.indirect_changes,
-            columns: result.rows.columns().to_vec(),
-            values: result.rows.values().iter().flatten().map(stored).collect(),
-        }
-    }
-
-    fn at(self, index: u64) -> ExecuteResult {
-        let value = |stored: &StoredValue| match stored.kind.clone() {
-            None => Value::Null,
-            Some(Kind::Integer(it)) => Value::Integer(it),
-            Some(Kind::Real(it)) => Value::Real(it),
-            Some(Kind::Text(it)) => Value::Text(it),
-            Some(Kind::Blob(it)) => Value::Blob(it),
-        };
-        let StatementResult { rows_affected, last_insert_rowid, indirect_changes, columns, values } =
-            self;
-        let rows = values.chunks(columns.len().max(1)).map(|row| row.iter().map(value).collect());
-        let rows = Rows::new(columns, rows.collect());
-        ExecuteResult { rows_affected, indirect_changes, last_insert_rowid, index, rows }
-    }
 }
 
 impl From<&Error> for StoredError {

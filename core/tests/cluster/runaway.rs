@@ -1,39 +1,33 @@
-//! A runaway write, which takes far longer than its budget suggests, is voided on all nodes.
-
-#![cfg(debug_assertions)]
+//! A write that never ends holds the write lock until its timeout, and no longer.
 
 use std::time::{Duration, Instant};
 
-use quorumlite::{
-    Config, Consistency, Error, EventKind, Node, ReadOptions, Statement, WriteOptions,
-};
+use quorumlite::{Config, Consistency, Error, Node, SessionOptions, Statement, WriteOptions};
 
-use crate::support::subprocess::ran_with_faults;
-use crate::support::{self, Cluster, equal_content, eventually, integer, query};
+use crate::support::sessions::{connect, run};
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
 
-/// Slow only because of the injected fault.
-const RUNAWAY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000000) \
-    INSERT INTO t(a) SELECT sum(quorumlite_fault('spin')) FROM n";
+const RUNAWAY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+                       INSERT INTO t SELECT max(i) FROM n";
+const INSERT: &str = "INSERT INTO t VALUES (1)";
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-fn impatient(config: Config) -> Config {
-    config.runaway_after(Duration::from_millis(300))
+fn within(timeout: Duration) -> WriteOptions {
+    WriteOptions { timeout: Some(timeout), key: None }
 }
 
-/// With `before` in the same command.
-async fn start_runaway_after(before: &str, node: &Node) -> Error {
-    let options = WriteOptions { timeout: Some(Duration::from_secs(60)), ..Default::default() };
-    let statements = vec![Statement::from(before), Statement::from(RUNAWAY)];
-    node.execute_batch_with(statements, options).await.expect_err("it does not end")
+/// Its first statement succeeds.
+async fn run_away(node: &Node, timeout: Duration) -> Error {
+    let statements = vec![Statement::from(INSERT), Statement::from(RUNAWAY)];
+    node.execute_batch_with(statements, within(timeout)).await.expect_err("it does not end")
 }
 
-async fn start_runaway(node: &Node) -> Error {
-    start_runaway_after("SELECT 1", node).await
-}
-
-/// Waits until a write is committed and not applied.
-async fn wait_until_blocked(node: &Node) {
-    let waits = || async { (node.status().unwrap().waiting_entries > 0).then_some(()) };
-    eventually("a write that is being applied", waits).await;
+/// Waits until somebody keeps the write lock, which must be leased to `node`.
+async fn wait_until_locked(node: &Node) {
+    let probe = connect(node).await;
+    run(&probe, "PRAGMA busy_timeout = 0").await;
+    let is_locked = || async { probe.execute("DELETE FROM t WHERE 0", ()).await.err() };
+    assert_eq!(eventually("a holder", is_locked).await.code(), "SQLITE_BUSY");
 }
 
 async fn count(node: &Node) -> i64 {
@@ -41,129 +35,87 @@ async fn count(node: &Node) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_runaway_write_is_voided_on_all_nodes() {
-    if ran_with_faults("runaway::a_runaway_write_is_voided_on_all_nodes", "spin") {
-        return;
+async fn a_runaway_write_holds_the_lock_until_its_timeout_and_no_longer() {
+    let cluster = Cluster::start().await;
+    let [leader, second, third] = &cluster.nodes[..] else { panic!("three nodes") };
+    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let session = second.session(SessionOptions { timeout: Some(TIMEOUT), ..Default::default() });
+    let (session, other) = (session.unwrap(), connect(third).await);
+    for (rows, holder) in [(2, leader), (4, second)] {
+        let begun = Instant::now();
+        let runaway = async {
+            match rows {
+                2 => run_away(second, TIMEOUT).await,
+                _ => session.execute(RUNAWAY, ()).await.expect_err("it does not end"),
+            }
+        };
+        let others = async {
+            wait_until_locked(holder).await;
+            assert_eq!(count(third).await, rows - 2, "reads do not wait");
+            tokio::join!(third.execute(INSERT, ()), run(&other, INSERT)).0.unwrap();
+            begun.elapsed()
+        };
+        let (error, waited) = tokio::join!(runaway, others);
+        assert_eq!((error.code(), error.maybe_applied()), ("TIMEOUT", false), "{error}");
+        assert!((TIMEOUT * 8 / 10..TIMEOUT * 2).contains(&waited), "{waited:?}");
+        assert_eq!(count(leader).await, rows);
     }
-    let mut cluster = Cluster::start_with(impatient).await;
-    cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let write = |node: Node| async move {
-        // This goes into an entry after the runaway write.
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        node.execute_with(
-            Statement::from("INSERT INTO t VALUES (1)"),
-            WriteOptions { timeout: Some(Duration::from_secs(60)), ..Default::default() },
-        )
-        .await
-        .expect("the others go on")
-    };
-    // Each adds an entry, in total more than the apply queue holds.
-    let looks = (0..40).map(|i| {
-        let node = cluster.nodes[i % 3].clone();
-        async move {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-            let timeout = Some(Duration::from_secs(60));
-            let consistency = Some(Consistency::Strong);
-            let options = ReadOptions { consistency, timeout, ..Default::default() };
-            node.query_with(Statement::from("SELECT 1"), options).await.expect("it waits")
-        }
-    });
-    let (error, ..) = tokio::join!(
-        start_runaway(&cluster.nodes[1]),
-        write(cluster.nodes[0].clone()),
-        write(cluster.nodes[2].clone()),
-        futures_util::future::join_all(looks),
-    );
-    assert_eq!(error.code(), "COMMAND_VOIDED", "{error}");
-    assert_eq!(count(&cluster.nodes[2]).await, 2);
-    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-
-    // An offline member cannot have applied it, and receives both entries on return.
-    let away = (cluster.leader().await + 1) % 3;
-    cluster.nodes[away].close().await.unwrap();
-    let error = start_runaway(&cluster.nodes[(away + 1) % 3]).await;
-    assert_eq!(error.code(), "COMMAND_VOIDED", "{error}");
-    cluster.nodes[away] = cluster.open(away).await.unwrap();
-    assert_eq!(count(&cluster.nodes[away]).await, 2);
-    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    equal_content(&[leader, second, third]).await;
     cluster.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standalone_node_voids_a_runaway_write() {
-    if ran_with_faults("runaway::a_standalone_node_voids_a_runaway_write", "spin") {
-        return;
-    }
+async fn closing_interrupts_a_runaway_write_which_never_runs_again() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(impatient(Config::new(dir.path()))).await.unwrap();
+    let config = Config::new(dir.path()).timeout(TIMEOUT);
+    let node = Node::open(config.clone()).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // Writing to such a table leaves an internal statement active.
-    node.execute("CREATE VIRTUAL TABLE r USING rtree(id, a, b)", ()).await.unwrap();
-    let events = node.events().unwrap();
-    let written = "INSERT INTO r VALUES (NULL, 0, 1)";
-    assert_eq!(start_runaway_after(written, &node).await.code(), "COMMAND_VOIDED");
-    let voided = async {
-        while events.next().await.expect("it is told").kind != EventKind::CommandVoided {}
+    let close = async {
+        wait_until_locked(&node).await;
+        node.close().await.unwrap();
     };
-    tokio::time::timeout(support::TEST_TIMEOUT, voided).await.expect("it is told");
-    node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    node.close().await.unwrap();
-    let node = Node::open(Config::new(dir.path())).await.unwrap();
-    assert_eq!(count(&node).await, 1);
-    node.close().await.unwrap();
-}
-
-/// Closing interrupts the write. It then neither prevents reopening nor runs forever afterwards.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_closed_during_a_runaway_write_reopens() {
-    if ran_with_faults("runaway::a_node_closed_during_a_runaway_write_reopens", "spin") {
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let patient = Config::new(dir.path()).timeout(Duration::from_secs(3));
-    let node = Node::open(patient.clone()).await.unwrap();
-    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let busy = node.clone();
-    let held_up = tokio::spawn(async move { start_runaway(&busy).await });
-    wait_until_blocked(&node).await;
-    let begun = Instant::now();
-    node.close().await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
-    assert_eq!(held_up.await.unwrap().code(), "STOPPED_MAYBE_APPLIED");
-    let node = Node::open(impatient(patient)).await.unwrap();
-    let insert = Statement::from("INSERT INTO t VALUES (1)");
-    let options = WriteOptions { timeout: Some(Duration::from_secs(60)), ..Default::default() };
-    node.execute_with(insert, options).await.unwrap();
+    let both = async { tokio::join!(run_away(&node, 10 * TEST_TIMEOUT), close) };
+    tokio::time::timeout(TEST_TIMEOUT, both).await.unwrap();
+    let node = Node::open(config).await.unwrap();
+    node.execute(INSERT, ()).await.unwrap();
     assert_eq!(count(&node).await, 1);
     node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn abandoned_writes_are_not_proposed() {
-    if ran_with_faults("runaway::abandoned_writes_are_not_proposed", "spin") {
-        return;
-    }
-    let dir = tempfile::tempdir().expect("a directory");
-    let config = Config::new(dir.path()).runaway_after(Duration::from_secs(2));
-    let node = Node::open(config).await.expect("it opens");
-    node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
-    let insert = |seconds: f64| {
-        let timeout = Some(Duration::from_secs_f64(seconds));
-        let options = WriteOptions { timeout, ..Default::default() };
-        node.execute_with(Statement::from("INSERT INTO t VALUES (1)"), options)
-    };
-    // A few entries are in flight behind the runaway write; the rest wait to be proposed.
+async fn writes_that_time_out_behind_a_runaway_write_are_not_applied() {
+    let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let later = async {
-        wait_until_blocked(&node).await;
-        for _ in 0..10 {
-            let given_up = insert(0.05).await.expect_err("it waits behind the other");
-            assert_eq!(given_up.kind(), quorumlite::ErrorKind::Timeout, "{given_up}");
+        wait_until_locked(&node).await;
+        for _ in 0..3 {
+            let impatient = node.execute_with(INSERT.into(), within(TIMEOUT / 20));
+            impatient.await.expect_err("it waits behind the other");
         }
-        insert(60.0).await.expect("the last is waited for");
+        node.execute(INSERT, ()).await.unwrap();
     };
-    let (error, ()) = tokio::join!(start_runaway(&node), later);
-    assert_eq!(error.code(), "COMMAND_VOIDED", "{error}");
-    let written = count(&node).await;
-    assert!((1..10).contains(&written), "{written}");
-    node.close().await.expect("it closes");
+    tokio::join!(run_away(&node, TIMEOUT), later);
+    assert_eq!(count(&node).await, 1);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_writes_that_expire_behind_a_transaction_share_few_entries() {
+    let cluster = Cluster::start().await;
+    let [leader, second, _] = &cluster.nodes[..] else { panic!("three nodes") };
+    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let holder = connect(leader).await;
+    run(&holder, "BEGIN IMMEDIATE").await;
+    let before = leader.status().unwrap().last_log_index;
+    let writes =
+        (0..200).map(|at| [leader, second][at % 2].execute_with(INSERT.into(), within(TIMEOUT)));
+    for result in futures_util::future::join_all(writes).await {
+        assert_eq!(result.unwrap_err().code(), "SQLITE_BUSY");
+    }
+    let status = leader.status().unwrap();
+    assert!(status.last_log_index - before < 30, "{} entries", status.last_log_index - before);
+    assert_eq!(status.write_lock_holder, Some(status.node_id));
+    run(&holder, "COMMIT").await;
+    assert_eq!(count(leader).await, 0);
+    cluster.close().await;
 }

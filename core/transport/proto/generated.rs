@@ -136,7 +136,7 @@ pub struct WireError {
     pub leader: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(sint32, optional, tag = "6")]
     pub sqlite_code: ::core::option::Option<i32>,
-    /// The log index at which a write was refused; older nodes omit it.
+    /// The log index at which a write was refused, if any.
     #[prost(uint64, optional, tag = "7")]
     pub index: ::core::option::Option<u64>,
     /// The failed write may still have been applied.

@@ -125,7 +125,7 @@ pub(super) fn begin(
         node_id,
         cluster_id: Some(cluster.map_or_else(random_id, Ok)?),
         is_bootstrap_node: true,
-        directory_id: Some(directory_id),
+        directory_id,
         recovering: false,
         booting: true,
     };

@@ -176,7 +176,7 @@ impl Rejoin {
 
     fn role_in(&self, members: &[MemberEntry]) -> Option<Role> {
         let (name, directory) = (self.identity.node_id(), self.identity.directory_id());
-        let is_same = |m: &&MemberEntry| m.info.directory.is_none_or(|id| Some(id) == directory);
+        let is_same = |m: &&MemberEntry| m.info.directory.is_none_or(|id| id == directory);
         let listed = members.iter().find(|m| m.node_id == name).filter(is_same);
         // An interrupted rejoin has not added the new directory yet.
         listed.map(|m| m.info.wanted).or_else(|| Some(self.marker()?.role))
@@ -191,7 +191,7 @@ impl Rejoin {
     /// Makes the files ready to open. Every step can be repeated after a crash.
     fn prepare(&self) -> Result<()> {
         match self.marker() {
-            Some(marker) if self.identity.directory_id() != Some(marker.new_id) => {
+            Some(marker) if self.identity.directory_id() != marker.new_id => {
                 self.move_files().map_err(|e| directory_error(&self.dir, e))?;
                 self.identity.replace_directory_id(marker.new_id)
             }

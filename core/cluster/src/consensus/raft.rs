@@ -86,7 +86,7 @@ impl Consensus {
     pub(crate) async fn start(
         dir: &Path,
         node_id: &str,
-        directory_id: Option<DirectoryId>,
+        directory_id: DirectoryId,
         options: Options,
         client: Client,
         addresses: Addresses,
@@ -103,16 +103,17 @@ impl Consensus {
         let state_dir = dir.to_owned();
         let feature_versions = options.feature_versions;
         let log_span = tracing::info_span!("log", node = node_id);
-        let (log, database, writer, directory_id) = blocking::run(move || {
+        let (log, database, writer) = blocking::run(move || {
             history::check_divergence_marker(&state_dir)?;
             let (database, mut writer) = Database::open(&state_dir)?;
             writer.support(feature_versions)?;
-            let options = LogOptions { segment_bytes, owner: directory_id, ..Default::default() };
+            let options =
+                LogOptions { segment_bytes, owner: Some(directory_id), ..Default::default() };
             let log = log_span.in_scope(|| Log::open(&log_dir, options))?;
-            let id = startup_check::establish(directory_id, &log, &database, &mut writer)
+            startup_check::establish(directory_id, &log, &database, &mut writer)
                 // Do not mark the log as cleanly closed.
                 .inspect_err(|e| log.set_failed(&std::io::Error::other(e.clone())))?;
-            Ok::<_, Error>((log, database, writer, id))
+            Ok::<_, Error>((log, database, writer))
         })
         .await
         .map_err(|e| Error::closed().with_source(e))??;

@@ -38,6 +38,7 @@ struct Group {
     fence: Option<Fence>,
     conditions: Vec<Condition>,
     receipts: Bytes,
+    skips_read_leases: bool,
     deadline: Instant,
     outcomes: Vec<Outcome>,
 }
@@ -51,11 +52,10 @@ impl Databases {
         self: &Arc<Self>,
         ticket: &Ticket,
         commit: Commit,
-        fence: Option<Fence>,
         timeout: Duration,
     ) -> Result<Outcome> {
         self.replica.check_not_claimed()?;
-        let Commit { change, keeps_lock, conditions, receipts } = commit;
+        let Commit { change, keeps_lock, conditions, receipts, fence } = commit;
         let change = codec::present(change, "a commit")?;
         self.check_space(&change)?;
         let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
@@ -82,6 +82,7 @@ impl Databases {
                 fence,
                 conditions,
                 receipts,
+                skips_read_leases: decoded.skips_read_leases,
                 is_conditional,
                 keeps_lock,
                 timeout,
@@ -129,6 +130,7 @@ impl Databases {
             1 => first.receipts.clone(),
             _ => members.clone().flat_map(|it| &it.receipts).copied().collect(),
         };
+        let skips_read_leases = members.clone().all(|it| it.skips_read_leases);
         let (changes, outcomes) = members.map(|it| (it.change.clone(), it.outcome.clone())).unzip();
         let (this, group) = (
             self.clone(),
@@ -138,6 +140,7 @@ impl Databases {
                 fence,
                 conditions,
                 receipts,
+                skips_read_leases,
                 deadline,
                 outcomes,
             },
@@ -242,11 +245,13 @@ impl Databases {
             fence: group.fence,
             read_lease: self.acknowledger.read_lease.id(),
             timeout_ms: remaining_ms(group.deadline),
+            skips_read_leases: false,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
         let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
         if self.replica.consensus.leadership.is_leader() {
-            let decided = self.decider.handle(request());
+            let skips_read_leases = group.skips_read_leases;
+            let decided = self.decider.handle(CommitRequest { skips_read_leases, ..request() });
             match router.unless_replaced(me, Method::CommitPages, group.deadline, decided).await {
                 Some(Ok(Err(error))) if error.effect() == Effect::None && is_transient(&error) => {}
                 Some(Ok(Err(error))) if error.effect() == Effect::None => return Err(error),

@@ -58,6 +58,7 @@ impl Decider {
     /// `NOT_LEADER`, `SQLITE_FULL`, `BUSY_KEYS`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
     pub(crate) async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let (consensus, read_lease) = (&self.replica.consensus, request.read_lease);
+        let skips_read_leases = request.skips_read_leases;
         within(request.timeout_ms, async {
             consensus.leadership.check_leader()?;
             let turn =
@@ -65,7 +66,10 @@ impl Decider {
             let (term, is_chunk) = (self.current_term().await?, request.id == 0);
             match self.detach(self.clone().decide(request, term, turn)).await? {
                 Ok(commit) => {
-                    if !is_chunk && !InjectedBug::IgnoreReadLeases.is_active() {
+                    if skips_read_leases {
+                        // This records how long the commit has taken.
+                        consensus.read_leases.may_acknowledge(commit, read_lease);
+                    } else if !is_chunk && !InjectedBug::IgnoreReadLeases.is_active() {
                         consensus.read_leases.wait(commit, read_lease).await;
                     }
                     Ok(CommitResponse { index: commit.index, refusal: None })

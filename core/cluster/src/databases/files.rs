@@ -96,9 +96,13 @@ impl Databases {
             found = self.inspect(name).await;
             if let Some((action, fence)) = self.action(&found) {
                 let commit = async |change: Change| {
-                    let commit =
-                        Commit { change: Some(change), keeps_lock: true, ..Commit::default() };
-                    result_of(&self.submit(&ticket, commit, fence, self.timeout)?).await.map(drop)
+                    let commit = Commit {
+                        change: Some(change),
+                        keeps_lock: true,
+                        fence,
+                        ..Commit::default()
+                    };
+                    result_of(&self.submit(&ticket, commit, self.timeout)?).await.map(drop)
                 };
                 let (store, name) = (self.store.clone(), name.to_owned());
                 match action {
@@ -284,11 +288,11 @@ impl Databases {
         env::sleep(env::coalesced_delay(interval)).await;
     }
 
-    /// Answers a node that asks for pages.
-    pub(crate) async fn serve_pages(&self, body: Bytes) -> Result<Bytes> {
+    /// Answers a node that asks for pages, which is `device` if it has a token.
+    pub(crate) async fn serve_pages(&self, body: Bytes, device: Option<u64>) -> Result<Bytes> {
         let request: FetchRequest = codec::decode(body, "a request for pages")?;
         self.replica.wait_applied(request.min_index, env::now() + CATCH_UP_TIMEOUT).await?;
-        self.on_store(move |store| store.serve(&request))
+        self.on_store(move |store| store.serve(&request, device))
             .await?
             .map(|response| codec::encode(&response))
     }

@@ -126,6 +126,19 @@ impl LeaseTable {
         }
     }
 
+    /// Another node that has a lease from this leader.
+    pub(super) fn other_holder(&self) -> Option<String> {
+        let (term, state) =
+            (self.replica.consensus.leadership.leading_term().ok()?, self.state.lock());
+        let held = state.queues.values().filter_map(VecDeque::front);
+        let mut nodes = held
+            .filter(|it| it.instance != self.instance)
+            .filter_map(|it| state.nodes.get(&it.instance));
+        nodes
+            .find(|node| state.term == term && node.expiry > env::now())
+            .map(|it| it.node_id.clone())
+    }
+
     /// Ends the leases of a node that has closed a connection. If it is alive, it reports them again.
     pub(crate) fn disconnected(&self, node_id: &str) {
         if self.state.lock().remove_nodes(|node| node.node_id == node_id) {

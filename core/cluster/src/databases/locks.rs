@@ -89,6 +89,7 @@ pub(super) struct Pending {
     pub(super) fence: Option<Fence>,
     pub(super) conditions: Vec<Condition>,
     pub(super) receipts: Bytes,
+    pub(super) skips_read_leases: bool,
     /// The leader may well refuse it, so no other commit may share its fate.
     pub(super) is_conditional: bool,
     pub(super) keeps_lock: bool,
@@ -216,6 +217,13 @@ impl Locks {
             all.remove(name);
         }
         result
+    }
+
+    /// How long the oldest holder has had its lock, and the number of waiters.
+    pub(super) fn usage(&self) -> (Option<Duration>, u64) {
+        let all = self.all.lock();
+        let held = all.values().filter_map(|lock| Some(env::since(lock.holder?.since))).max();
+        (held, all.values().map(|lock| lock.waiters.len() as u64).sum())
     }
 
     pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<String, Lock>> {

@@ -53,8 +53,8 @@ use tracing::Instrument;
 
 pub(crate) use self::decider::Decider;
 pub(crate) use self::lease_table::LeaseTable;
-pub use self::socket::Channel;
 use self::locks::Locks;
+pub use self::socket::Channel;
 use crate::config::Config;
 use crate::peers::Peers;
 use crate::replica::Replica;
@@ -222,6 +222,13 @@ impl Databases {
         }
     }
 
+    /// See `Status::write_lock_holder` and the two fields after it.
+    pub(crate) fn write_locks(&self) -> (Option<String>, Option<Duration>, u64) {
+        let (held, waiters) = self.locks.usage();
+        let own = held.map(|_| self.replica.node_id().to_owned());
+        (own.or_else(|| self.lease_table.other_holder()), held, waiters)
+    }
+
     /// See `Status::commit_error`.
     pub(crate) fn commit_error(&self) -> Option<String> {
         self.commit_error.lock().as_ref().map(|error| error.message().to_owned())
@@ -265,6 +272,5 @@ pub fn transaction_receipt(id: Option<ExternalId>, key: Option<Key>) -> Bytes {
 
 /// The receipts for the commit of a load, which undoes the writes that have used idempotency keys.
 pub fn load_receipt() -> Bytes {
-    codec::encode(&Receipts { receipts: Vec::new(), forgets_keys: true })
+    codec::encode(&Receipts { forgets_keys: true, ..Receipts::default() })
 }
-

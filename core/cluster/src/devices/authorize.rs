@@ -61,13 +61,19 @@ pub(super) fn authorize(
         Method::Acknowledge => Ok(body),
         Method::Execute | Method::Command if rights != Rights::Write => Err(read_only_token()),
         Method::Execute => {
-            let proto::ExecuteRequest { writes, database, timeout_ms, run_ms } =
+            let proto::ExecuteRequest { writes, database, timeout_ms, run_ms, read_lease: _ } =
                 decode_writes(body)?;
             let writes = writes.into_iter().map(|write| stamp(device, write, on_client));
             let (writes, run_ms) = (writes.collect::<Result<_>>()?, run_ms.min(MAX_RUN_MS));
             // Each write from an outbox has its own time to run, for as long as the attempt lasts.
             let timeout_ms = timeout_ms.min(2 * MAX_RUN_MS);
-            Ok(encode(&proto::ExecuteRequest { writes, database, timeout_ms, run_ms }))
+            Ok(encode(&proto::ExecuteRequest {
+                writes,
+                database,
+                timeout_ms,
+                run_ms,
+                read_lease: 0,
+            }))
         }
         Method::Command => {
             let proto::CommandRequest { command, timeout_ms, read_lease: _ } =
@@ -132,7 +138,8 @@ fn scope(device: &Device, id: Option<RequestId>, on_client: OnClient<'_>) -> Res
     let id = id.filter(is_plausible).ok_or_else(|| malformed("a request ID"))?;
     on_client(id.client())?;
     let client = u128::from_be_bytes(scoped_id(device.id, &id.client().to_be_bytes()));
-    Ok(RequestId::new(client, id.sequence, id.acked_below))
+    // Clients with the same high half share one limit on stored results.
+    Ok(RequestId { client_high: device.id, client_low: client as u64, ..id })
 }
 
 /// What the cluster uses for a device's client ID or idempotency key. A device can read those of

@@ -96,7 +96,11 @@ impl Reporter {
         });
         let is_dial_out = self.replica.is_dial_out();
         let (local, remote) = self.replica.read_lease().reads();
+        let (write_lock_holder, held, write_lock_waiters) = self.databases.write_locks();
         Status {
+            write_lock_holder,
+            write_lock_held_us: held.map(|held| held.as_micros() as u64),
+            write_lock_waiters,
             local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
             database_warning: self.databases.warning(),

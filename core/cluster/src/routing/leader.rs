@@ -404,8 +404,7 @@ impl Drop for AbandonedRead<'_> {
         }
         let client = self.replica.client.clone();
         let (leader, address) = (self.leader.to_owned(), self.address.to_owned());
-        // Use the control lane, because reads may saturate the data lane. Older nodes ignore the
-        // request.
+        // Use the control lane, because reads may saturate the data lane.
         self.replica.runtime.spawn(async move {
             let method = Method::CancelQuery as u32;
             let sent =

@@ -90,7 +90,8 @@ impl RequestIds {
     pub fn begin(self: &Arc<Self>) -> RequestId {
         let mut window = self.window.lock();
         if window.answered.len() as u64 >= MAX_WINDOW {
-            let client = window.client.wrapping_add(1);
+            // Clients with the same high half would share their limit.
+            let client = window.client.wrapping_add(1 << 64);
             *window = Window { client, floor: 1, answered: VecDeque::new() };
         }
         let (client, sequence) = (window.client, window.floor + window.answered.len() as u64);

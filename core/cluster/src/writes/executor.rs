@@ -2,37 +2,50 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::{self, threads};
+use quorumlite_base::env::{self, InjectedBug, threads};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::{MAIN, check_name};
-use quorumlite_system::{CommandResult, Lookup, Lookups};
+use quorumlite_system::CommandResult;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::task::TaskTracker;
 
+use super::limits::Limits;
 use super::messages::Identified;
 use super::queue::{Answer, Job, Queue};
+use super::refusals::Refusals;
 use super::worker::Worker;
-use crate::consensus::blocking;
+use crate::consensus::Commit;
 use crate::databases::Databases;
-use crate::proto::CommitRequest;
-use crate::random::random_u64;
 use crate::replica::Replica;
-use crate::routing::leader::{MAX_ATTEMPT, is_transient};
+use crate::routing::acknowledge::log_index;
+use crate::routing::leader::is_transient;
 
 /// The capacity of all queues, in units of [`UNIT`] bytes. A write takes at least one.
 const CAPACITY: usize = 64 << 10;
 const UNIT: usize = 1 << 10;
-/// How often a busy queue is checked for writes that have missed their deadline.
+/// How often a busy queue is checked for a stuck write, and for the device that uses its lock.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// How long closing waits for the threads, which may be stuck.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// SQLite recurses over the statement.
 const STACK_BYTES: usize = 8 << 20;
+
+/// One attempt to execute some writes.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt {
+    /// When the statements must have run.
+    pub(super) deadline: Instant,
+    /// The ID of the read lease of the sender, which makes its own reads include the results; or 0.
+    pub(super) read_lease: u64,
+    /// No other copy of the writes can be on its way.
+    pub(super) is_first: bool,
+}
 
 pub(crate) struct Executor {
     replica: Arc<Replica>,
@@ -40,6 +53,8 @@ pub(crate) struct Executor {
     /// By database. It is locked before any of them.
     queues: Mutex<BTreeMap<String, Arc<Queue>>>,
     capacity: Arc<Semaphore>,
+    limits: Limits,
+    refusals: Arc<Refusals>,
     threads: TaskTracker,
     closing: Cancel,
 }
@@ -51,12 +66,14 @@ impl Executor {
             databases: databases.clone(),
             queues: Mutex::default(),
             capacity: Arc::new(Semaphore::new(CAPACITY)),
+            limits: Limits::default(),
+            refusals: Refusals::new(replica, &databases.decider),
             threads: TaskTracker::new(),
             closing: Cancel::new(),
         })
     }
 
-    /// Runs `writes` in their order by `deadline`, and returns when their results may be sent.
+    /// Runs `writes` in their order, and returns when their results may be sent.
     ///
     /// # Errors
     /// Those after which the writes should be sent again, such as `NOT_LEADER`.
@@ -64,40 +81,46 @@ impl Executor {
         self: &Arc<Self>,
         database: &str,
         writes: Arc<[Identified]>,
-        deadline: Instant,
+        Attempt { deadline, read_lease, is_first }: Attempt,
     ) -> Result<Vec<CommandResult>> {
         let term = self.databases.decider.current_term().await?;
         let Answer { mut results, mut has_lookups, failure } = match self.check_exists(database) {
-            Ok(()) if writes.is_empty() => Answer::default(),
+            _ if writes.is_empty() => Answer::default(),
             Ok(()) => self.enqueue(database, writes.clone(), deadline).await?,
             Err(error) if check_name(database).is_err() => return Err(error),
             Err(error) => Answer { failure: Some(error), ..Answer::default() },
         };
         if let Some(error) = failure {
-            let (rest, has_effect) = (results.len()..writes.len(), !results.is_empty());
+            let (rest, has_effect) = (&writes[results.len()..], !results.is_empty());
             if error.effect() == Effect::Unknown
                 || is_transient(&error)
                 || error.kind() == ErrorKind::Closed
             {
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });
             }
-            // A write from an outbox waits for the lock and for disk space, however long that takes.
-            let is_final = match error.kind() {
-                ErrorKind::Busy => writes[rest.start].receipt.outbox.is_none(),
+            let must_record = match error.kind() {
+                // A write from an outbox waits for the lock and for disk space, however long that takes.
+                ErrorKind::Busy if rest[0].receipt.outbox.is_some() => false,
+                // A key may have a result.
+                ErrorKind::Busy => !is_first || rest.iter().any(|it| !it.receipt.key.is_empty()),
                 kind => kind == ErrorKind::Config,
             };
-            if is_final
-                && let Some(recorded) =
-                    boxed(self.record(database, writes.clone(), rest.start, &error)).await
-            {
+            if must_record {
+                let receipts = rest.iter().map(|write| write.receipt.clone()).collect();
+                let recorded = boxed(self.refusals.record(database, receipts, error.clone())).await;
+                has_lookups |= !recorded.is_empty();
                 results.extend(recorded);
-                has_lookups = true;
             }
             results.resize(writes.len(), Err(error));
         }
-        if has_lookups {
+        // The worker has left the wait for read leases to each job. After `term`, that is the next leader's.
+        let (consensus, index) =
+            (&self.replica.consensus, results.iter().map(log_index).max().unwrap_or(0));
+        if has_lookups || consensus.database().applied_term() != Some(term) {
             let confirmed = boxed(self.databases.decider.confirm(term)).await;
             confirmed.map_err(|error| error.with_effect(Effect::Unknown))?;
+        } else if index > 0 && !InjectedBug::IgnoreReadLeases.is_active() {
+            consensus.read_leases.wait(Commit { term, index, took: None }, read_lease).await;
         }
         Ok(results)
     }
@@ -132,17 +155,26 @@ impl Executor {
         writes: Arc<[Identified]>,
         deadline: Instant,
     ) -> Result<Answer> {
+        if let Err(error) = self.limits.admit(&writes, deadline).await {
+            return Ok(Answer { failure: Some(error), ..Answer::default() });
+        }
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
         let permit = self.capacity.clone().acquire_many_owned(units as u32).await;
-        let (reply, answer) = oneshot::channel();
-        self.push(
-            database,
-            Job::new(writes, deadline, reply, permit.map_err(|_| Error::closed())?),
-        )?;
-        answer.await.map_err(|_| Error::closed().with_effect(Effect::Unknown))
+        let (permit, (reply, mut answer)) =
+            (permit.map_err(|_| Error::closed())?, oneshot::channel());
+        let queue = self.push(database, Job::new(writes, deadline, reply, permit))?;
+        let answered = match env::timeout_at(deadline, &mut answer).await {
+            Ok(answered) => answered,
+            // The caller may have less time left than the watch needs.
+            Err(_) => {
+                queue.expire(None);
+                answer.await
+            }
+        };
+        answered.map_err(|_| Error::closed().with_effect(Effect::Unknown))
     }
 
-    fn push(self: &Arc<Self>, database: &str, job: Job) -> Result<()> {
+    fn push(self: &Arc<Self>, database: &str, job: Job) -> Result<Arc<Queue>> {
         let mut queues = self.queues.lock();
         self.closing.reason().map_or(Ok(()), Err)?;
         let queue = match queues.get(database) {
@@ -156,7 +188,7 @@ impl Executor {
         if queue.push(job) {
             self.replica.runtime.spawn(self.clone().watch(queue.clone()));
         }
-        Ok(())
+        Ok(queue.clone())
     }
 
     fn start_worker(self: &Arc<Self>, queue: &Arc<Queue>, generation: u64) -> Result<()> {
@@ -170,10 +202,10 @@ impl Executor {
                     std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| worker.run()));
                 let mut queues = this.queues.lock();
                 if queue.retire(generation, has_ended.is_err()) {
-                    queues.retain(|_, other| !Arc::ptr_eq(other, &queue));
-                }
-                if !queue.is_served_by(generation) {
-                    break drop(queues);
+                    break queues.retain(|_, other| !Arc::ptr_eq(other, &queue));
+                } else if !queue.is_served_by(generation) {
+                    this.limits.abandoned.fetch_sub(1, Ordering::Relaxed);
+                    break;
                 }
             }
         };
@@ -182,12 +214,16 @@ impl Executor {
             .map_err(threads::spawn_error)
     }
 
-    /// Fails the writes that miss their deadline while they wait, and replaces a thread that is stuck in
-    /// one. Runs for as long as the queue is busy.
+    /// Charges devices for the lock, fails the writes that must not wait any longer, and replaces a thread
+    /// that is stuck in one. Runs for as long as the queue is busy.
     async fn watch(self: Arc<Self>, queue: Arc<Queue>) {
         loop {
             env::sleep(WATCH_INTERVAL).await;
-            if let Some((thread, generation)) = queue.abandon_stuck() {
+            queue.sample_device().inspect(|device| self.limits.charge(*device, WATCH_INTERVAL));
+            let stuck = queue.abandon_stuck();
+            self.limits.abandoned.fetch_add(stuck.is_some().into(), Ordering::Relaxed);
+            queue.expire(self.limits.refusal());
+            if let Some((thread, generation)) = stuck {
                 tracing::warn!(database = queue.name, "a write has not stopped at its deadline");
                 self.databases.revoke_lock(&queue.name, thread);
                 if self.start_worker(&queue, generation).is_err() {
@@ -196,56 +232,9 @@ impl Executor {
                     queue.close();
                 }
             }
-            if !queue.expire() {
+            if !queue.stays_active() {
                 return;
             }
         }
-    }
-
-    /// Makes `error` the outcome of the writes from `first` on, unless they have one, so that no copy of
-    /// them can commit later. This needs no write lock. Returns their results if it succeeds.
-    async fn record(
-        &self,
-        database: &str,
-        writes: Arc<[Identified]>,
-        first: usize,
-        error: &Error,
-    ) -> Option<Vec<CommandResult>> {
-        let (consensus, name, error) =
-            (self.replica.consensus.clone(), database.to_owned(), error.clone());
-        let look_up = move || {
-            let mut lookups = Lookups::new(consensus.database(), &name, consensus.log_time_us());
-            let (mut results, mut receipts) = (Vec::new(), Vec::new());
-            for write in &writes[first..] {
-                results.push(match lookups.add(&write.receipt)? {
-                    Lookup::Answered(result) => result,
-                    Lookup::Repeated => break,
-                    Lookup::New | Lookup::Fails(_) => {
-                        let (mut receipt, result) = (write.receipt.clone(), Err(error.clone()));
-                        receipt.set_result(&result, usize::MAX);
-                        receipt.append_to(&mut receipts);
-                        result
-                    }
-                });
-            }
-            Ok((results, receipts))
-        };
-        let (results, receipts) = blocking(look_up).await.ok()?;
-        if receipts.is_empty() {
-            return Some(results);
-        }
-        let request = CommitRequest {
-            database: database.to_owned(),
-            id: random_u64().ok()?.max(1),
-            receipts: receipts.into(),
-            timeout_ms: MAX_ATTEMPT.as_millis() as u64,
-            ..CommitRequest::default()
-        };
-        let response =
-            self.databases.decider.handle(request).await.ok().filter(|it| it.refusal.is_none())?;
-        let at_index = |error: Error| {
-            error.index().map_or(error.clone().with_index(response.index), |_| error)
-        };
-        Some(results.into_iter().map(|result| result.map_err(at_index)).collect())
     }
 }

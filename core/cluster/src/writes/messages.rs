@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::Statement;
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::Receipt;
 use quorumlite_system::{CommandResult, Key, result_dropped};
@@ -21,8 +21,10 @@ pub const MAX_STATEMENTS: usize = 100_000;
 pub const MAX_GROUP_WRITES: usize = 512;
 /// No further write joins a commit of this many bytes of SQL and parameters.
 pub const MAX_GROUP_BYTES: usize = 1 << 20;
-/// The size limit of a group's results. One write may return 16 MiB of values.
+/// The size limit of a group's results, in memory and encoded. One write may return 16 MiB of values.
 const MAX_RESULT_BYTES: usize = 24 << 20;
+/// What the result of a statement needs besides its rows, in bytes.
+const RESULT_OVERHEAD: usize = 64;
 /// Error messages are truncated to this many characters, because a group may have many.
 const MAX_MESSAGE: usize = 4000;
 
@@ -55,6 +57,11 @@ impl Identified {
             (None, true) => Origin::Http,
             (None, false) => Origin::Application,
         }
+    }
+
+    /// Whether it comes from a device or through HTTP.
+    pub(super) fn is_untrusted(&self) -> bool {
+        self.origin() != Origin::Application
     }
 
     pub(super) fn to_proto(&self) -> proto::Write {
@@ -93,8 +100,13 @@ pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
 
 /// Encodes the results of a group. Those beyond the size limit become `RESULT_DROPPED`.
 pub fn group_to_proto(results: impl IntoIterator<Item = CommandResult>) -> proto::GroupResponse {
-    let mut left = MAX_RESULT_BYTES;
-    let results = results.into_iter().map(|result| result_to_proto(result, &mut left));
+    let mut bytes = 0;
+    let results = results.into_iter().map(|result| match limit_result(result, &mut bytes) {
+        Ok(results) => {
+            proto::GroupResult { done: Some(codec::results_to_proto(&results)), error: None }
+        }
+        Err(error) => proto::GroupResult { done: None, error: Some(WireError::from(&error)) },
+    });
     proto::GroupResponse { results: results.collect() }
 }
 
@@ -107,22 +119,22 @@ pub fn group_from_proto(response: proto::GroupResponse) -> Result<Vec<CommandRes
     response.results.into_iter().map(result).collect()
 }
 
-/// `left` is the space remaining in the response, in bytes.
-fn result_to_proto(result: CommandResult, left: &mut usize) -> proto::GroupResult {
-    let error = match result {
-        Ok(results) => {
-            let done = codec::results_to_proto(&results);
-            if let Some(rest) = left.checked_sub(done.encoded_len()) {
-                *left = rest;
-                return proto::GroupResult { done: Some(done), error: None };
-            }
-            result_dropped(results.last().map_or(0, |result| result.index))
-        }
-        Err(error) if error.message().len() > MAX_MESSAGE => {
-            let message = error.message().chars().take(MAX_MESSAGE).collect();
-            error.with_message(message)
-        }
-        Err(error) => error,
+/// Drops a result that does not fit into a group whose earlier ones have `bytes`, or adds its size.
+pub(super) fn limit_result(result: CommandResult, bytes: &mut usize) -> CommandResult {
+    let results =
+        result.map_err(|error| match error.message().char_indices().nth(MAX_MESSAGE) {
+            Some((end, _)) => error.clone().with_message(error.message()[..end].to_owned()),
+            None => error,
+        })?;
+    let size = |ExecuteResult { rows, .. }: &ExecuteResult| {
+        let values = rows.values().iter().flatten().map(|it| size_of::<Value>() + it.size());
+        let names = rows.columns().iter().map(|name| name.len() + 4);
+        RESULT_OVERHEAD + rows.types().0.len() + values.chain(names).sum::<usize>()
     };
-    proto::GroupResult { done: None, error: Some(WireError::from(&error)) }
+    let total = *bytes + results.iter().map(size).sum::<usize>();
+    if total > MAX_RESULT_BYTES {
+        return Err(result_dropped(results.last().map_or(0, |result| result.index)));
+    }
+    *bytes = total;
+    Ok(results)
 }

@@ -5,8 +5,10 @@
 //! had no effect, which is not enough after an attempt whose outcome is unknown.
 
 mod executor;
+mod limits;
 mod messages;
 mod queue;
+mod refusals;
 mod worker;
 
 use std::pin::pin;
@@ -22,7 +24,7 @@ use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
 use quorumlite_system::{Action, CommandResult, Key};
 
-use self::executor::Executor;
+use self::executor::{Attempt, Executor};
 pub(crate) use self::messages::Identified;
 pub use self::messages::{
     MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, check_size,
@@ -209,10 +211,16 @@ impl Writes {
         self.replica.check_not_claimed()?;
         let run_until =
             deadline - (deadline.saturating_duration_since(env::now()) / 10).min(MAX_REPLY_TIME);
+        let attempt = Attempt {
+            deadline: run_until,
+            read_lease: self.acknowledger.read_lease.id(),
+            is_first: false,
+        };
         // On the leader, the writes need not be encoded.
         if self.replica.consensus.leadership.is_leader() {
             let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
-            let executed = pin!(self.executor.execute(database, writes.clone(), run_until));
+            let attempt = Attempt { is_first: !*unknown, ..attempt };
+            let executed = pin!(self.executor.execute(database, writes.clone(), attempt));
             match router.unless_replaced(me, Method::Execute, deadline, executed).await {
                 Some(Ok(Ok(results))) => return Ok(results),
                 Some(Ok(Err(error))) if error.effect() == Effect::Unknown => *unknown = true,
@@ -222,7 +230,7 @@ impl Writes {
                 None => *unknown = true,
             }
         }
-        boxed(self.forward(database, writes, unknown, (run_until, deadline))).await
+        boxed(self.forward(database, writes, unknown, attempt, deadline)).await
     }
 
     async fn forward(
@@ -230,15 +238,16 @@ impl Writes {
         database: &str,
         writes: &Arc<[Identified]>,
         unknown: &mut bool,
-        (run_until, deadline): (Instant, Instant),
+        attempt @ Attempt { deadline: run_until, read_lease, .. }: Attempt,
+        deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
         let (all, name) = (writes.iter().map(Identified::to_proto).collect(), database.to_owned());
         let mut request =
-            proto::ExecuteRequest { writes: all, database: name, ..Default::default() };
+            proto::ExecuteRequest { writes: all, database: name, read_lease, ..Default::default() };
         // The data travels twice: to the leader, then to the followers.
         let timeout =
             MAX_ATTEMPT + transfer_time(2 * writes.iter().map(|it| it.bytes).sum::<usize>());
-        let local = || self.executor.execute(database, writes.clone(), run_until);
+        let local = || self.executor.execute(database, writes.clone(), attempt);
         let decode = |body| group_from_proto(codec::decode(body, "the results of writes")?);
         // Each round tells the leader again how much time is left.
         loop {
@@ -256,14 +265,15 @@ impl Writes {
 
     /// Executes the writes of another node.
     pub(crate) async fn handle_execute(&self, body: Bytes) -> Result<Bytes> {
-        let proto::ExecuteRequest { writes, database, timeout_ms, run_ms } =
+        let proto::ExecuteRequest { writes, database, timeout_ms, run_ms, read_lease } =
             codec::decode(body, "writes")?;
         if writes.len() > MAX_GROUP_WRITES {
             return Err(codec::malformed("writes"));
         }
         let writes = writes.into_iter().map(Identified::from_proto).collect::<Result<_>>()?;
         let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
-        let executed = pin!(self.executor.execute(&database, writes, deadline(run_ms)));
+        let attempt = Attempt { deadline: deadline(run_ms), read_lease, is_first: false };
+        let executed = pin!(self.executor.execute(&database, writes, attempt));
         let executed =
             router.unless_replaced(me, Method::Execute, deadline(timeout_ms), executed).await;
         let results = executed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;

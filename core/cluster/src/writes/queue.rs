@@ -16,7 +16,7 @@ use quorumlite_base::sync::{Condvar, Mutex};
 use quorumlite_system::CommandResult;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::messages::{Identified, MAX_GROUP_BYTES, MAX_GROUP_WRITES};
+use super::messages::{Identified, MAX_GROUP_BYTES, MAX_GROUP_WRITES, limit_result};
 
 /// The thread ends, and closes its connection, after this long without a write.
 const IDLE_TIME: Duration = Duration::from_secs(5);
@@ -37,8 +37,11 @@ struct State {
     /// Identifies the thread that may take batches. `None` once the queue has ended.
     generation: Option<u64>,
     running: Option<Running>,
-    /// This many of the next writes get a commit each, to find the one that has made theirs fail.
-    alone: usize,
+    /// The device whose write was last seen running in the current batch.
+    device: Option<u64>,
+    /// This many of the next writes include one that has made their commit fail. To find it, they run in
+    /// batches of the second number.
+    suspects: (usize, usize),
     /// The thread waits for this many jobs, or 0.
     wanted: usize,
     /// `None` while no task watches the queue. Otherwise whether a job has come since it last looked.
@@ -52,6 +55,8 @@ pub(super) struct Job {
     /// By position, the writes that must not run, and the errors to record for them.
     verdicts: BTreeMap<usize, Error>,
     answer: Answer,
+    /// The size of its results.
+    bytes: usize,
     reply: oneshot::Sender<Answer>,
     _permit: OwnedSemaphorePermit,
 }
@@ -71,7 +76,7 @@ pub(super) struct Answer {
 #[derive(Clone)]
 pub(super) struct Item {
     /// The position of its job in the queue, and its own in the job.
-    place: (usize, usize),
+    pub(super) place: (usize, usize),
     writes: Arc<[Identified]>,
     pub(super) deadline: Instant,
     pub(super) verdict: Option<Error>,
@@ -112,6 +117,7 @@ impl Job {
             deadline,
             verdicts: BTreeMap::new(),
             answer: Answer::default(),
+            bytes: 0,
             reply,
             _permit: permit,
         }
@@ -161,7 +167,7 @@ impl Queue {
         }
         state.wanted = 0;
         let (mut items, mut bytes) = (Vec::<Item>::with_capacity(state.jobs.len()), 0);
-        let limit = if state.alone > 0 { 1 } else { MAX_GROUP_WRITES };
+        let limit = if state.suspects.0 > 0 { state.suspects.1 } else { MAX_GROUP_WRITES };
         'full: for (at, job) in state.jobs.iter().enumerate() {
             for (position, write) in job.writes.iter().enumerate().skip(job.answer.results.len()) {
                 bytes += write.bytes;
@@ -215,27 +221,45 @@ impl Queue {
         );
         match item.write().receipt.outbox {
             // Others may have used up its time.
-            Some(_) if items.len() > 1 => state.alone = items.len(),
+            Some(_) if items.len() > 1 => state.suspects = (items.len(), 1),
             _ => _ = state.jobs[item.place.0].verdicts.insert(item.place.1, error),
         }
-        (state.taken, state.generation) = (0, state.generation.map(|it| it + 1));
+        (state.taken, state.device, state.generation) =
+            (0, None, state.generation.map(|it| it + 1));
         Some((thread, state.generation?))
     }
 
-    /// Fails the waiting jobs whose time is up. Returns false once the queue needs no watching.
-    pub(super) fn expire(&self) -> bool {
+    /// The device that uses the write lock now. It also answers for the commit, unless a later write is seen.
+    pub(super) fn sample_device(&self) -> Option<u64> {
+        let mut state = self.state.lock();
+        if let Some(Running { items, position, .. }) = &state.running {
+            let item = items.get(position.load(Ordering::Relaxed));
+            state.device = item.and_then(|item| Some(item.write().receipt.device.as_ref()?.id));
+        }
+        state.device
+    }
+
+    /// Fails the waiting jobs whose time is up, and gives the untrusted ones any `refusal`.
+    pub(super) fn expire(&self, refusal: Option<Error>) {
         let (mut state, now) = (self.state.lock(), env::now());
         let taken = state.taken;
         for job in state.jobs.iter_mut().skip(taken) {
-            if job.deadline <= now && job.verdicts.is_empty() {
+            if refusal.is_some() && job.writes.iter().any(Identified::is_untrusted) {
+                job.answer.failure = refusal.clone();
+            } else if job.deadline <= now && job.verdicts.is_empty() {
                 job.answer.failure = Some(busy());
             }
         }
         let expired = state.remove_ended();
-        let is_active = state.is_active == Some(true) || !state.jobs.is_empty();
-        state.is_active = is_active.then_some(false);
         drop(state);
         expired.into_iter().for_each(|job| _ = job.reply.send(job.answer));
+    }
+
+    /// Returns false once the queue needs no watching.
+    pub(super) fn stays_active(&self) -> bool {
+        let mut state = self.state.lock();
+        let is_active = state.is_active == Some(true) || !state.jobs.is_empty();
+        state.is_active = is_active.then_some(false);
         is_active
     }
 
@@ -278,18 +302,20 @@ impl State {
     fn settle(&mut self, items: &[Item], ending: Ending) -> Vec<Job> {
         // The batch may have ended before some of the jobs that were taken.
         let (taken, now) = (items.last().map_or(0, |last| last.place.0 + 1), env::now());
-        self.taken = 0;
+        (self.taken, self.device) = (0, None);
         let mut jobs = self.jobs.iter_mut().take(taken);
         match ending {
             Ending::Done(results) => {
-                self.alone = self.alone.saturating_sub(1);
+                self.suspects.0 = self.suspects.0.saturating_sub(results.len());
                 for (item, (result, is_lookup)) in items.iter().zip(results) {
-                    let answer = &mut self.jobs[item.place.0].answer;
-                    answer.results.push(result);
+                    let Job { answer, bytes, .. } = &mut self.jobs[item.place.0];
+                    answer.results.push(limit_result(result, bytes));
                     answer.has_lookups |= is_lookup;
                 }
             }
-            Ending::Rejects(_) | Ending::Blames(_) if items.len() > 1 => self.alone = items.len(),
+            Ending::Rejects(_) if items.len() > 1 => self.suspects = (items.len(), items.len() / 2),
+            // The cause may be a timeout, which would take too long to repeat.
+            Ending::Blames(_) if items.len() > 1 => self.suspects = (items.len(), 1),
             Ending::Rejects(error) if items.iter().all(|item| item.verdict.is_none()) => {
                 jobs.next()
                     .into_iter()
@@ -304,7 +330,7 @@ impl State {
             | Ending::Blames(error)
             | Ending::Retry(error)
             | Ending::Fails(error) => {
-                self.alone = self.alone.saturating_sub(1);
+                self.suspects.0 = self.suspects.0.saturating_sub(items.len());
                 jobs.for_each(|job| job.answer.failure = Some(error.clone()));
             }
         }
@@ -322,9 +348,102 @@ impl State {
 }
 
 /// The error of a write whose time ran out in the queue.
-pub(super) fn busy() -> Error {
+fn busy() -> Error {
     const SQLITE_BUSY: i32 = 5;
     let message = "database is locked: other writes held the write lock until the timeout of this one, \
                    which was not applied. Keep transactions short, or allow more time";
     Error::new(ErrorKind::Busy, "SQLITE_BUSY", message).with_sqlite_code(SQLITE_BUSY)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumlite_base::statement::{ExecuteResult, Rows};
+    use quorumlite_base::value::Value;
+    use quorumlite_system::proto::{Device, Receipt};
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    fn push(queue: &Queue, count: usize, device: Option<u64>) -> oneshot::Receiver<Answer> {
+        let receipt = Receipt {
+            device: device.map(|id| Device { id, ..Device::default() }),
+            ..Receipt::default()
+        };
+        let writes =
+            (0..count).map(|_| Identified::new(receipt.clone(), Arc::new([]), Vec::new(), false));
+        let (reply, answer) = oneshot::channel();
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        queue.push(Job::new(writes.collect(), env::now() + env::FOREVER, reply, permit));
+        answer
+    }
+
+    fn take(queue: &Queue) -> Vec<Item> {
+        queue.take(0, (env::now(), 0)).unwrap()
+    }
+
+    #[test]
+    fn a_job_keeps_only_the_results_that_its_reply_can_carry() {
+        let queue = Queue::new("main");
+        let mut answer = push(&queue, 4, None);
+        for (index, bytes) in (1..).zip([10 << 20, 10 << 20, 10 << 20, 1]) {
+            let rows = Rows::new(vec!["a".to_owned()], vec![vec![Value::Blob(vec![0; bytes])]]);
+            let result = Ok(vec![ExecuteResult { rows, index, ..ExecuteResult::default() }]);
+            // Only the first write of each batch has run.
+            queue.finish(&take(&queue), Ending::Done(vec![(result, false)]));
+        }
+        let results = answer.try_recv().unwrap().results;
+        let errors = results.iter().map(|it| it.as_ref().err().map(|it| (it.code(), it.index())));
+        assert_eq!(
+            errors.collect::<Vec<_>>(),
+            [None, None, Some(("RESULT_DROPPED", Some(3))), None]
+        );
+    }
+
+    #[test]
+    fn a_refusal_fails_only_the_untrusted_jobs_that_wait() {
+        let queue = Queue::new("main");
+        let mut running = push(&queue, 1, Some(7));
+        take(&queue);
+        let (mut own, mut foreign) = (push(&queue, 1, None), push(&queue, 1, Some(7)));
+        queue.expire(Some(Error::closed()));
+        assert!(foreign.try_recv().unwrap().failure.is_some());
+        assert!(running.try_recv().is_err() && own.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_device_answers_for_its_statements_and_their_commit() {
+        let queue = Queue::new("main");
+        let _answers = [None, Some(7)].map(|device| push(&queue, 1, device));
+        let (items, position) = (take(&queue), Arc::<AtomicUsize>::default());
+        let (thread, cancel) = (std::thread::current().id(), Cancel::new());
+        queue.enter(Running { items: items.clone(), position: position.clone(), thread, cancel });
+        assert_eq!(queue.sample_device(), None);
+        position.store(1, Ordering::Relaxed);
+        assert_eq!(queue.sample_device(), Some(7));
+        assert!(queue.leave(0) && queue.sample_device() == Some(7));
+        queue.finish(&items, Ending::Fails(Error::closed()));
+        assert_eq!(queue.sample_device(), None);
+    }
+
+    #[test]
+    fn a_refused_write_is_found_in_few_commits() {
+        for refused in [0, 200, 511] {
+            let (queue, mut commits) = (Queue::new("main"), 0);
+            let mut answer = push(&queue, 512, None);
+            while queue.len() > 0 {
+                let items = take(&queue);
+                let result = |it: &Item| (it.verdict.clone().map_or(Ok(Vec::new()), Err), false);
+                let ending =
+                    match items.iter().any(|it| it.place.1 == refused && it.verdict.is_none()) {
+                        true => Ending::Rejects(Error::closed()),
+                        false => Ending::Done(items.iter().map(result).collect()),
+                    };
+                queue.finish(&items, ending);
+                commits += 1;
+            }
+            let results = answer.try_recv().unwrap().results;
+            assert_eq!(results.iter().position(Result::is_err), Some(refused));
+            assert!(commits <= 22, "{commits}");
+        }
+    }
 }

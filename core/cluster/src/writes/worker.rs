@@ -3,6 +3,8 @@
 //! It is an ordinary client of the write lock. It looks each write up in the system database first, and
 //! the decider checks the same again, so a stale lookup only makes the batch run once more.
 //!
+//! A batch ends once its commit is applied here. Its jobs then wait for the holders of read leases.
+//!
 //! One commit is in flight at a time, since a sync costs the same for any number of callers. Callers that
 //! are split over two commits would stay split, so the next batch lingers for those just answered.
 
@@ -11,6 +13,7 @@ use std::sync::atomic::AtomicUsize;
 use std::thread;
 use std::time::Duration;
 
+use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::simulation::{self, Stage};
@@ -18,6 +21,7 @@ use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_sqlite::{Connection, Request};
+use quorumlite_system::proto::Receipts;
 use quorumlite_system::{CommandResult, Lookup, Lookups};
 use quorumlite_vfs::Options;
 
@@ -35,6 +39,8 @@ const MAX_OUTCOME_BYTES: (usize, usize) = (16 << 10, 4 << 20);
 /// How long a write from an outbox may run among others, and alone. Only the second timeout rejects it.
 /// The first is shorter than an attempt, whose job must still be in the queue to run alone.
 const OUTBOX_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
+/// How long a write that only records its error waits for the lock, even after its deadline.
+const VERDICT_TIME: Duration = Duration::from_millis(100);
 
 pub(super) struct Worker<'a> {
     replica: &'a Replica,
@@ -63,9 +69,13 @@ impl<'a> Worker<'a> {
             let begun = env::now();
             let Some(ending) = self.run_batch(&mut items) else { return };
             let retries = matches!(ending, Ending::Retry(_));
-            if !matches!(ending, Ending::Done(_)) {
+            match &ending {
+                Ending::Done(_) => {}
                 // The next batch starts afresh, whatever has become of the file and the transaction.
-                self.connection = None;
+                Ending::Fails(error) | Ending::Retry(error) if error.kind() != ErrorKind::Busy => {
+                    self.connection = None
+                }
+                _ => _ = self.connection.take_if(|connection| connection.roll_back().is_err()),
             }
             let expected = self.queue.finish(&items, ending);
             linger = (env::now() + (env::since(begun) / 2).min(MAX_LINGER), expected);
@@ -90,11 +100,19 @@ impl<'a> Worker<'a> {
             .map(|(it, _)| it.clone())
             .collect();
         let time = if new.len() > 1 { OUTBOX_TIMES.0 } else { OUTBOX_TIMES.1 };
-        for item in new.iter_mut().filter(|item| item.write().receipt.outbox.is_some()) {
-            item.deadline = env::now() + time;
+        for item in &mut new {
+            if item.write().receipt.outbox.is_some() {
+                item.deadline = env::now() + time;
+            } else if item.verdict.is_some() {
+                item.deadline = item.deadline.max(env::now() + VERDICT_TIME);
+            }
         }
         simulation::delay(Stage::Execute);
         let ran = if new.is_empty() { Ok(Vec::new()) } else { self.run_sql(&new)? };
+        // The writes without a result have not run, and must not share the fate of the commit.
+        if let Some(next) = ran.as_ref().ok().and_then(|results| new.get(results.len())) {
+            items.retain(|item| item.place < next.place);
+        }
         let committed = ran.map_err(ending_of).and_then(|results| self.commit(&new, results));
         Some(committed.map_or_else(
             |ending| ending,
@@ -174,7 +192,8 @@ impl<'a> Worker<'a> {
         let Some(connection) = self.connection.as_mut().filter(|_| !items.is_empty()) else {
             return Ok(results);
         };
-        let mut receipts = Vec::new();
+        let mut receipts =
+            Receipts { skips_read_leases: true, ..Receipts::default() }.encode_to_vec();
         for (item, result) in items.iter().zip(&mut results) {
             let mut receipt = item.write().receipt.clone();
             match (&item.verdict, &result) {

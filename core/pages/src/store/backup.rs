@@ -53,7 +53,7 @@ impl Store {
         for (database, _) in self.catalog() {
             let mut request = FetchRequest { database, ..FetchRequest::default() };
             // A database that was dropped meanwhile has no state.
-            while let response = self.serve(&request)?
+            while let response = self.serve(&request, None)?
                 && let Some(state) = response.state
             {
                 (request.snapshot, request.first_page) = (response.snapshot, response.next_page);

@@ -1,7 +1,7 @@
 //! Syncs, checkpoints and closes the files, so that the log can be purged and idle databases cost nothing.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -23,6 +23,9 @@ const IDLE_TIME: Duration = Duration::from_secs(5);
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// A WAL is rewound when it has grown by this many bytes.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
+/// The transfers to devices start again when the WAL has grown by this many bytes, or by the size of the
+/// database if that is more.
+const MAX_HELD_BYTES: u64 = 128 << 20;
 /// A checkpoint waits this long for short transactions to end. Longer ones only delay it.
 const CHECKPOINT_WAIT: Duration = Duration::from_millis(20);
 const CHECKPOINT_POLL: Duration = Duration::from_micros(200);
@@ -100,8 +103,16 @@ impl Store {
         let bytes = file.writer.as_ref().map_or(0, |writer| writer.wal_bytes());
         file.stuck_at = file.stuck_at.min(bytes);
         if bytes >= file.stuck_at + CHECKPOINT_BYTES {
-            let is_rewound =
-                self.on_writer(&database, &mut file, |it| retry(it, Writer::rewind_wal));
+            let limit = database.history.lock().state.shape().bytes().max(MAX_HELD_BYTES);
+            let ends_transfers = bytes / limit > file.stuck_at / limit;
+            let rewind = |writer: &mut Writer| {
+                // Each time, because a snapshot is out of reach during a request.
+                if ends_transfers {
+                    self.end_snapshots_of_devices(name);
+                }
+                writer.rewind_wal()
+            };
+            let is_rewound = self.on_writer(&database, &mut file, |it| retry(it, rewind));
             // The next attempt comes sooner, because most of the frames are already copied.
             file.stuck_at =
                 if let Ok(true) = is_rewound { 0 } else { bytes - CHECKPOINT_BYTES / 2 };
@@ -197,11 +208,6 @@ impl Store {
         })
     }
 
-    /// The file that says from which log index a restart must look for commits that the files lack.
-    fn synced_path(&self) -> PathBuf {
-        self.places.dir().join(FOLDER).join("synced")
-    }
-
     /// Makes the next start look at the log, even if the catalog has no database.
     pub(super) fn note_use(&self) {
         if !self.is_used.swap(true, SeqCst)
@@ -217,17 +223,10 @@ impl Store {
             return Ok(applied);
         }
         self.note_use();
-        let index = match std::fs::read(self.synced_path()).unwrap_or_default().as_chunks() {
-            ([index, inverse], [])
-                if u64::from_le_bytes(*index) == !u64::from_le_bytes(*inverse) =>
-            {
-                u64::from_le_bytes(*index)
-            }
-            _ => 0,
-        };
+        let index = stored_synced_index(self.places.dir());
         // The entries after `applied` come again, and may take a file back to an earlier state.
         if index > applied {
-            self.write_synced(applied)?.sync_all().map_err(at(&self.synced_path()))?;
+            self.write_synced(applied)?.sync_all().map_err(at(&synced_path(self.places.dir())))?;
         }
         *self.synced.lock() = index.min(applied);
         Ok(index.min(applied))
@@ -244,16 +243,30 @@ impl Store {
     }
 
     fn write_synced(&self, index: u64) -> crate::Result<std::fs::File> {
-        let (path, bytes) = (self.synced_path(), [index, !index].map(u64::to_le_bytes));
+        let (path, bytes) = (synced_path(self.places.dir()), [index, !index].map(u64::to_le_bytes));
         let mut file = private::create_file(&path, Existing::Keep).map_err(at(&path))?;
         file.write_all(bytes.as_flattened()).map(|()| file).map_err(at(&path))
     }
 }
 
+/// The log index after which the next start of the node in `dir` looks for commits that the files lack.
+pub fn stored_synced_index(dir: &Path) -> u64 {
+    match std::fs::read(synced_path(dir)).unwrap_or_default().as_chunks() {
+        ([index, inverse], []) if u64::from_le_bytes(*index) == !u64::from_le_bytes(*inverse) => {
+            u64::from_le_bytes(*index)
+        }
+        _ => 0,
+    }
+}
+
+fn synced_path(dir: &Path) -> PathBuf {
+    dir.join(FOLDER).join("synced")
+}
+
 /// Repeats `attempt` until it returns true, for at most [`CHECKPOINT_WAIT`] after the first.
 fn retry(
     writer: &mut Writer,
-    attempt: fn(&mut Writer) -> crate::Result<bool>,
+    attempt: impl Fn(&mut Writer) -> crate::Result<bool>,
 ) -> crate::Result<bool> {
     let mut deadline = None;
     while !attempt(writer)? {

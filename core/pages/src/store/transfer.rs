@@ -3,6 +3,7 @@
 //! The source reads a snapshot as any reader does, and the receiver installs it as one transaction.
 //! Neither waits for the application's readers.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
@@ -18,9 +19,10 @@ use crate::reader::Reader;
 const PAGES_PER_REQUEST: usize = 4096;
 /// A response ends after this many bytes of pages.
 const RESPONSE_BYTES: usize = 1 << 20;
-/// A snapshot ends after this long without a request, or when there are more than [`MAX_SERVED`].
+/// A snapshot ends after this long without a request.
 const SERVE_TIME: Duration = Duration::from_secs(30);
-const MAX_SERVED: usize = 32;
+/// The most snapshots of one device, and of all devices. Members and backups have as many of their own.
+const MAX_SERVED: (usize, usize) = (8, 32);
 
 /// A snapshot between two requests.
 pub(super) struct Served {
@@ -28,19 +30,31 @@ pub(super) struct Served {
     state: State,
     used: Instant,
     name: String,
+    /// The earlier pages have been answered.
+    next_page: u32,
+    device: Option<u64>,
 }
 
 impl Store {
-    /// Answers another store.
+    /// Answers another store, which is that of `device` if it has only a token.
     ///
     /// # Errors
     /// The database's problem; `Unavailable` if the snapshot has ended.
-    pub fn serve(&self, request: &FetchRequest) -> Result<FetchResponse> {
+    pub fn serve(&self, request: &FetchRequest, device: Option<u64>) -> Result<FetchResponse> {
         let served = match request.snapshot {
             0 => self.take_snapshot(&request.database)?,
-            id => Some(self.served.lock().remove(&id).ok_or_else(|| {
-                unavailable("the snapshot of the database has ended: the transfer starts again")
-            })?),
+            // Without progress, a snapshot could be kept for ever.
+            id => Some(
+                self.served
+                    .lock()
+                    .remove(&id)
+                    .filter(|it| request.first_page >= it.next_page)
+                    .ok_or_else(|| {
+                        unavailable(
+                            "the snapshot of the database has ended: the transfer starts again",
+                        )
+                    })?,
+            ),
         };
         let Some(mut served) = served else { return Ok(FetchResponse::default()) };
         let (state, mut next_page) = (served.state, request.first_page.max(1));
@@ -63,11 +77,11 @@ impl Store {
         let snapshot = env::random::u64().unwrap_or(state.version).max(1);
         if next_page <= state.page_count {
             let mut all = self.served.lock();
-            if all.len() >= MAX_SERVED {
-                let oldest = all.iter().min_by_key(|(_, served)| served.used).map(|(id, _)| *id);
-                all.retain(|id, _| Some(*id) != oldest);
+            if device.is_some() {
+                make_room(&mut all, MAX_SERVED.0, |it| it.device == device);
             }
-            all.insert(snapshot, Served { used: env::now(), ..served });
+            make_room(&mut all, MAX_SERVED.1, |it| it.device.is_some() == device.is_some());
+            all.insert(snapshot, Served { used: env::now(), next_page, device, ..served });
         }
         Ok(FetchResponse { snapshot, state: Some(state), numbers, pages: pages.into(), next_page })
     }
@@ -91,8 +105,14 @@ impl Store {
     }
 
     fn take_snapshot(&self, name: &str) -> Result<Option<Served>> {
-        let served =
-            |(reader, state)| Served { reader, state, used: env::now(), name: name.to_owned() };
+        let served = |(reader, state)| Served {
+            reader,
+            state,
+            used: env::now(),
+            name: name.to_owned(),
+            next_page: 1,
+            device: None,
+        };
         Ok(self.snapshot(name)?.map(served))
     }
 
@@ -118,6 +138,10 @@ impl Store {
 
     pub(super) fn expire_served(&self) {
         self.served.lock().retain(|_, served| env::since(served.used) < SERVE_TIME);
+    }
+
+    pub(super) fn end_snapshots_of_devices(&self, name: &str) {
+        self.served.lock().retain(|_, served| served.device.is_none() || served.name != name);
     }
 
     /// Whether the file of `name` is known to have the commit `state`. This does not block.
@@ -196,5 +220,13 @@ impl Store {
         writer.sync()?;
         writer.rewind_wal()?;
         Ok(())
+    }
+}
+
+/// Ends the least recently used of the snapshots that `count`, if there are `limit` of them.
+fn make_room(all: &mut BTreeMap<u64, Served>, limit: usize, counts: impl Fn(&Served) -> bool) {
+    let counted = all.iter().filter(|(_, it)| counts(it)).map(|(id, it)| (it.used, *id));
+    if let Some((_, oldest)) = counted.clone().min().filter(|_| counted.count() >= limit) {
+        all.remove(&oldest);
     }
 }

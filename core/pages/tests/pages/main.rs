@@ -9,3 +9,4 @@ mod history;
 mod kills;
 mod other_programs;
 mod snapshots;
+mod transfers;

@@ -63,6 +63,12 @@ pub(crate) struct Status {
     pub voters: Option<u32>,
     #[prost(message, repeated, tag = "68187679")]
     pub members: Vec<Member>,
+    #[prost(string, optional, tag = "62888435")]
+    pub write_lock_holder: Option<String>,
+    #[prost(uint64, optional, tag = "81903295")]
+    pub write_lock_held_us: Option<u64>,
+    #[prost(uint64, tag = "37320160")]
+    pub write_lock_waiters: u64,
     #[prost(message, repeated, tag = "12719183")]
     pub feeds: Vec<FeedInfo>,
     #[prost(string, optional, tag = "2552367")]
@@ -136,6 +142,9 @@ impl From<quorumlite_base::status::Status> for Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
@@ -331,6 +340,9 @@ impl From<Status> for quorumlite_base::status::Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,

@@ -17,7 +17,8 @@ use crate::storage::rows::{self, Rows, Table};
 
 /// Clients beyond this are dropped, the least recently used first.
 const MAX_CLIENTS: usize = 10_000;
-/// Results of one client beyond this are dropped, the lowest sequence first.
+/// The limit on the results of a **family**: the clients whose IDs have the same high half, as those of
+/// one device do. Beyond it a quarter expire: the lowest sequences of the least recently used clients.
 const MAX_RESULTS: usize = 16_384;
 /// An outcome of more bytes is large. A shrunken one never is.
 const SMALL_BYTES: usize = 256;
@@ -32,6 +33,8 @@ pub(crate) struct DedupTable {
     /// The clients whose rows are out of date.
     changed: BTreeSet<u128>,
     large_bytes: usize,
+    /// The number of results of each family that has any.
+    families: BTreeMap<u64, usize>,
 }
 
 /// See [`StoredClient`].
@@ -51,6 +54,7 @@ impl DedupTable {
             let StoredClient { floor, used, results } = rows::decode(value)?;
             if !InjectedBug::DeduplicateInMemoryOnly.is_active() {
                 table.large_bytes += results.iter().map(large_bytes).sum::<usize>();
+                table.count(id, 0, results.len());
                 table.order.insert((used, id));
                 table.clients.insert(id, Client { floor, used, results: results.into() });
             }
@@ -89,30 +93,64 @@ impl DedupTable {
             self.order.remove(&(std::mem::replace(&mut client.used, index), id.client()));
             self.order.insert((index, id.client()));
         }
-        self.changed.insert(id.client());
+        let before = client.results.len();
         if let Err(at) = client.find(id.sequence) {
             let result = StoredResult { sequence: id.sequence, index, outcome };
             self.large_bytes += large_bytes(&result);
             client.results.insert(at, result);
         }
+        let after = client.results.len();
+        self.count(id.client(), before, after);
         // A correct client never acknowledges a request that it is just sending.
-        client.floor = client.floor.max(id.acked_below.min(id.sequence));
-        while let Some(lowest) = client.results.front()
-            && (lowest.sequence < client.floor || client.results.len() > MAX_RESULTS)
-        {
-            client.floor = client.floor.max(lowest.sequence + 1);
-            self.large_bytes -= large_bytes(lowest);
-            client.results.pop_front();
+        if self.raise_floor(id.client(), id.acked_below.min(id.sequence)) > MAX_RESULTS {
+            self.trim_family(id.client());
         }
         if self.clients.len() > MAX_CLIENTS
             && let Some((_, oldest)) = self.order.pop_first()
         {
-            let results = self.clients.remove(&oldest).unwrap_or_default().results;
-            self.large_bytes -= results.iter().map(large_bytes).sum::<usize>();
-            self.changed.insert(oldest);
+            self.raise_floor(oldest, u64::MAX);
+            self.clients.remove(&oldest);
         }
         if self.large_bytes > MAX_LARGE_BYTES {
             self.shrink();
+        }
+    }
+
+    /// Makes the requests of the client `id` below `floor` expire. Returns how many results its family has.
+    fn raise_floor(&mut self, id: u128, floor: u64) -> usize {
+        let client = self.clients.entry(id).or_default();
+        client.floor = client.floor.max(floor);
+        let expired = client.results.iter().take_while(|it| it.sequence < client.floor).count();
+        self.large_bytes -=
+            client.results.drain(..expired).map(|it| large_bytes(&it)).sum::<usize>();
+        if client.results.capacity() > 64 + 4 * client.results.len() {
+            client.results.shrink_to_fit();
+        }
+        self.changed.insert(id);
+        self.count(id, expired, 0)
+    }
+
+    /// Records that the client `id` has `after` results in place of `before`. Returns those of its family.
+    fn count(&mut self, id: u128, before: usize, after: usize) -> usize {
+        let family = (id >> 64) as u64;
+        let count = self.families.get(&family).unwrap_or(&0) + after - before;
+        _ = if count == 0 {
+            self.families.remove(&family)
+        } else {
+            self.families.insert(family, count)
+        };
+        count
+    }
+
+    fn trim_family(&mut self, member: u128) {
+        let family = self.clients.range(member >> 64 << 64..=member | u128::from(u64::MAX));
+        let family: BTreeMap<_, _> = family.map(|(id, it)| ((it.used, *id), it)).collect();
+        let results =
+            family.iter().flat_map(|((_, id), it)| it.results.iter().map(|it| (*id, it.sequence)));
+        // Only the last sequence of each client stays in the map.
+        let expired: BTreeMap<_, _> = results.take(MAX_RESULTS / 4).collect();
+        for (id, sequence) in expired {
+            self.raise_floor(id, sequence.saturating_add(1));
         }
     }
 

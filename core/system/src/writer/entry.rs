@@ -7,7 +7,7 @@ use prost::Message;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Rows;
-use quorumlite_pages::proto::State;
+use quorumlite_pages::proto::{Change, State};
 
 use super::Writer;
 use crate::outcome::{self, CommandResult};
@@ -16,7 +16,7 @@ use crate::proto::{Command, Commits, Receipts};
 use crate::state::applied::Position;
 use crate::state::keys::Key;
 use crate::state::leases::ClaimResult;
-use crate::state::{catalog, tokens};
+use crate::state::{catalog, keys, tokens};
 
 #[derive(Debug, Clone)]
 pub struct Entry {
@@ -87,7 +87,13 @@ impl Writer {
         if let Some(change) = changes.last().filter(|change| !change.is_chunk) {
             catalog::store(rows, &database, State { index, ..change.result() });
         }
-        let Receipts { receipts } = Receipts::decode(receipts).map_err(|_| unreadable(index))?;
+        let Receipts { receipts, forgets_keys, .. } =
+            Receipts::decode(receipts).map_err(|_| unreadable(index))?;
+        let replaces =
+            |it: &Change| !it.is_chunk && it.base_version != 0 && it.result().is_independent();
+        if forgets_keys || changes.iter().any(replaces) {
+            keys::forget(rows, &database, index);
+        }
         for receipt in receipts {
             if let Some(outbox) = receipt.outbox {
                 outbox.store(rows, &receipt)?;

@@ -10,7 +10,6 @@ use super::message::malformed;
 use crate::consensus::member::{DirectoryId, MemberInfo};
 use crate::proto;
 
-/// The stored role number. Older versions stored none, which reads as 0.
 fn role_number(role: Role) -> u32 {
     match role {
         Role::Voter => 1,
@@ -35,14 +34,11 @@ impl MemberInfo {
         }
     }
 
-    /// `role` is the node's actual role in this membership.
     pub(super) fn from_proto(
         node: proto::MemberNode,
-        role: Role,
         voter_policy: Option<VoterPolicy>,
     ) -> Result<MemberInfo> {
         let stored_role = |number| match number {
-            0 => Ok(role),
             1 => Ok(Role::Voter),
             2 => Ok(Role::Learner),
             _ => Err(malformed("a member's role")),
@@ -95,49 +91,9 @@ pub fn policy_from_proto(policy: &proto::VoterPolicy) -> VoterPolicy {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message;
 
     use super::*;
     use crate::consensus::codec;
-
-    #[test]
-    fn a_membership_that_an_older_version_wrote_is_read() {
-        /// The format from when members had only an address.
-        #[derive(Clone, PartialEq, prost::Message)]
-        struct OldNode {
-            #[prost(string, tag = "1")]
-            node_id: String,
-            #[prost(string, tag = "2")]
-            address: String,
-        }
-        #[derive(Clone, PartialEq, prost::Message)]
-        struct OldMembership {
-            #[prost(message, repeated, tag = "1")]
-            configs: Vec<proto::VoterSet>,
-            #[prost(message, repeated, tag = "2")]
-            nodes: Vec<OldNode>,
-        }
-        let node = |id: &str| OldNode { node_id: id.to_owned(), address: format!("{id}:1") };
-        let old = OldMembership {
-            configs: vec![proto::VoterSet { node_ids: vec!["a".to_owned()] }],
-            nodes: vec![node("a"), node("b")],
-        };
-        let read = codec::decode(old.encode_to_vec().into(), "a membership").unwrap();
-        let membership = codec::membership_from_proto(read).unwrap();
-        let info = |id: &str| MemberInfo::clone(membership.get_node(&id.into()).unwrap());
-        for (id, role) in [("a", Role::Voter), ("b", Role::Learner)] {
-            let expected = MemberInfo {
-                address: format!("{id}:1"),
-                opened_as: role,
-                wanted: role,
-                ..Default::default()
-            };
-            assert_eq!(info(id), expected);
-        }
-        // The current format round-trips.
-        let again = codec::membership_from_proto(codec::membership_to_proto(&membership)).unwrap();
-        assert_eq!(again, membership);
-    }
 
     #[test]
     fn member_metadata_round_trips() {

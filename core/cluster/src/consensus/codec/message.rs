@@ -2,16 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-
-/// The error for bytes that do not decode.
-pub fn malformed(what: &str) -> Error {
-    Error::new(
-        ErrorKind::Corruption,
-        "MALFORMED_MESSAGE",
-        format!("{what} cannot be decoded; check that all nodes run compatible versions"),
-    )
-}
+use quorumlite_base::error::Result;
+pub use quorumlite_system::values::malformed;
 
 /// Decodes a message, naming it in the error.
 pub fn decode<M: Message + Default>(body: Bytes, what: &str) -> Result<M> {

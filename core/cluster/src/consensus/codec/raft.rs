@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorumlite_base::error::Result;
-use quorumlite_base::role::Role;
+
 use quorumlite_system::{Applied, Position};
 
 use super::member::{policy_from_proto, policy_to_proto};
@@ -67,9 +67,7 @@ pub(crate) fn membership_from_proto(membership: proto::Membership) -> Result<Mem
         .into_iter()
         .map(|node| {
             let id = NodeId::from(node.node_id.as_str());
-            let votes = configs.iter().any(|voters| voters.contains(&id));
-            let role = if votes { Role::Voter } else { Role::Learner };
-            Ok((id, MemberInfo::from_proto(node, role, voter_policy)?.into()))
+            Ok((id, MemberInfo::from_proto(node, voter_policy)?.into()))
         })
         .collect::<Result<BTreeMap<_, _>>>()?;
     if configs.is_empty() && nodes.is_empty() {

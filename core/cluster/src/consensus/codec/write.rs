@@ -1,27 +1,10 @@
-//! Conversions of idempotency keys and of the steps of optimistic transactions.
+//! Conversions of the steps of optimistic transactions.
 
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::{Observed, Step};
-use quorumlite_system::Key;
 
 use super::message::malformed;
 use crate::proto;
-
-pub fn key_to_proto(key: &Key) -> proto::Key {
-    proto::Key { name: key.name.to_vec(), request: key.request.to_vec() }
-}
-
-pub fn key_from_proto(key: &proto::Key) -> Result<Key> {
-    match (key.name[..].try_into(), key.request[..].try_into()) {
-        (Ok(name), Ok(request)) => Ok(Key { name, request }),
-        _ => Err(malformed("an idempotency key")),
-    }
-}
-
-/// A client ID from its 16 bytes.
-pub fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
-    Ok(u128::from_be_bytes(bytes.try_into().map_err(|_| malformed("a client id"))?))
-}
 
 pub fn step_to_proto(step: &Step) -> proto::Step {
     proto::Step {

@@ -13,39 +13,33 @@ use quorumlite_log::{Done, Log, LogPosition};
 use quorumlite_system::{Applied, Database, Writer};
 
 use crate::consensus::member::DirectoryId;
-use crate::random::random_id;
 
-/// Runs the checks, marks the log as in use and returns the directory ID. Assigns an ID durably if
-/// an older version stored none. Blocks.
+/// Runs the checks, and marks the log as in use. Blocks.
 ///
 /// # Errors
 /// `Corruption` (`CORRUPTION_STARTUP_CHECK`) on a mismatch, `Unavailable` if the disk fails.
 pub(crate) fn establish(
-    directory: Option<DirectoryId>,
+    id: DirectoryId,
     log: &Log,
     database: &Database,
     writer: &mut Writer,
-) -> Result<DirectoryId> {
+) -> Result<()> {
     let applied = writer.applied().clone();
-    check_owners(directory, log, writer.owner(), &applied)?;
+    check_owners(id, log, writer.owner(), &applied)?;
     check_positions(log, &applied)?;
-    let id = match directory.or(log.owner()).or(writer.owner()) {
-        Some(id) => id,
-        None => random_id()?,
-    };
     if writer.owner() != Some(id) {
         writer.set_owner(id);
     }
-    if directory.is_none() || gap(log, &applied).is_some() {
-        // The database must be durable before the ID is stored or the log is purged.
+    if gap(log, &applied).is_some() {
+        // The database must be durable before the log is purged.
         database.flush()?;
     }
     close_gap(log, &applied)?;
-    // This also clears the log's clean-shutdown mark.
-    if log.owner() != Some(id) || log.was_closed() {
+    // This clears the log's clean-shutdown mark.
+    if log.was_closed() {
         durable(|done| log.save_owner(id, done))?;
     }
-    Ok(id)
+    Ok(())
 }
 
 /// Advances a log that ends before the database, as it may after a crash or a snapshot
@@ -69,25 +63,18 @@ fn gap(log: &Log, applied: &Applied) -> Option<LogPosition> {
 /// # Errors
 /// `Corruption` if either belongs to another directory.
 pub(crate) fn check_owners(
-    directory: Option<DirectoryId>,
+    directory: DirectoryId,
     log: &Log,
     database: Option<DirectoryId>,
     applied: &Applied,
 ) -> Result<()> {
     // An empty database may be new, or may have lost its owner in a power cut.
-    let database = database.or_else(|| applied.position.is_none().then_some(directory)?);
-    let sound = match directory {
-        Some(id) => log.owner() == Some(id) && database == Some(id),
-        // An older directory has no ID. The log and database may have one, but not different ones.
-        None => log.owner().is_none() || database.is_none() || log.owner() == database,
-    };
-    if sound {
-        return Ok(());
-    }
-    let which = match directory {
-        Some(id) if log.owner() == Some(id) => "the database belongs to another directory",
-        Some(id) if database == Some(id) => "the log belongs to another directory",
-        Some(_) if log.owner() == database => "the identity file belongs to another directory",
+    let database = database.or(applied.position.is_none().then_some(directory));
+    let which = match (log.owner() == Some(directory), database == Some(directory)) {
+        (true, true) => return Ok(()),
+        (true, false) => "the database belongs to another directory",
+        (false, true) => "the log belongs to another directory",
+        _ if log.owner() == database => "the identity file belongs to another directory",
         _ => "they belong to different directories",
     };
     Err(mismatch(which))
@@ -116,8 +103,8 @@ pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
         }
     }
     let last = state.last.map_or(0, |last| last.index);
-    // An older version may have closed a log with such a gap.
-    if last < end.index && log.was_closed() && log.owner().is_some() {
+
+    if last < end.index && log.was_closed() {
         return Err(mismatch(format!(
             "the database has applied entries up to {}, and the log, which was closed, ends at {last}",
             end.index
@@ -215,8 +202,8 @@ mod tests {
             Node { log, database, writer, dir }
         }
 
-        fn establish(&mut self, directory: Option<DirectoryId>) -> Result<DirectoryId> {
-            establish(directory, &self.log, &self.database, &mut self.writer)
+        fn establish(&mut self, directory: Option<DirectoryId>) -> Result<()> {
+            establish(directory.unwrap(), &self.log, &self.database, &mut self.writer)
         }
 
         fn append(&self, index: u64) {
@@ -226,7 +213,7 @@ mod tests {
 
         fn apply(&mut self, index: u64) {
             let entry = Entry { position: Position { term: 1, index }, kind: EntryKind::Blank };
-            self.writer.apply(vec![entry]).unwrap();
+            self.writer.apply(entry).unwrap();
         }
 
         fn reopen(self, directory: Option<DirectoryId>) -> Node {
@@ -237,24 +224,6 @@ mod tests {
             drop(log);
             Node::open(dir, directory)
         }
-    }
-
-    #[test]
-    fn an_older_directory_is_given_its_id_when_it_opens() {
-        let mut node = Node::open(tempfile::tempdir().unwrap(), None);
-        node.append(1);
-        // An older version could close the log like this.
-        (1..=2).for_each(|index| node.apply(index));
-        let mut node = node.reopen(None);
-        assert_eq!((node.log.owner(), node.writer.owner()), (None, None));
-        let id = node.establish(None).unwrap();
-        // If the identity file was not updated, a second run gives the same ID.
-        let mut node = node.reopen(None);
-        assert_eq!(node.establish(None).unwrap(), id);
-        let mut node = node.reopen(Some(id));
-        assert_eq!((node.log.owner(), node.writer.owner()), (Some(id), Some(id)));
-        assert_eq!(node.establish(Some(id)).unwrap(), id);
-        assert_eq!(node.establish(Some([7; 16])).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
     }
 
     #[test]

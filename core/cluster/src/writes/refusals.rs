@@ -1,0 +1,125 @@
+//! [`Refusals`]: records the errors of writes that have not run, so that no copy of them can commit later.
+//!
+//! This needs no write lock. Those that arrive during one commit share the next.
+
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::sync::Mutex;
+use quorumlite_system::proto::Receipt;
+use quorumlite_system::{CommandResult, Lookup, Lookups};
+use tokio::sync::oneshot;
+
+use super::messages::MAX_GROUP_WRITES;
+use crate::consensus::{Consensus, blocking};
+use crate::databases::Decider;
+use crate::proto::CommitRequest;
+use crate::random::random_u64;
+use crate::replica::Replica;
+use crate::routing::leader::MAX_ATTEMPT;
+
+/// No further refusal joins a commit of this many writes.
+const MAX_WRITES: usize = 8 * MAX_GROUP_WRITES;
+/// A commit fails if one of its writes has got another outcome since the lookup.
+const ATTEMPTS: usize = 3;
+
+pub(super) struct Refusals {
+    replica: Arc<Replica>,
+    decider: Arc<Decider>,
+    waiting: Mutex<Vec<Refusal>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct Refusal {
+    database: String,
+    receipts: Vec<Receipt>,
+    error: Error,
+    reply: oneshot::Sender<Vec<CommandResult>>,
+}
+
+impl Refusals {
+    pub(super) fn new(replica: &Arc<Replica>, decider: &Arc<Decider>) -> Arc<Refusals> {
+        let (waiting, turn) = Default::default();
+        Arc::new(Refusals { replica: replica.clone(), decider: decider.clone(), waiting, turn })
+    }
+
+    /// Makes `error` the outcome of the writes with `receipts`, unless they have one. Returns the results
+    /// of the first ones, which the caller must still confirm; none after a failure.
+    pub(super) async fn record(
+        self: &Arc<Self>,
+        database: &str,
+        receipts: Vec<Receipt>,
+        error: Error,
+    ) -> Vec<CommandResult> {
+        let ((reply, results), this, database) =
+            (oneshot::channel(), self.clone(), database.to_owned());
+        self.waiting.lock().push(Refusal { database: database.clone(), receipts, error, reply });
+        // Others depend on it, so it must outlast this caller.
+        self.replica.runtime.spawn(async move { this.commit(database).await });
+        results.await.unwrap_or_default()
+    }
+
+    async fn commit(&self, database: String) -> Option<()> {
+        let (_turn, mut writes) = (self.turn.lock().await, 0);
+        let joins = |it: &mut Refusal| {
+            let joins = it.database == database && writes < MAX_WRITES;
+            writes += if joins { it.receipts.len() } else { 0 };
+            joins
+        };
+        let mut group: Vec<_> = self.waiting.lock().extract_if(.., joins).collect();
+        for _ in 0..ATTEMPTS {
+            group.retain(|it| !it.reply.is_closed());
+            let (consensus, name) =
+                (self.replica.consensus.clone(), group.first()?.database.clone());
+            let found = blocking(move || Ok((look_up(&consensus, &name, &group)?, group)));
+            let ((results, receipts), returned) = found.await.ok()?;
+            let (mut index, id) = (0, random_u64().ok()?.max(1));
+            group = returned;
+            if !receipts.is_empty() {
+                let (database, receipts) = (database.clone(), receipts.into());
+                let timeout_ms = MAX_ATTEMPT.as_millis() as u64;
+                let request =
+                    CommitRequest { database, id, receipts, timeout_ms, ..Default::default() };
+                let response = self.decider.handle(request).await.ok()?;
+                if response.refusal.is_some() {
+                    continue;
+                }
+                index = response.index;
+            }
+            let at_index =
+                |error: Error| error.index().map_or(error.clone().with_index(index), |_| error);
+            for (refusal, results) in group.into_iter().zip(results) {
+                _ = refusal
+                    .reply
+                    .send(results.into_iter().map(|it| it.map_err(at_index)).collect());
+            }
+            break;
+        }
+        Some(())
+    }
+}
+
+/// The results of each of `group`, and the receipts that must be committed for them. Blocks.
+fn look_up(
+    consensus: &Consensus,
+    database: &str,
+    group: &[Refusal],
+) -> Result<(Vec<Vec<CommandResult>>, Vec<u8>)> {
+    let mut lookups = Lookups::new(consensus.database(), database, consensus.log_time_us());
+    let (mut all, mut encoded) = (vec![Vec::new(); group.len()], Vec::new());
+    for (Refusal { receipts, error, .. }, results) in group.iter().zip(&mut all) {
+        for receipt in receipts {
+            results.push(match lookups.add(receipt)? {
+                Lookup::Answered(result) => result,
+                Lookup::Repeated => break,
+                Lookup::New | Lookup::Fails(_) => {
+                    let (mut receipt, result) = (receipt.clone(), Err(error.clone()));
+                    receipt.set_result(&result, usize::MAX);
+                    receipt.append_to(&mut encoded);
+                    result
+                }
+            });
+        }
+    }
+    Ok((all, encoded))
+}
