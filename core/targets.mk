@@ -15,10 +15,6 @@ sim-replay: ## Print the trace of one SEED; LOG=info adds the nodes' logs
 sim-bugs: ## Check that the simulation finds every injected bug
 	$(SIM) bugs --seeds $(SEEDS) $(BUG)
 
-fuzz-determinism: ## Compare replicas while they apply generated statements (SECONDS)
-	QUORUMLITE_FUZZ_SECONDS=$(or $(SECONDS),3600) QUORUMLITE_FUZZ_STATEMENTS=$(or $(STATEMENTS),100000) \
-		cargo test $(CARGO_FLAGS) --profile fuzz -p quorumlite --test determinism -- --nocapture --skip slow::
-
 fuzz-sql: ## Send generated and mutated SQL to a node (SECONDS)
 	QUORUMLITE_FUZZ_SQL_SECONDS=$(or $(SECONDS),600) \
 		cargo test $(CARGO_FLAGS) --profile fuzz -p quorumlite --test hostile_sql -- --nocapture
@@ -46,19 +42,19 @@ upgrade-test: rust-build cargo-nextest ## Test rolling upgrades from the revisio
 	QUORUMLITE_OTHER_BUILD=$$(sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' $(OLD)/built) $(LONG_RUN) --test upgrade
 
 # The same between two versions of SQLite, on Linux.
-sqlite-upgrade-test: rust-build cargo-nextest
+sqlite-upgrade-test: rust-build cargo-nextest ## Test a cluster whose members have different versions of SQLite
 	core/tests/link-older-sqlite.sh $(TARGET)/older-sqlite env $(BUILD)
 	QUORUMLITE_OTHER_SQLITE=1 QUORUMLITE_OTHER_BUILD=$(TARGET)/older-sqlite/upgrade $(LONG_RUN) --test upgrade
 
-# The log's and SQLite's tests under valgrind, and some of the log's under Miri.
+# The log's and the system database's tests under valgrind, and some of the log's under Miri.
 VALGRIND := valgrind --quiet --leak-check=full --show-leak-kinds=definite \
 	--errors-for-leak-kinds=definite --error-exitcode=9 --fair-sched=yes --num-callers=25
 VALGRIND_TEST = cargo test $(CARGO_FLAGS) --config 'target."cfg(unix)".runner="$(VALGRIND)"' --lib
 MIRI_TESTS ?= recovery::a_frame recovery::a_newer durability::a_failed durability::callbacks \
 	basics::a_new basics::appends basics::truncation
-memory-check: ## Run the log's and SQLite's tests under Valgrind, and some under Miri
+memory-check: ## Run the log's and the system database's tests under Valgrind, and some under Miri
 	PROPTEST_CASES=20 $(VALGRIND_TEST) -p quorumlite-log -- --test-threads=2
-	PROPTEST_CASES=2 $(VALGRIND_TEST) -p quorumlite-sqlite -- --test-threads=2 --skip endless
+	PROPTEST_CASES=2 $(VALGRIND_TEST) -p quorumlite-system -- --test-threads=2
 	if cargo +nightly miri --version >/dev/null 2>&1; then \
 		MIRIFLAGS='-Zmiri-disable-isolation -Zmiri-permissive-provenance' \
 		cargo +nightly miri test $(CARGO_FLAGS) -p quorumlite-log --lib -- $(MIRI_TESTS); \

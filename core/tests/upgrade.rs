@@ -5,7 +5,8 @@
 //! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable this only tests a rolling
 //! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with a feature version is tested in `cluster/versions.rs`.
 //!
-//! `make sqlite-upgrade-test` names this executable linked with an older SQLite instead.
+//! `make sqlite-upgrade-test` names this executable linked with an older SQLite instead. Both builds then write
+//! pages for each other, with no step besides the restart.
 
 #![cfg(unix)]
 
@@ -79,6 +80,11 @@ fn child_node() {
             ["hash"] => {
                 let hash = runtime.block_on(node.content_hash()).expect("a hash");
                 format!("{} {}", hash.index, hash.hash)
+            }
+            ["integrity"] => {
+                let rows =
+                    runtime.block_on(node.query("PRAGMA integrity_check", ())).expect("a check");
+                rows.values()[0][0].as_str().expect("a text").to_owned()
             }
             ["rows", writer, below] => {
                 let sql =
@@ -295,6 +301,7 @@ impl Mixed {
             settled.then_some(())
         });
         let asked = self.members[0].as_mut().expect("it runs");
+        assert_eq!(asked.ask("integrity"), "ok");
         for (writer, count) in &self.acknowledged {
             let rows = asked.ask(&format!("rows {writer} {count}"));
             assert_eq!(rows, count.to_string(), "{writer} misses acknowledged writes");
@@ -316,6 +323,11 @@ fn members_are_upgraded_and_downgraded_one_after_the_other_under_load() {
         let old = all.members[0].as_ref().expect("it runs").feature_version;
         let [first, second, last] = *order;
         all.replace(first, Build::New);
+        if std::env::var_os(OTHER_SQLITE).is_some() {
+            let [one, other] =
+                [first, last].map(|i| all.members[i].as_mut().expect("it runs").ask("sqlite"));
+            assert_ne!(one, other, "both builds have the same SQLite");
+        }
         let new = all.members[first].as_ref().expect("it runs").feature_version;
         all.replace(second, Build::New);
         if new > old {

@@ -77,7 +77,7 @@ impl Target {
         });
         let writers = writers.collect();
         let status = nodes[0].status().unwrap();
-        BUILD.get_or_init(|| (status.feature_version, status.fingerprint.clone()));
+        BUILD.get_or_init(|| status.feature_version);
         let (term, leader) = (status.term, status.leader_id);
         let mut target =
             Target { dir, form, addresses, nodes, paces, writers, stop, term, leader, memory: 0 };
@@ -186,8 +186,8 @@ fn framed(message: &[u8]) -> Vec<u8> {
     [&(message.len() as u32).to_be_bytes()[..], message].concat()
 }
 
-/// The feature version and build fingerprint of the target nodes.
-static BUILD: OnceLock<(u32, String)> = OnceLock::new();
+/// The feature version of the target nodes.
+static BUILD: OnceLock<u32> = OnceLock::new();
 
 /// The first message of a node: magic, versions, cluster, name, lane, build.
 fn hello(cluster_id: &[u8], lane: u8) -> Vec<u8> {
@@ -200,11 +200,8 @@ fn hello(cluster_id: &[u8], lane: u8) -> Vec<u8> {
     }
     message.extend(b"\x2a\x07hostile");
     message.extend([0x30, lane]);
-    let (feature_version, fingerprint) = BUILD.get().expect("a target was started");
-    message.push(0x38);
-    message.extend(varint(u64::from(*feature_version)));
-    message.extend([0x42, fingerprint.len() as u8]);
-    message.extend(fingerprint.as_bytes());
+    let version = *BUILD.get().expect("a target was started") as u8;
+    message.extend([0x5a, 6, 0x08, version, 0x10, version, 0x28, version]);
     framed(&message)
 }
 

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use crate::support::freezable_disk::FreezableDisk;
 use crate::support::process::{self, Process, Processes};
-use crate::support::sessions::{connect_with, fails, insert_mebibytes, run};
+use crate::support::sessions::{connect_with, fails, run};
 use crate::support::{TEST_TIMEOUT, eventually_sync};
 
 const MEMBER: &str = "slow_members::child_node";
@@ -35,8 +35,7 @@ fn child_node() {
         match command[0] {
             "state" => return status.state.to_owned(),
             "term" => return status.term.to_string(),
-            "purged" => return status.purged_index.to_string(),
-            "applied" => return status.applied_index.to_string(),
+
             "commits" => return commits.load(Ordering::Relaxed).to_string(),
             "not_serving" => return status.not_serving.unwrap_or_default(),
             "problems" => {
@@ -50,7 +49,7 @@ fn child_node() {
             }
             "fail" => return runtime.block_on(fails(&session, &sql)).code().to_owned(),
             "run" => runtime.block_on(run(&session, &sql)),
-            "fill" => runtime.block_on(insert_mebibytes(&session, 1)),
+
             "write" if !is_writing.swap(true, Ordering::Relaxed) => {
                 for _ in 0..WRITERS {
                     runtime.spawn(write(node.clone(), commits.clone()));
@@ -278,29 +277,7 @@ mod slow {
             cluster.ask(1, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1; COMMIT");
             check_time("the holder's disk hangs: a writer waits", began.elapsed(), 6 * SLOW);
             drop(frozen);
-            assert_eq!(cluster.ask(holder, "fail COMMIT"), "CONFLICT");
+            assert_eq!(cluster.ask(holder, "fail COMMIT"), "COMMIT_CONFLICT");
         }
-    }
-
-    #[test]
-    fn a_follower_that_waits_for_a_snapshot_does_not_slow_the_others() {
-        let Some(mut cluster) = Cluster::start(&[]) else { return };
-        cluster.start_writing();
-        let before = cluster.rate([0, 1]);
-        let mut reader = Process::start(MEMBER, &cluster.all.setup(0));
-        reader.ask("run BEGIN; SELECT count(*) FROM t");
-        cluster.all.kill(2);
-        let missed = cluster.number(0, "applied");
-        eventually_sync("a purge", || {
-            cluster.ask(0, "fill");
-            (cluster.number(0, "purged") > missed).then_some(())
-        });
-        cluster.all.open(2);
-        cluster.ask(2, "write");
-        let what = "a follower waits for a snapshot";
-        cluster.check_sound(what, [0, 1], before, "n3: it is more than 3 s behind");
-        assert!(cluster.number(2, "applied") <= missed, "the snapshot was not delayed");
-        reader.ask("run COMMIT");
-        cluster.check_recovery();
     }
 }

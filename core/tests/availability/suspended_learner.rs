@@ -224,7 +224,7 @@ async fn write(
             break;
         }
         let began = Instant::now();
-        let ballast = vec![seq as u8; ballast];
+        let ballast = vec![seq as u8 | 1; ballast];
         node.execute(INSERT, params![id.as_str(), seq, ballast]).await.expect("a write");
         longest = longest.max(began.elapsed());
         acknowledged.fetch_add(1, Ordering::Relaxed);

@@ -1,20 +1,31 @@
-//! Wrong clocks: the time of commands, the warnings, and leases.
+//! Wrong clocks: log time, the warnings, and leases.
 
-use quorumlite::{Config, Consistency, ErrorKind, Node};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::support::{equal_content, eventually, free_address, integer, member, query};
+use quorumlite::{Config, ErrorKind, FeedOptions, Node};
+
+use crate::support::{equal_content, eventually, free_address, member};
 
 const YEAR_US: i64 = 365 * 24 * 3600 * 1_000_000;
 
-async fn written(node: &Node) -> i64 {
-    node.execute("INSERT INTO t VALUES (unixepoch())", ()).await.expect("a write");
-    let sql = "SELECT v FROM t ORDER BY rowid DESC LIMIT 1";
-    integer(&query(node, sql, Consistency::Linearizable).await.expect("a read"))
+async fn create(node: &Node) {
+    node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
+    node.create_feed("f", FeedOptions::default()).await.expect("a feed");
 }
 
-async fn now(node: &Node) -> i64 {
-    let rows = query(node, "SELECT unixepoch()", Consistency::None).await.expect("a read");
-    integer(&rows)
+/// The log time of a new write, in seconds.
+async fn written(node: &Node) -> i64 {
+    node.execute("INSERT INTO t VALUES (1)", ()).await.expect("a write");
+    let commits = node.read_feed("f", None, None).await.expect("the feed");
+    seconds(commits.last().expect("a commit").time)
+}
+
+fn seconds(time: SystemTime) -> i64 {
+    time.duration_since(UNIX_EPOCH).expect("after 1970").as_secs() as i64
+}
+
+fn now() -> i64 {
+    seconds(SystemTime::now())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,9 +34,9 @@ async fn time_that_ran_ahead_can_be_reset() {
     let config = || Config::new(dir.path());
     let ahead = config().pretended_clock_us(10 * YEAR_US);
     let node = Node::open(ahead).await.expect("it opens");
-    node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
+    create(&node).await;
     let future = written(&node).await;
-    assert!(future > now(&node).await + 300_000_000, "{future}");
+    assert!(future > now() + 300_000_000, "{future}");
     let error = node.reset_clock(None).await.expect_err("nothing to reset, by this clock");
     assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_CLOCK"));
     node.close().await.expect("it closes");
@@ -36,11 +47,11 @@ async fn time_that_ran_ahead_can_be_reset() {
     assert!(warning.contains("reset_clock()"), "{warning}");
     node.reset_clock(None).await.expect("it goes back");
     assert_eq!(node.status().expect("a status").clock_warning, None);
-    assert!((written(&node).await - now(&node).await).abs() < 60);
+    assert!((written(&node).await - now()).abs() < 60);
     node.close().await.expect("it closes");
-    // The reset persists, even if the log position is stored in the deduplication table.
+    // The reset persists.
     let node = Node::open(config()).await.expect("it opens");
-    assert!((written(&node).await - now(&node).await).abs() < 60);
+    assert!((written(&node).await - now()).abs() < 60);
     node.close().await.expect("it closes");
 }
 
@@ -57,13 +68,13 @@ async fn a_leader_whose_clock_is_ahead_uses_the_time_of_the_others() {
         }
         nodes.push(Node::open(config).await.expect("it opens"));
     }
-    nodes[0].execute("CREATE TABLE t(v)", ()).await.expect("a table");
+    create(&nodes[0]).await;
     let warning =
         eventually("a warning", || async { nodes[2].status().expect("a status").clock_warning })
             .await;
     assert!(warning.contains("of n3 is") && warning.contains("ahead of most members"), "{warning}");
     nodes[0].transfer_leadership("n3", None).await.expect("it leads");
-    assert!((written(&nodes[2]).await - now(&nodes[0]).await).abs() < 60);
+    assert!((written(&nodes[2]).await - now()).abs() < 60);
     nodes[0].members().await.expect("a poll");
     let warning = nodes[0].status().expect("a status").clock_warning.expect("a warning");
     assert!(warning.contains("of n3 is"), "{warning}");
@@ -74,26 +85,19 @@ async fn a_leader_whose_clock_is_ahead_uses_the_time_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
+async fn the_earlier_of_two_clocks_is_used() {
     let dir = tempfile::tempdir().expect("a directory");
     let addresses = [free_address(), free_address()];
     let ahead = member(dir.path(), "n1", &addresses[0], &[]).pretended_clock_us(10 * YEAR_US);
     // Until it knows the other node's time, it uses its own clock.
     let first = Node::open(ahead).await.expect("it opens");
-    first.execute("CREATE TABLE t(v)", ()).await.expect("a table");
+    create(&first).await;
     let future = written(&first).await;
     let second = member(dir.path(), "n2", &addresses[1], &[&addresses[0]]);
     let second = Node::open(second).await.expect("it joins");
     second.promote("n2", None).await.expect("it votes");
 
-    // Log time is frozen until the reset, but identifiers stay unique and ordered.
-    first.execute("CREATE TABLE ids(id TEXT)", ()).await.expect("a table");
-    for _ in 0..5 {
-        let sql = "INSERT INTO ids SELECT uuid7() FROM (VALUES (1), (2))";
-        second.execute(sql, ()).await.expect("identifiers");
-    }
-    let sql = "SELECT count(DISTINCT id) FROM ids";
-    assert_eq!(integer(&query(&first, sql, Consistency::Linearizable).await.expect("a read")), 10);
+    // Log time is frozen until the reset.
     assert!(written(&second).await >= future);
 
     second.transfer_leadership("n2", None).await.expect("it leads");
@@ -104,7 +108,7 @@ async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
     .await;
     assert!(warning.contains("of n1 is") && warning.contains("ahead of that of n2"), "{warning}");
     second.transfer_leadership("n1", None).await.expect("it leads");
-    assert!((written(&first).await - now(&second).await).abs() < 60, "the earlier clock counts");
+    assert!((written(&first).await - now()).abs() < 60, "the earlier clock counts");
     equal_content(&[&first, &second]).await;
     first.close().await.expect("it closes");
     second.close().await.expect("it closes");
@@ -115,7 +119,7 @@ async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
 mod leases {
     use std::time::{Duration, Instant};
 
-    use quorumlite::{FeedOptions, LockOptions};
+    use quorumlite::LockOptions;
 
     use super::*;
     use crate::support::process::{Processes, serve, setup};
@@ -142,10 +146,7 @@ mod leases {
                         let lead = || async { node.transfer_leadership(&me, None).await.ok() };
                         eventually("it leads", lead).await;
                     }
-                    ["create"] => {
-                        node.execute("CREATE TABLE t(v)", ()).await.unwrap();
-                        node.create_feed("f", FeedOptions::default()).await.unwrap();
-                    }
+                    ["create"] => create(&node).await,
                     ["write"] => _ = written(&node).await,
                     ["lock", ttl] => locks.push(node.lock("job", options(ttl)).await.unwrap()),
                     ["is_free"] => {

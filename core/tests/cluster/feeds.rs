@@ -7,6 +7,7 @@ use quorumlite::{
     ChangeOp, Commit, Config, ErrorKind, Feed, FeedOptions, Node, Result, Statement, Value,
 };
 
+use crate::support::files::driver;
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer};
 
 const BRIEFLY: Option<Duration> = Some(Duration::from_millis(50));
@@ -59,7 +60,7 @@ async fn a_consumer_resumes_after_its_last_acknowledgement() {
     let second = next(&feed).await;
     let changes: Vec<_> = second.changes.iter().map(|c| (c.op, c.before.clone())).collect();
     let row = |v| Some(vec![Value::Integer(v)]);
-    assert_eq!(changes, [(ChangeOp::Update, row(1)), (ChangeOp::Delete, row(2))]);
+    assert_eq!(changes, [(ChangeOp::Delete, row(1))], "only the net change");
     assert_eq!(node.status().unwrap().feeds[0].lag, 2);
     feed.ack(first.position).await.unwrap();
     feed.ack(first.position).await.unwrap();
@@ -86,6 +87,33 @@ async fn a_consumer_resumes_after_its_last_acknowledgement() {
     assert!(feed.is_closed());
     assert_eq!(code(feed.ack(second.position).await), "CLOSED");
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leaders_feed_has_the_commit_of_a_real_driver_on_a_follower() {
+    let cluster = Cluster::start().await;
+    let leader = cluster.leader().await;
+    create(&cluster.nodes[leader]).await;
+    let feed = cluster.nodes[leader].feed("f").await.unwrap();
+    let commit = |sql: String| {
+        let follower = &cluster.nodes[(leader + 1) % 3];
+        tokio::task::block_in_place(|| {
+            driver(follower).execute_batch(&format!("BEGIN; {sql}; COMMIT"))
+        })
+    };
+    commit("INSERT INTO t VALUES (1), (2); UPDATE t SET v = v * 10".into()).unwrap();
+    let first = next(&feed).await;
+    assert_eq!(inserted(&first), [10, 20]);
+
+    // Such a driver can also acknowledge within its transaction, once.
+    let effect = format!(
+        "INSERT INTO effect VALUES (1); {}",
+        feed.ack_statement(first.position).unwrap().sql
+    );
+    commit(effect.clone()).unwrap();
+    commit(effect).unwrap_err();
+    assert_eq!(cluster.nodes[leader].feeds().await.unwrap()[0].lag, 0);
+    cluster.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,8 +260,6 @@ async fn a_feed_can_be_read_without_consuming_it() {
 
 /// These wait for the consumer's lock to expire.
 mod slow {
-    use quorumlite_sqlite::feeds::lock_name;
-    use quorumlite_sqlite::leases::Lease;
 
     use super::*;
 
@@ -255,22 +281,6 @@ mod slow {
         assert_eq!(inserted(&next(&feed).await), [2]);
         feed.ack(commit.position).await.unwrap();
         cluster.close().await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_consumer_that_lost_its_lock_is_told_and_starts_again() {
-        let node = standalone().await;
-        insert(&node, 1).await;
-        let feed = node.feed("f").await.unwrap();
-        let commit = next(&feed).await;
-        // The state after another consumer has taken over and closed.
-        let name = lock_name("f");
-        let rows = node.query_with(Lease::query(&name), Default::default()).await.unwrap();
-        node.execute_batch([Lease::of(&rows).unwrap().into_claim(&name).release()]).await.unwrap();
-        assert_eq!(code(feed.next(Some(TEST_TIMEOUT)).await), "CONFLICT_FEED");
-        assert_eq!(code(feed.ack(commit.position).await), "CONFLICT_FEED");
-        assert_eq!(next(&feed).await, commit);
-        feed.ack(commit.position).await.unwrap();
     }
 
     #[cfg(unix)]

@@ -1,5 +1,6 @@
 //! Locks: one holder at a time, whatever happens to holders and leaders.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,7 +10,9 @@ use quorumlite::{
     SessionOptions, params,
 };
 
-use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
+use crate::support::{
+    Cluster, TEST_TIMEOUT, copy_directory, equal_content, eventually, integer, query,
+};
 
 /// Outlasts the test, so a free lock must have been released.
 const LONG: LockOptions = ttl(Duration::from_secs(3600));
@@ -241,26 +244,27 @@ async fn locks_are_not_database_content_and_survive_a_load() {
     node.close().await.expect("it closes");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lock_taken_by_log_time_expires_after_a_clock_reset_or_an_upgrade() {
-    for newest in [10, 11] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let build = |newest| Config::new(dir.path()).pretended_feature_versions(5..=newest);
-        let node = Node::open(build(10).pretended_clock_us(1 << 48)).await.expect("it opens");
-        // Simulate a crashed holder.
-        for (name, ttl_us) in [("job", 200_000), ("long job", 600_000_000)] {
-            let claim = params![name, 7, ttl_us, "gone"];
-            node.execute("PRAGMA quorumlite_lock_take", claim).await.expect("it is taken");
-        }
-        node.close().await.expect("it closes");
-        let node = Node::open(build(newest)).await.expect("it opens");
-        if newest == 10 {
-            node.reset_clock(None).await.expect("it goes back");
-        }
-        take(&node, "job").await;
-        assert!(is_taken(&node, "long job").await);
-        node.close().await.expect("it closes");
+/// Makes `dir` the directory of a node that has crashed with these locks, and a clock this far ahead.
+async fn crash_with(dir: &Path, locks: &[(&str, Duration)], ahead_us: i64) {
+    let running = tempfile::tempdir().expect("a directory");
+    let config = Config::new(running.path()).socket(false).pretended_clock_us(ahead_us);
+    let (node, mut held) = (Node::open(config).await.expect("it opens"), Vec::new());
+    for (name, time) in locks {
+        held.push(node.lock(name, ttl(*time)).await.expect("the lock"));
     }
+    copy_directory(running.path(), dir);
+    node.close().await.expect("it closes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_that_was_taken_while_the_clock_was_ahead_expires() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let locks = [("long job", Duration::from_secs(600)), ("job", Duration::from_secs(2))];
+    crash_with(dir.path(), &locks, 1 << 48).await;
+    let node = Node::open(Config::new(dir.path())).await.expect("it opens");
+    take(&node, "job").await;
+    assert!(is_taken(&node, "long job").await);
+    node.close().await.expect("it closes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -268,36 +272,13 @@ async fn a_lease_expires_although_the_only_member_never_runs_for_its_ttl() {
     let dir = tempfile::tempdir().expect("a directory");
     let open =
         |minute: i64| Node::open(Config::new(dir.path()).pretended_clock_us(minute * 60_000_000));
-    let node = open(0).await.expect("it opens");
-    // Simulate a crashed holder with a ttl of 10 minutes.
-    let claim = params!["job", 7, 600_000_000, "gone"];
-    node.execute("PRAGMA quorumlite_lock_take", claim).await.expect("it is taken");
-    node.close().await.expect("it closes");
+    crash_with(dir.path(), &[("job", Duration::from_secs(600))], 0).await;
     for (minute, is_held) in [(6, true), (12, false)] {
         let node = open(minute).await.expect("it opens");
         assert_eq!(node.lock_holder("job").await.expect("an answer").is_some(), is_held);
         assert_eq!(is_taken(&node, "job").await, is_held);
         node.close().await.expect("it closes");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_counts_while_log_time_stands_still() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let old = || Config::new(dir.path()).pretended_feature_versions(5..=10);
-    let claim = || params!["job", 7, 200_000, "other"];
-    let node = Node::open(old().pretended_clock_us(1 << 48)).await.expect("it opens");
-    node.execute("PRAGMA quorumlite_lock_take", claim()).await.expect("it is taken");
-    node.close().await.expect("it closes");
-    let node = Node::open(old()).await.expect("it opens");
-    let holder = || async { node.lock_holder("job").await.expect("an answer") };
-    eventually("the lease expires", || async { holder().await.is_none().then_some(()) }).await;
-    eventually("a renewal counts", || async {
-        node.execute("PRAGMA quorumlite_lock_renew", claim()).await.expect("it is renewed");
-        holder().await
-    })
-    .await;
-    node.close().await.expect("it closes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,7 +289,6 @@ async fn invalid_lock_requests_are_refused() {
     for (name, options) in [("", LONG), (&*long, LONG), ("a\0", LONG), ("a", ttl(Duration::ZERO))] {
         assert_eq!(node.lock(name, options).await.expect_err(name).code(), "CONFIG_LOCK");
     }
-    let forged = node.execute("PRAGMA quorumlite_lock_take", params![1]).await;
-    assert_eq!(forged.expect_err("it is no claim").code(), "CONFIG_LOCK");
+
     node.close().await.expect("it closes");
 }

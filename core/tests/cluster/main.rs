@@ -1,17 +1,17 @@
 //! Cluster tests: membership, leadership, and consistency while they change.
 
 mod clocks;
-mod divergence;
-mod engines;
+mod damage;
 mod exactly_once;
 mod feeds;
-mod halted_commands;
+
 mod linearizability;
 mod locks;
 mod members;
 mod migrations;
 mod observability;
 mod outbox;
+mod pending_commits;
 mod queued_writes;
 mod replication;
 mod runaway;

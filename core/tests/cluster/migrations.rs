@@ -4,9 +4,8 @@ use quorumlite::{
     BackupOptions, Config, Consistency, LoadOptions, MigrateOptions, Migration, MigrationReport,
     MigrationStep, Node, Result, params,
 };
-use quorumlite_sqlite::leases::Lease;
 
-use crate::support::sessions::{assert_waits, spawn_waiter};
+use crate::support::sessions::spawn_waiter;
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer, query};
 
 const DRY: MigrateOptions = MigrateOptions { dry_run: true, timeout: None };
@@ -57,39 +56,6 @@ async fn concurrent_migrators_apply_each_migration_once() {
     assert_eq!(applied, [1, 2, 3, 20, 21]);
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
-    let node = standalone().await;
-    let all = vec![counter(), Migration::external(2, "slow")];
-    let [slow, other] = [(); 2].map(|()| node.migrator(all.clone().into(), Default::default()));
-    let call = async |migrator: &quorumlite::Migrator| match migrator.next().await {
-        Ok(MigrationStep::Call { version: 2, transaction }) => {
-            transaction.execute("UPDATE counter SET n = n + 1", ()).await.expect("a write")
-        }
-        step => panic!("{step:?}"),
-    };
-    call(&slow).await;
-    // Simulate lock expiry.
-    let name = "quorumlite_migrations";
-    let rows = node.query_with(Lease::query(name), Default::default()).await.expect("the lease");
-    let claim = Lease::of(&rows).expect("it is held").into_claim(name);
-    node.execute_batch([claim.release()]).await.expect("it is free");
-    // The other migrator takes the lock, then waits for the write lock until the slow one fails.
-    let mut second = std::pin::pin!(async {
-        call(&other).await;
-        other.next().await
-    });
-    while node.lock_holder("quorumlite_migrations").await.expect("an answer").is_none() {
-        assert_waits(&mut second).await;
-    }
-    let (first, second) = tokio::join!(slow.next(), second);
-    for (step, applied) in [(first, [1]), (second, [2])] {
-        let Ok(MigrationStep::Done(report)) = &step else { panic!("{step:?}") };
-        assert_eq!(report.applied, applied);
-    }
-    assert_eq!(number(&node, "SELECT n FROM counter").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,7 +73,7 @@ async fn status_reports_the_build() {
         status.cluster_feature_version, status.feature_version,
         "a new database begins at the newest"
     );
-    assert_eq!(status.fingerprint.len(), 16, "{}", status.fingerprint);
+
     node.close().await.expect("it closes");
 }
 
@@ -82,18 +82,9 @@ async fn a_node_of_another_build_may_not_join() {
     let dir = tempfile::tempdir().expect("a directory");
     let (a, b) = (free_address(), free_address());
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.expect("it opens");
-    // An older release does not report its build.
-    let here = first.status().expect("a status").feature_version;
-    for (feature_version, fingerprint, advice) in [
-        (here, "another", "the same version"),
-        (here, "no hook", "the cargo feature `feeds`"),
-        (0, "", "upgrade \"n2\""),
-        (u32::MAX, "newer", "upgrade \"n1\""),
-    ] {
+    for (feature_version, advice) in [(0, "upgrade \"n2\""), (u32::MAX, "upgrade \"n1\"")] {
         let other = member(dir.path(), "n2", &b, &[&a]);
-        let other = other
-            .pretended_feature_versions(feature_version..=feature_version)
-            .pretended_fingerprint(fingerprint);
+        let other = other.pretended_feature_versions(feature_version..=feature_version);
         let begun = Instant::now();
         let error = Node::open(other).await.expect_err("it is refused");
         assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
@@ -108,35 +99,31 @@ async fn a_node_of_another_build_may_not_join() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_another_build_reads_but_neither_writes_nor_is_written_to() {
+async fn a_member_with_an_incompatible_build_reads_but_neither_writes_nor_is_written_to() {
     let mut all = Members::start().await;
+    let old = cluster_feature_version(&all.nodes[0]);
     all.nodes[0].execute("CREATE TABLE t(v)", ()).await.expect("a table");
     all.all_equal().await;
-    let n3 = all.nodes.pop().expect("n3");
-    n3.close().await.expect("it closes");
+    all.nodes.pop().expect("n3").close().await.expect("it closes");
+    all.nodes[0].remove_member("n3", false, None).await.expect("it is removed");
+    for i in 0..2 {
+        all.reopen_as_build(i, old..=old + 1).await;
+    }
+    let is_raised =
+        || async { all.nodes.iter().all(|it| cluster_feature_version(it) > old).then_some(()) };
+    eventually("the newer feature version", is_raised).await;
 
-    let other = config(all.dir.path(), "n3", &all.addresses[2], &[]);
-    let n3 = Node::open(other.pretended_fingerprint("another")).await;
+    let n3 = Node::open(config(all.dir.path(), "n3", &all.addresses[2], &[])).await;
     let n3 = n3.expect("it opens all the same");
     all.nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.expect("a write without it");
-    let rows = query(&n3, "SELECT count(*) FROM t", Consistency::None).await.expect("a read");
+    let rows = query(&n3, "SELECT count(*) FROM t", Consistency::Session).await.expect("a read");
     assert_eq!(integer(&rows), 0, "nothing reaches it");
-    query(&n3, "SELECT count(*) FROM t", Consistency::Session).await.expect("a read");
     let error = n3.execute("INSERT INTO t VALUES (2)", ()).await.expect_err("a write");
     assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
-    let error = query(&n3, "SELECT 1", Consistency::Linearizable).await.expect_err("a read");
-    assert_eq!(error.code(), "FORBIDDEN_VERSION");
     n3.close().await.expect("it closes");
-
-    // The right version again: it catches up.
-    all.nodes.push(Node::open(all.config(2)).await.expect("it opens"));
-    all.nodes[2].execute("INSERT INTO t VALUES (3)", ()).await.expect("a write");
-    all.all_equal().await;
     all.close().await;
 }
 
-/// The simulated newer feature version uses whole seconds for command times. If that depended on
-/// the build instead of the cluster feature version, replicas would diverge.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_feature_version_rises_once_all_members_support_it() {
     let mut all = Members::start().await;
@@ -160,14 +147,11 @@ async fn the_feature_version_rises_once_all_members_support_it() {
         })
         .await;
     }
-    let whole = "SELECT count(*) FROM t WHERE second LIKE '%.000'";
-    let before = integer(&query(&all.nodes[0], whole, Consistency::Strong).await.expect("a read"));
-    assert!(before < 9, "the older feature version has parts of seconds");
+
     for writer in 0..3 {
         all.write(writer).await;
     }
-    let after = integer(&query(&all.nodes[0], whole, Consistency::Strong).await.expect("a read"));
-    assert_eq!(after, before + 3);
+
     all.all_equal().await;
 
     // A downgrade fails, whether with its data...
@@ -203,7 +187,7 @@ async fn a_build_refuses_data_at_a_feature_version_it_no_longer_supports() {
     let old = node.status().expect("a status").feature_version;
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
     node.close().await.expect("it closes");
-    let error = open(old + 1..=old + 2).await.expect_err("it would compute something else");
+    let error = open(old + 1..=old + 2).await.expect_err("it cannot read the log");
     assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "FORMAT_TOO_OLD"));
 
     // Upgrade through a build that supports both.

@@ -13,6 +13,7 @@ use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Loss, Random};
 use crate::power_cut::{Tally, after};
 use crate::support::eventually;
+use crate::support::files::MAIN;
 use crate::{number, seed, temporary};
 
 /// Runs until a call fails. Returns the error and whether the node stopped.
@@ -21,7 +22,7 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     watch.doing(OPENING);
     let node = Node::open(ledger::config(dir)).await?;
     watch.doing(RUNNING);
-    let result = writes(&node, dir, &mut ledger, watch).await;
+    let result = writes(&node, &mut ledger, watch).await;
     if !watch.is_broken() {
         assert_ne!(node.status()?.state, "stopped", "{result:?}");
     } else if let Err(e) = &result
@@ -44,7 +45,7 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     watch.doing(RUNNING);
     let result = async {
         ledger.small(&node, 2).await?;
-        wait_for_checkpoint(&node, dir, watch, 0).await;
+        wait_for_sync(&node, watch, 0).await;
         ledger.small(&node, 2).await
     };
     let result = result.await;
@@ -62,21 +63,20 @@ pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     // The last log writes record the commit index and the clean close, which recovery does not
     // need. Acknowledged writes are already synced, and others get their own error.
     let end_of_log = doing == CLOSING && path.starts_with("log");
-    // The same holds for the last write to the apply marker: a stale marker names an applied entry.
-    let last_mark = doing == CLOSING && path == Path::new("applying");
+    // The log has all that the pages need, so the node opens their files again and repeats the work.
+    let pages = path.starts_with("databases")
+        || path.to_string_lossy().starts_with(MAIN)
+        || path == Path::new("");
+    // The same holds for the last flush of the system database.
+    let last_flush = doing == CLOSING && path.starts_with("state");
     // SQLite syncs the directory before its first file sync and ignores the result. We have already
     // synced the directory when the files were created.
     let by_sqlite = matches!(fault, Fault::Sync(_)) && path == Path::new("state");
     // A node waits for space, or leaves the write to other members.
-    end_of_log || last_mark || by_sqlite || matches!(fault, Fault::Space(_))
+    end_of_log || pages || last_flush || by_sqlite || matches!(fault, Fault::Space(_))
 }
 
-async fn writes(
-    node: &Node,
-    dir: &Path,
-    ledger: &mut Ledger<'_>,
-    watch: &Watch,
-) -> Result<(), Error> {
+async fn writes(node: &Node, ledger: &mut Ledger<'_>, watch: &Watch) -> Result<(), Error> {
     ledger.create(node).await?;
     ledger.small(node, 4).await?;
     ledger.batch(node).await?;
@@ -89,24 +89,21 @@ async fn writes(
     .await;
     let before = node.status()?.applied_index;
     ledger.large(node, 5).await?;
-    wait_for_checkpoint(node, dir, watch, before).await;
+    wait_for_sync(node, watch, before).await;
     ledger.small(node, 3).await
 }
 
-/// Waits until the database is durable beyond `index` and no checkpoint is running or due, or until
-/// a call has failed. A checkpoint that outlasted the script would have no write to report to.
-async fn wait_for_checkpoint(node: &Node, dir: &Path, watch: &Watch, index: u64) {
-    let wal = dir.join("state/quorumlite.replica-wal");
-    eventually("a checkpoint, or something has failed", || async {
+/// Waits until the databases are durable beyond `index`, or until a call has failed.
+async fn wait_for_sync(node: &Node, watch: &Watch, index: u64) {
+    eventually("a sync, or something has failed", || async {
         let status = node.status().expect("a status");
         let done = match watch.failed() {
-            // The checkpoint's thread needs a moment to record its failure.
-            Some((_, path)) if path.ends_with("quorumlite.replica") => {
+            // The thread of the flush needs a moment to record its failure.
+            Some((_, path)) if path.starts_with("state") => {
                 status.state == "stopped" || !watch.is_broken()
             }
             Some(_) => true,
-            // An idle node truncates a WAL of 4 MiB or more.
-            None => status.durable_index > index && wal.metadata().expect("a WAL").len() < 4 << 20,
+            None => status.durable_index > index,
         };
         done.then_some(())
     })

@@ -53,10 +53,10 @@ impl<'a> Ledger<'a> {
         self.with_payload(node, count, 20).await
     }
 
-    /// Rows that carry their bytes through the Raft log.
+    /// Writes rows of `bytes` each.
     pub async fn with_payload(&mut self, node: &Node, count: i64, bytes: usize) -> Result<()> {
         for _ in 0..count {
-            let payload = vec![self.last as u8; bytes];
+            let payload = vec![self.last as u8 | 1; bytes];
             let row = Statement::new(INSERT, params![self.last + 1, payload]);
             self.write(node, 1, vec![row]).await?;
         }
@@ -73,7 +73,7 @@ impl<'a> Ledger<'a> {
         Ok(())
     }
 
-    /// Writes rows that are large in SQLite but small in the Raft log.
+    /// Writes rows that soon make a checkpoint due.
     pub async fn large(&mut self, node: &Node, count: i64) -> Result<()> {
         for _ in 0..count {
             let sql = "INSERT INTO ledger(seq, ballast) VALUES (?, randomblob(?))";

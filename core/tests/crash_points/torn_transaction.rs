@@ -14,6 +14,7 @@ use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Disk, FileId, Loss, Mark, Op, Random};
 use crate::power_cut::{Tally, after};
 use crate::support::eventually;
+use crate::support::files::WAL;
 use crate::temporary;
 
 /// The number of crash states opened concurrently.
@@ -47,7 +48,7 @@ async fn script(dir: &Path, watch: &Watch) {
 
 /// The WAL file, and the position in `ops` of the last transaction written at its start.
 fn last_wal_restart(ops: &[Op]) -> (FileId, usize) {
-    let name = PathBuf::from("state/quorumlite.replica-wal");
+    let name = PathBuf::from(WAL);
     let created = ops.iter().rev().find_map(|op| match op {
         Op::Create(path, id) if *path == name => Some(*id),
         _ => None,

@@ -34,7 +34,7 @@ fn check_below(dir: &Path, wanted: &[&str]) {
 }
 
 const FILES: &[&str] =
-    &["quorumlite.lock", "node", ".log", "quorumlite.replica", "-wal", "applying"];
+    &["quorumlite.lock", "node", ".log", "main.db", "quorumlite.system", ".checksums"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_is_owner_only() {
@@ -52,7 +52,7 @@ async fn a_data_directory_is_owner_only() {
 
     // Existing permissions are assumed to be deliberate.
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o750)).unwrap();
-    let replica = dir.join("state/quorumlite.replica");
+    let replica = dir.join("main.db");
     fs::set_permissions(&replica, fs::Permissions::from_mode(0o640)).unwrap();
     let node = Node::open(Config::new(&dir)).await.unwrap();
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();

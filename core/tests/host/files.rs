@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorumlite::{Config, Consistency, Error, Node, Result, params};
 
+use crate::support::files::{MAIN, SYSTEM, WAL};
 use crate::support::subprocess::run_in_subprocess;
 use crate::support::{SECRET, eventually_sync, free_address, integer, query};
 
@@ -146,25 +147,34 @@ fn assert_replaced(error: &Error) {
 }
 
 #[test]
-fn a_write_ahead_log_that_is_removed_stops_the_node_and_nothing_is_missing() {
-    for name in ["quorumlite.replica-wal", "quorumlite.replica"] {
+fn a_database_that_is_removed_is_reported_and_nothing_is_missing_once_it_is_back() {
+    for (name, code) in [(SYSTEM, "STORAGE_REPLACED"), (MAIN, "CORRUPTION_PAGES")] {
         let dir = tempfile::tempdir().unwrap();
-        let aside = dir.path().join("aside");
-        let file = dir.path().join("data/state").join(name);
-        let (error, acknowledged) = error_after_damage(dir.path(), |_| {
-            fs::rename(&file, &aside).unwrap();
-        });
-        assert_replaced(&error);
-        if !name.ends_with("-wal") {
-            fs::rename(&aside, &file).unwrap();
-        }
+        let (data, aside) = (dir.path().join("data"), dir.path().join("aside"));
+        let (error, acknowledged) =
+            error_after_damage(dir.path(), |_| fs::rename(data.join(name), &aside).unwrap());
+        assert!(format!("{error:?}").contains(code), "{error:?}");
+        fs::rename(&aside, data.join(name)).unwrap();
         let runtime = runtime();
-        let node = runtime.block_on(Node::open(small_log(&dir.path().join("data")))).unwrap();
+        let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
         let found = runtime.block_on(count(&node));
         // The last write failed but may have been applied.
         assert!((acknowledged..=acknowledged + 1).contains(&found), "{found} of {acknowledged}");
         runtime.block_on(node.close()).unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_ahead_log_that_is_removed_costs_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(small_log(dir.path())).await.unwrap();
+    write(&node, 50).await.unwrap();
+    fs::remove_file(dir.path().join(WAL)).unwrap();
+    write(&node, 100).await.unwrap();
+    node.close().await.unwrap();
+    let node = Node::open(small_log(dir.path())).await.unwrap();
+    assert_eq!(count(&node).await, 150);
+    node.close().await.unwrap();
 }
 
 /// The files of the log in `data`, the oldest first.
@@ -287,7 +297,9 @@ fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
         .filter_map(|entry| number(entry.unwrap()))
         .filter_map(|n| Some((n, fs::read_link(format!("/proc/self/fd/{n}")).ok()?)))
         .filter(|(_, path)| {
-            ["log", "state", "applying"].iter().any(|in_it| path.starts_with(data.join(in_it)))
+            ["log", "state", "databases", MAIN, WAL]
+                .iter()
+                .any(|in_it| path.starts_with(data.join(in_it)))
         })
         .filter(|(_, path)| path.is_file())
         .collect();
@@ -323,7 +335,7 @@ fn a_redirected_descriptor_loses_no_data() {
                 result.err()
             });
             runtime.block_on(node.close()).unwrap();
-            // A read-only connection may be discarded instead.
+            // A connection or a database may be opened again instead.
             if let Some(error) = error {
                 assert_replaced(&error);
                 stopped += 1;
@@ -335,6 +347,6 @@ fn a_redirected_descriptor_loses_no_data() {
             place += 1;
             last = place == descriptors.len();
         }
-        assert!(stopped >= 5, "{stopped} of {place}");
+        assert!(stopped >= 2, "{stopped} of {place}");
     });
 }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use quorumlite::{Config, Node, TransactionMode, TransactionOptions, params};
 
 use crate::support::eventually_sync;
+use crate::support::files::WAL;
 use crate::support::subprocess::ran_in_subprocess;
 
 #[derive(Debug, Clone, Copy)]
@@ -164,14 +165,14 @@ async fn abandoned_transactions_leave_nothing_behind() {
         }
         callers.abort_all();
         while callers.join_next().await.is_some() {}
-        let large = "UPDATE t SET a = zeroblob(1000000)";
+        let large = "UPDATE t SET a = randomblob(1000000)";
         node.execute("INSERT INTO t SELECT 1 WHERE NOT EXISTS (SELECT * FROM t)", ())
             .await
             .expect("a write waits for none of them");
         node.execute(large, ()).await.expect("another one");
     }
     check.end();
-    let wal = dir.path().join("state/quorumlite.replica-wal");
+    let wal = dir.path().join(WAL);
     let bytes = || std::fs::metadata(&wal).expect("the write-ahead log").len();
     // All writes together made several times as much.
     eventually_sync("the write-ahead log is short", || (bytes() < 16 << 20).then_some(()));

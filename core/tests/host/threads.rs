@@ -46,7 +46,7 @@ fn signals_for_the_application_never_reach_a_thread_of_ours() {
                 threads().into_iter().partition(|(name, _)| name.starts_with("quorumlite"));
             (others.len() == before).then_some(ours)
         });
-        assert!(ours.iter().any(|(name, _)| name == "quorumlite-stre"), "{ours:?}");
+        assert!(ours.iter().any(|(name, _)| name == "quorumlite-writ"), "{ours:?}");
         for (name, blocked) in ours {
             let has = |signal: i32| blocked >> (signal - 1) & 1 == 1;
             for signal in [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGCHLD, libc::SIGUSR1]

@@ -3,6 +3,9 @@
 use quorumlite::{Params, Statement, Value};
 use serde_json::{Value as Json, json};
 
+/// Each has other rights and limits.
+pub const SENDERS: [&str; 3] = ["application", "http", "device"];
+
 /// Which of the node's calls is made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -14,12 +17,14 @@ pub enum Kind {
 #[derive(Clone, Debug)]
 pub struct Call {
     pub kind: Kind,
+    /// An index of [`SENDERS`].
+    pub sender: usize,
     pub statements: Vec<Statement>,
 }
 
 impl Call {
     pub fn new(kind: Kind, sql: impl Into<String>) -> Call {
-        Call { kind, statements: vec![Statement::new(sql.into(), ())] }
+        Call { kind, sender: 0, statements: vec![Statement::new(sql.into(), ())] }
     }
 
     pub fn to_line(&self) -> String {
@@ -43,7 +48,8 @@ impl Call {
                 json!({ "sql": s.sql, "params": params, "names": names })
             })
             .collect();
-        json!({ "kind": kind, "statements": statements }).to_string()
+        json!({ "kind": kind, "sender": SENDERS[self.sender], "statements": statements })
+            .to_string()
     }
 
     pub fn from_line(line: &str) -> Call {
@@ -68,7 +74,8 @@ impl Call {
                 Statement::new(s["sql"].as_str().expect("SQL"), params)
             })
             .collect();
-        Call { kind, statements }
+        let sender = SENDERS.iter().position(|name| json["sender"] == *name).expect("a sender");
+        Call { kind, sender, statements }
     }
 }
 

@@ -1,26 +1,27 @@
 //! The process that runs the statements: it may crash, and then the parent knows which one did it.
 //!
-//! It is this executable running [`child_nodes`], a two-node cluster that reads commands from standard input.
-//! The second node applies each entry in its own transaction and is reopened periodically.
+//! It is this executable running [`child_nodes`], a server and a device that read commands from standard
+//! input. The device is reopened periodically.
 
 use std::io::{BufRead, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Consistency, Node, ReadOptions, Role, WriteOptions};
+use quorumlite::http::{self, HttpOptions, Server};
+use quorumlite::{Config, Consistency, Node, ReadOptions, Rights, Role, WriteOptions};
 
 use crate::call::{Call, Kind};
 use crate::support;
 
 const CHILD: &str = "QUORUMLITE_HOSTILE_SQL_CHILD";
 
-/// Call timeouts. A write waits only to be applied, which takes bounded time.
-pub const READ_DEADLINE: Duration = Duration::from_secs(2);
-pub const WRITE_DEADLINE: Duration = Duration::from_secs(20);
-/// How far a read may overrun its deadline on a busy machine.
-pub const READ_SLACK: Duration = Duration::from_secs(8);
+/// That of each call.
+pub const TIMEOUT: Duration = Duration::from_secs(2);
+/// How far a call may overrun it on a busy machine.
+pub const SLACK: Duration = Duration::from_secs(8);
 /// How long the parent waits for an answer before it calls the child hung.
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -41,26 +42,30 @@ fn child_nodes() {
     runtime.block_on(handle_command(Path::new(&dir)));
 }
 
-fn second(dir: &Path, addresses: &[&str]) -> Config {
-    support::member(dir, "n2", addresses[1], &[addresses[0]])
-        .role(Role::Learner)
-        .transaction_entries(1)
+/// The handle that the HTTP server gets.
+static HTTP: OnceLock<Node> = OnceLock::new();
+
+fn prepare_http(_: HttpOptions, _: std::net::SocketAddr) -> quorumlite::Result<Server> {
+    Ok(Box::new(|_, node, stop| {
+        _ = HTTP.set(node);
+        Box::pin(async move { stop.cancelled().await })
+    }))
 }
 
 async fn handle_command(dir: &Path) {
-    // The addresses are kept, since the nodes may be started again.
-    let file = dir.join("addresses");
-    if !file.exists() {
-        let text = format!("{}\n{}", support::free_address(), support::free_address());
-        std::fs::write(&file, text).expect("the addresses");
-    }
-    let text = std::fs::read_to_string(&file).expect("the addresses");
-    let addresses: Vec<&str> = text.lines().collect();
-    let first = match Node::open(support::member(dir, "n1", addresses[0], &[])).await {
-        Ok(node) => node,
-        Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code()),
-    };
-    let mut other = match Node::open(second(dir, &addresses)).await {
+    // The address is kept, since the nodes may be started again.
+    let file = dir.join("address");
+    let address = std::fs::read_to_string(&file).unwrap_or_else(|_| support::free_address());
+    std::fs::write(&file, &address).expect("the address");
+    http::install(prepare_http);
+    let first =
+        match Node::open(support::member(dir, "n1", &address, &[]).http("127.0.0.1:0")).await {
+            Ok(node) => node,
+            Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code()),
+        };
+    let token = first.issue_token("device", Rights::Write, None).await.expect("a token");
+    let device = Config::new(dir.join("device")).role(Role::Learner).join([address]).token(token);
+    let mut other = match Node::open(device.clone()).await {
         Ok(node) => node,
         Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code()),
     };
@@ -72,7 +77,7 @@ async fn handle_command(dir: &Path) {
             "check" => check(&first, &other).await,
             "reopen" => {
                 other.close().await.expect("a node closes");
-                match Node::open(second(dir, &addresses)).await {
+                match Node::open(device.clone()).await {
                     Ok(node) => {
                         other = node;
                         "Ok".to_string()
@@ -81,7 +86,10 @@ async fn handle_command(dir: &Path) {
                 }
             }
             "end" => break,
-            call => run(&first, &Call::from_line(call)).await,
+            call => {
+                let (call, http) = (Call::from_line(call), HTTP.get().expect("a server"));
+                run([&first, http, &other][call.sender], &call).await
+            }
         };
         println!("\nanswer {} {}", begin.elapsed().as_millis(), answer.replace('\n', " "));
     }
@@ -91,12 +99,12 @@ async fn handle_command(dir: &Path) {
 }
 
 async fn run(node: &Node, call: &Call) -> String {
-    let write = WriteOptions { timeout: Some(WRITE_DEADLINE), ..Default::default() };
+    let write = WriteOptions { timeout: Some(TIMEOUT), ..Default::default() };
     let result = match call.kind {
         Kind::Execute => node.execute_with(call.statements[0].clone(), write).await.map(drop),
         Kind::Batch => node.execute_batch_with(call.statements.clone(), write).await.map(drop),
         Kind::Query => {
-            let options = ReadOptions { timeout: Some(READ_DEADLINE), ..ReadOptions::default() };
+            let options = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
             node.query_with(call.statements[0].clone(), options).await.map(drop)
         }
     };
@@ -117,7 +125,7 @@ async fn check(first: &Node, second: &Node) -> String {
         if let Err(e) = node.execute(alive, ()).await {
             return format!("{:?} {} a write afterwards: {e}", e.kind(), e.code());
         }
-        if let Err(e) = support::query(node, alive, Consistency::Linearizable).await {
+        if let Err(e) = support::query(node, alive, Consistency::Acknowledged).await {
             return format!("{:?} {} a read afterwards: {e}", e.kind(), e.code());
         }
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use quorumlite::Statement;
 use quorumlite_base::testing::fuzz::Random;
 
-use crate::call::{Call, Kind};
+use crate::call::{Call, Kind, SENDERS};
 use crate::seeds::{SCHEMA, Seeds};
 use crate::{mutate, nest, split};
 
@@ -42,7 +42,7 @@ impl Generator {
             2 => {
                 let statements =
                     (0..2 + self.random.below(5)).map(|_| Statement::from(self.sql())).collect();
-                self.waiting.push_back(Call { kind: Kind::Batch, statements });
+                self.waiting.push_back(Call { kind: Kind::Batch, sender: 0, statements });
             }
             _ => {
                 let sql = self.sql();
@@ -52,6 +52,8 @@ impl Generator {
                 self.waiting.push_back(Call::new(kind, sql));
             }
         }
+        let sender = self.random.below(SENDERS.len());
+        self.waiting.iter_mut().for_each(|call| call.sender = sender);
         self.waiting.pop_front().expect("a call")
     }
 

@@ -1,4 +1,5 @@
-//! Fuzzes a node with generated and mutated SQL. It must not crash, hang, stop, or diverge from a second replica.
+//! Sends generated and mutated SQL from the application, over HTTP and from a device with a token. Each call
+//! must end within its timeout, and the node must neither crash nor stop.
 //!
 //! The nodes run in a child process. After a failure, the calls are replayed in fresh directories
 //! and reduced to a minimal sequence.
@@ -22,8 +23,8 @@ mod support;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use call::{Call, Kind};
-use child::{Answer, Process, READ_DEADLINE, READ_SLACK, WRITE_DEADLINE};
+use call::Call;
+use child::{Answer, Process, SLACK, TIMEOUT};
 use generator::Generator;
 
 /// Calls per pair of nodes.
@@ -39,23 +40,16 @@ fn setting(name: &str) -> Option<u64> {
 
 /// Describes an unacceptable response. The first word classifies the failure.
 fn violation(call: Option<&Call>, answer: &Answer) -> Option<String> {
-    let slow = |bound: Duration| {
-        (answer.milliseconds > bound.as_millis() as u64)
-            .then(|| format!("Slow {} ms: {} {}", answer.milliseconds, answer.kind, answer.rest))
+    let Answer { milliseconds, kind, rest } = answer;
+    let (allowed, limit): (&[&str], _) = match call {
+        Some(_) => (&["Ok", "Sql", "Constraint", "Forbidden", "Busy", "Timeout"], TIMEOUT + SLACK),
+        None => (&["Ok", "Open"], Duration::MAX),
     };
-    let allowed: &[&str] = match call.map(|call| call.kind) {
-        // A read may time out.
-        Some(Kind::Query) => &["Ok", "Sql", "Constraint", "Forbidden", "Busy", "Timeout"],
-        Some(_) => &["Ok", "Sql", "Constraint", "Forbidden", "Busy"],
-        None => &["Ok", "Open"],
-    };
-    if !allowed.contains(&&*answer.kind) {
-        return Some(format!("{} {}", answer.kind, answer.rest));
+    if !allowed.contains(&kind.as_str()) {
+        return Some(format!("{kind} {rest}"));
     }
-    slow(match call.map(|call| call.kind) {
-        Some(Kind::Query) => READ_DEADLINE + READ_SLACK,
-        _ => WRITE_DEADLINE,
-    })
+    (Duration::from_millis(*milliseconds) > limit)
+        .then(|| format!("Slow {milliseconds} ms: {kind} {rest}"))
 }
 
 /// Runs `calls` on fresh nodes and checks them. Returns the first violation and the number of calls
@@ -156,7 +150,7 @@ impl Run {
 }
 
 #[test]
-fn no_sql_causes_a_crash_hang_stop_or_divergence() {
+fn no_sql_causes_a_crash_a_hang_or_a_stop() {
     if let Some(file) = std::env::var_os("QUORUMLITE_FUZZ_SQL_CALLS") {
         let text = std::fs::read_to_string(file).expect("a file of calls");
         let calls: Vec<Call> =

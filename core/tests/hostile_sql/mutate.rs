@@ -86,7 +86,7 @@ const ODD: &[&str] = &[
     "temp.a",
     "sqlite_schema",
     "pragma_table_info('ß')",
-    "_quorumlite_meta",
+    "quorumlite_conditions",
     "new.x",
     "old.x",
     "excluded.x",

@@ -10,7 +10,7 @@ use crate::call::{Call, Kind};
 const SIZES: &[usize] =
     &[2, 3, 8, 20, 33, 64, 65, 100, 126, 127, 128, 200, 490, 501, 900, 1001, 2001, 5000, 20_000];
 
-/// Texts longer than a mebibyte are refused by their length alone.
+/// The most bytes of a text.
 const LONGEST: usize = 1_040_000;
 
 /// Calls that belong together and end with the deep one.
@@ -24,7 +24,7 @@ pub fn calls(random: &mut Random) -> Vec<Call> {
         true => named(&sql, params),
         false => Statement::new(sql, params),
     };
-    vec![Call { kind, statements: vec![statement] }]
+    vec![Call { kind, sender: 0, statements: vec![statement] }]
 }
 
 /// The same with a name for each parameter.
@@ -235,7 +235,7 @@ fn statement(random: &mut Random) -> (String, Vec<Value>) {
     (sql, Vec::new())
 }
 
-/// Texts and patterns for the functions that charge the budget.
+/// Texts and patterns for functions that can take long.
 fn patterns(random: &mut Random, n: usize) -> (String, Vec<Value>) {
     let (text, pattern) = match random.below(4) {
         0 => ("a".repeat(n + 1), "%a".repeat(n)),
@@ -327,7 +327,7 @@ fn chains(random: &mut Random) -> Vec<Call> {
                 0 => around("(", "one", ")", n * 10),
                 1 => repeated("one", n * 20, " AND "),
                 2 => repeated("one", n * 20, " NOT "),
-                // Few: nothing bounds how long FTS5 looks for many (see limits in COMPAT.md).
+                // Few: nothing bounds how long FTS5 looks for many .
                 _ => format!("NEAR({}, 3)", repeated("one", n.min(50), " ")),
             };
             sql.push(format!("INSERT INTO words VALUES ('{}')", repeated("one two", n * 9, " ")));

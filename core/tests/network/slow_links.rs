@@ -83,8 +83,7 @@ async fn log_retention_for_a_slow_member_is_bounded() {
     };
     let writes = async {
         for round in 0..2_000 {
-            let value = vec![round as u8; VALUE as usize];
-            leader.execute("UPDATE t SET a = ?", params![value]).await.unwrap();
+            leader.execute("UPDATE t SET a = randomblob(?)", params![VALUE as i64]).await.unwrap();
             let status = leader.status().unwrap();
             let kept = (status.last_log_index - status.purged_index) * VALUE;
             // Entries written during the snapshot transfer are also retained.
@@ -114,8 +113,8 @@ async fn a_purge_does_not_wait_for_entries_in_flight_to_a_lagging_member() {
     leader.execute("CREATE TABLE t AS SELECT x'' AS a", ()).await.unwrap();
     equal_content(&[&leader, &far]).await;
     let both_have = leader.status().unwrap().last_log_index;
-    for round in 0..8 {
-        leader.execute("UPDATE t SET a = ?", params![vec![round; 2_000_000]]).await.unwrap();
+    for _ in 0..8 {
+        leader.execute("UPDATE t SET a = randomblob(2000000)", ()).await.unwrap();
     }
     let is_purged = || async { (leader.status().unwrap().purged_index > both_have).then_some(()) };
     eventually("a purge of entries that the member lacks", is_purged).await;

@@ -1,9 +1,11 @@
-//! Which members a device with a token trusts, across a rotation of the cluster's credentials.
+//! What a device with a token may do, and which members it trusts across a rotation of their credentials.
 
 use quorumlite::{Config, Node, Result, Rights, Role};
 
 use crate::support::authority::Authority;
-use crate::support::free_address;
+use crate::support::files::driver;
+use crate::support::sessions::{connect, fails, run};
+use crate::support::{TEST_TIMEOUT, free_address, member};
 
 async fn write(device: &Config) -> Result<()> {
     let node = Node::open(device.clone()).await?;
@@ -26,8 +28,8 @@ enum Stage {
 /// Returns the member, with the new credentials.
 async fn rotate(dir: &std::path::Path, secure: impl Fn(Config, Stage) -> Config) -> Node {
     let address = free_address();
-    let member = Config::new(dir.join("member")).listen(&address);
-    let open = async |stage| Node::open(secure(member.clone(), stage)).await.unwrap();
+    let plain = Config::new(dir.join("member")).listen(&address);
+    let open = async |stage| Node::open(secure(plain.clone(), stage)).await.unwrap();
     let device = async |node: &Node, name: &str| {
         let token = node.issue_token(name, Rights::Write, None).await.unwrap();
         let config = Config::new(dir.join(name)).role(Role::Learner).join([&address]).token(&token);
@@ -86,4 +88,43 @@ async fn a_device_follows_a_rotation_of_the_authority_and_checks_host_names() {
     let device = Config::new(dir.path().join("named")).role(Role::Learner).token(token);
     assert_distrusts(&device.join([other_name])).await;
     member.close().await.unwrap();
+}
+
+/// A device that ignores its own checks meets those of the member, which the crate's unit tests cover.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
+    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let server = Node::open(member(dir.path(), "n1", &address, &[])).await.unwrap();
+    server.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let token = server.issue_token("phone", Rights::Write, None).await.unwrap();
+    let config = Config::new(dir.path().join("phone")).role(Role::Learner).join([&address]);
+    let device = Node::open(config.token(token).timeout(TEST_TIMEOUT)).await.unwrap();
+    let backup = dir.path().join("backup.db");
+    device.backup(&backup, Default::default()).await.unwrap();
+
+    // Its transactions are optimistic, whatever they ask for.
+    let session = connect(&device).await;
+    run(&session, "BEGIN IMMEDIATE; INSERT INTO t VALUES (1)").await;
+    server.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+    run(&session, "COMMIT").await;
+
+    let before = server.content_hash().await.unwrap().hash;
+    for error in [
+        fails(&session, "VACUUM").await,
+        device.load(&backup, Default::default()).await.unwrap_err(),
+    ] {
+        assert_eq!(error.code(), "FORBIDDEN_RIGHTS", "{error}");
+    }
+    let begun = std::time::Instant::now();
+    tokio::task::block_in_place(|| {
+        let real = driver(&device);
+        assert_eq!(real.query_row("SELECT sum(a) FROM t", [], |row| row.get(0)), Ok(3));
+        for sql in ["BEGIN IMMEDIATE", "DELETE FROM t"] {
+            real.execute_batch(sql).expect_err(sql);
+        }
+    });
+    assert!(begun.elapsed() < TEST_TIMEOUT / 2, "it has waited for the lock");
+    assert_eq!(server.content_hash().await.unwrap().hash, before);
+    device.close().await.unwrap();
+    server.close().await.unwrap();
 }

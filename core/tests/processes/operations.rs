@@ -10,7 +10,7 @@ use quorumlite::{
 };
 
 use crate::common::eventually;
-use crate::support::{Child, client_of, config};
+use crate::support::{Child, client_of, config, until_owner};
 
 /// A client whose calls keep using the socket after the owner changes.
 async fn attach(dir: &Path) -> Node {
@@ -44,7 +44,7 @@ async fn status_and_events_follow_the_owner() {
     let node = attach(dir.path()).await;
     let (status, events) = (node.status().unwrap(), node.events().unwrap());
     assert_eq!((status.owner_pid, status.not_serving), (first.pid(), None));
-    assert!(node.metrics_text().unwrap().contains("quorumlite_write_lock_waiters"));
+    assert!(node.metrics_text().unwrap().contains("quorumlite_applied_index"));
     assert_eq!(next_leader(&events).await.node_id, Some(status.node_id.clone()));
 
     first.kill();
@@ -88,13 +88,13 @@ async fn a_command_is_not_repeated_after_its_owner_is_killed() {
     let owner = Child::open(dir.path());
     let node = client_of(dir.path()).await;
     owner.suspend();
-    let mut command = Box::pin(node.retry_apply(None));
+    let mut command = Box::pin(node.resume());
     assert!(tokio::time::timeout(Duration::from_millis(300), &mut command).await.is_err());
     assert_eq!(node.status().unwrap().owner_pid, owner.pid(), "the last answer");
     owner.kill();
     let error = command.await.unwrap_err();
     assert_eq!((error.code(), error.maybe_applied()), ("ATTACH_FAILED", true));
-    node.retry_apply(None).await.unwrap();
+    node.resume().await.unwrap();
     node.close().await.unwrap();
 }
 
@@ -129,24 +129,22 @@ async fn a_client_makes_and_loads_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_takeover_interrupts_transfers_and_leaves_no_files() {
+async fn a_backup_and_a_load_continue_across_a_takeover() {
     let (dir, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let owner = Child::open(dir.path());
     let (node, file) = (client_of(dir.path()).await, target.path().join("copy.db"));
     fill(&node).await;
+    let (upload, bytes) = (node.begin_load(), node.serialize().await.unwrap());
+    upload.write(bytes[..100_000].to_vec()).await.unwrap();
+    node.execute("UPDATE t SET a = 1", ()).await.unwrap();
     let backup = node.begin_backup(Some(file.clone()), BackupOptions::default());
     assert!(matches!(backup.next().await.unwrap(), BackupStep::Progress(_)));
-    let upload = node.begin_load();
-    upload.write(b"SQLite format 3\0".to_vec()).await.unwrap();
-    assert!(upload.is_database().await.unwrap());
-
     owner.kill();
-    for error in [backup.next().await.unwrap_err(), upload.write(vec![0]).await.unwrap_err()] {
-        assert_eq!((error.code(), error.retryable()), ("BUSY_IMAGE", true));
-    }
-    assert_eq!(std::fs::read_dir(target.path()).unwrap().count(), 0);
-    assert_eq!(upload.finish(LoadOptions::default()).await.unwrap_err().code(), "CLOSED");
-    node.backup(&file, BackupOptions::default()).await.unwrap();
+    until_owner(&node).await;
+    while !matches!(backup.next().await.unwrap(), BackupStep::Done(_)) {}
+    assert_eq!(std::fs::read_dir(target.path()).unwrap().count(), 1);
+    upload.write(bytes[100_000..].to_vec()).await.unwrap();
+    upload.finish(LoadOptions::default()).await.unwrap();
     assert_filled(&node).await;
     node.close().await.unwrap();
 }

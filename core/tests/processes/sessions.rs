@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use quorumlite::{Callbacks, Node, Session, TransactionOptions, Value};
+use quorumlite::{ErrorKind, Node, Session, TransactionOptions, Value};
 use tempfile::TempDir;
 
-use crate::common::integer;
 use crate::common::sessions::{connect, fails, number, run, spawn_waiter, text};
 use crate::support::{Child, client_of, config, until_owner};
 
@@ -29,10 +27,9 @@ fn replace(dir: &TempDir, owner: Child) -> Child {
     successor
 }
 
-fn define_twice(session: &Session) {
-    session.set_callbacks(Callbacks::default().function("twice", Some(1), true, |arguments| {
-        Ok(arguments[0].as_i64().map_or(Value::Null, |n| Value::Integer(2 * n)))
-    }));
+async fn define_twice(session: &Session) {
+    let twice = |arguments: Vec<Value>| Ok(arguments[0].as_i64().map(|n| 2 * n).into());
+    session.create_function("twice", Some(1), true, twice).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,21 +45,22 @@ async fn a_provisional_rowid_conflicts_only_if_it_was_read() {
     run(&session, "BEGIN CONCURRENT; INSERT INTO t(v) VALUES ('d')").await;
     assert_eq!(session.last_insert_rowid(), 3);
     owner.execute("INSERT INTO t(v) VALUES ('c')");
-    for _ in 0..2 {
-        assert_eq!(fails(&session, "COMMIT").await.code(), "CONFLICT");
-    }
+    assert_eq!(fails(&session, "COMMIT").await.code(), "CONFLICT");
     run(&session, "ROLLBACK").await;
     assert_eq!(text(&session, VALUES).await, "a b c");
-    assert!(session.close().now_or_never().is_some(), "an idle session waits for no reply");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_counters_and_functions_outlive_the_owner() {
+async fn settings_counters_functions_and_temporary_tables_outlive_the_owner() {
     for takes_over in [false, true] {
         let (dir, owner, node) = owner_and_client(takes_over).await;
         let session = connect(&node).await;
-        define_twice(&session);
-        run(&session, "PRAGMA cache_size = 7; PRAGMA foreign_keys = OFF").await;
+        define_twice(&session).await;
+        run(
+            &session,
+            "PRAGMA cache_size = 7; PRAGMA foreign_keys = OFF; CREATE TEMP TABLE own AS SELECT 3",
+        )
+        .await;
         run(&session, "INSERT INTO t VALUES (5, twice(1))").await;
         let duplicate = fails(&session, "INSERT INTO t VALUES (6, twice(1))").await;
         assert_eq!(duplicate.code(), "SQLITE_CONSTRAINT_UNIQUE");
@@ -75,6 +73,7 @@ async fn settings_counters_and_functions_outlive_the_owner() {
         }
         assert_eq!(number(&session, "PRAGMA cache_size").await, 7);
         assert_eq!(number(&session, "PRAGMA foreign_keys").await, 0);
+        assert_eq!(number(&session, "SELECT * FROM own").await, 3);
         run(&session, "INSERT INTO t(v) VALUES (twice(last_insert_rowid()))").await;
         assert_eq!(text(&session, VALUES).await, "2 10");
         assert_eq!((session.last_insert_rowid(), session.total_changes()), (6, 2));
@@ -83,23 +82,40 @@ async fn settings_counters_and_functions_outlive_the_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_part_of_a_transaction_outlives_a_killed_owner() {
+async fn a_killed_owner_fails_no_transaction_that_lacks_the_write_lock() {
+    for takes_over in [false, true] {
+        let (dir, owner, node) = owner_and_client(takes_over).await;
+        let (begun, reader, optimistic) =
+            (connect(&node).await, connect(&node).await, connect(&node).await);
+        run(&begun, "BEGIN").await;
+        run(&reader, "BEGIN; SELECT * FROM t").await;
+        run(&optimistic, "BEGIN CONCURRENT; INSERT INTO t(v) VALUES (3)").await;
+        let transaction = node.begin(TransactionOptions::default()).unwrap();
+        transaction.query("SELECT 1", ()).await.unwrap();
+        let _successor = (!takes_over).then(|| Child::open(dir.path()));
+        owner.kill();
+        run(&reader, "INSERT INTO t(v) VALUES (1); COMMIT").await;
+        run(&begun, "INSERT INTO t(v) VALUES (2); COMMIT").await;
+        run(&optimistic, "COMMIT").await;
+        transaction.execute("INSERT INTO t(v) VALUES (4)", ()).await.unwrap();
+        transaction.commit().await.unwrap();
+        assert_eq!(text(&begun, VALUES).await, "1 2 3 4");
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_part_of_a_transaction_with_the_write_lock_outlives_a_killed_owner() {
     let (_dir, owner, node) = owner_and_client(true).await;
-    let (session, committer) = (connect(&node).await, connect(&node).await);
-    run(&committer, "BEGIN CONCURRENT; INSERT INTO t(v) VALUES (0)").await;
+    let session = connect(&node).await;
     run(&session, "BEGIN; INSERT INTO t(v) VALUES (1)").await;
     owner.kill();
-    until_owner(&node).await;
-    for sql in ["INSERT INTO t(v) VALUES (2)", "INSERT INTO t(v) VALUES (3)", "SELECT 1"] {
-        let error = fails(&session, sql).await;
-        assert_eq!((error.code(), error.retryable()), ("CONFLICT", true), "{sql}");
-        assert!(session.in_transaction());
-    }
-    assert_eq!(fails(&committer, "COMMIT").await.code(), "CONFLICT");
-    run(&committer, "ROLLBACK").await;
-    session.describe("ROLLBACK").await.unwrap();
+    node.execute("INSERT INTO t(v) VALUES (2)", ()).await.unwrap();
+    run(&session, "INSERT INTO t(v) VALUES (3)").await;
+    let error = fails(&session, "COMMIT").await;
+    assert_eq!((error.kind(), error.retryable()), (ErrorKind::Conflict, true), "{error}");
     run(&session, "ROLLBACK; INSERT INTO t(v) VALUES (4)").await;
-    assert_eq!(text(&session, VALUES).await, "4");
+    assert_eq!(text(&session, VALUES).await, "2 4");
     node.close().await.unwrap();
 }
 
@@ -119,20 +135,6 @@ async fn a_transaction_with_a_closure_is_retried_after_a_kill() {
     assert_eq!(committed.await.unwrap().last_insert_rowid(), 2);
     assert_eq!(attempts, 2);
     node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_session_with_temporary_tables_is_closed_with_its_owner() {
-    let (dir, owner, node) = owner_and_client(false).await;
-    let session = connect(&node).await;
-    run(&session, "INSERT INTO t(v) VALUES (1); CREATE TEMP TABLE t(v)").await;
-    let _successor = replace(&dir, owner);
-    for _ in 0..2 {
-        let error = fails(&session, "DELETE FROM t").await;
-        assert_eq!(error.code(), "CLOSED");
-        assert!(error.message().contains("temporary"), "{error}");
-    }
-    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -171,12 +173,13 @@ async fn a_dropped_statement_frees_the_write_lock_without_another_call() {
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT max(i) FROM n";
     let session = connect(&node).await;
     run(&session, &format!("{SCHEMA}; BEGIN; INSERT INTO t(v) VALUES (1)")).await;
-    assert!(session.execute(endless, ()).now_or_never().is_none());
+    let briefly = Duration::from_millis(200);
+    tokio::time::timeout(briefly, session.execute(endless, ())).await.unwrap_err();
 
     let transaction = node.begin(TransactionOptions::default()).unwrap();
     let rows = vec![[Value::from(2)].into(), [Value::from(3)].into()];
     transaction.execute_many("INSERT INTO t(v) VALUES (?)", rows).await.unwrap();
-    assert!(transaction.query(endless, ()).now_or_never().is_none());
+    tokio::time::timeout(briefly, transaction.query(endless, ())).await.unwrap_err();
 
     node.execute("INSERT INTO t(v) VALUES (4)", ()).await.unwrap();
     assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
@@ -219,12 +222,14 @@ mod slow {
     /// Returns the rows that were acknowledged. A repeated insert would violate the constraint.
     async fn insert_until(stop: Arc<AtomicBool>, node: Node, way: i64) -> Vec<(i64, i64)> {
         let (session, mut rows) = (connect(&node).await, Vec::new());
-        define_twice(&session);
+        define_twice(&session).await;
         while !stop.load(Ordering::Relaxed) {
             let value = 10 * rows.len() as i64 + way;
             match insert(&node, &session, way, value).await {
                 Ok(rowid) => rows.push((rowid, value)),
-                Err(error) => assert!(way >= 2 && error.code() == "CONFLICT", "{way}: {error:?}"),
+                Err(error) => {
+                    assert!(way >= 2 && error.kind() == ErrorKind::Conflict, "{way}: {error:?}")
+                }
             }
             if session.in_transaction() {
                 run(&session, "ROLLBACK").await;
@@ -257,7 +262,7 @@ mod slow {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_batch_that_exceeds_a_frame_is_atomic() {
+    async fn a_batch_beyond_the_size_of_a_write_is_atomic() {
         let (_dir, _owner, node) = owner_and_client(false).await;
         // The 71st statement repeats the first.
         let batch = |len: i64| -> Vec<Statement> {

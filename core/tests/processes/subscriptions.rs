@@ -59,7 +59,6 @@ async fn a_client_keeps_its_lock_across_a_kill_and_a_handover() {
     }
 }
 
-#[cfg(feature = "feeds")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_stays_active_across_a_takeover() {
     let dir = tempfile::tempdir().unwrap();

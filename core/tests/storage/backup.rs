@@ -104,7 +104,7 @@ async fn a_backup_never_overwrites_data_by_accident() {
         ("none/backup.db", "CONFIG_BACKUP_PATH"),
         ("mine.txt/backup.db", "CONFIG_BACKUP_PATH"),
         ("node/backup.db", "CONFIG_BACKUP_PATH"),
-        ("node/state/quorumlite.replica", "CONFIG_BACKUP_PATH"),
+        ("node/main.db", "CONFIG_BACKUP_PATH"),
         ("other.db", "CONFIG_BACKUP_PATH"),
         ("mine.txt", "CONFIG_BACKUP_EXISTS"),
     ];

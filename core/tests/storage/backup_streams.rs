@@ -9,6 +9,7 @@ use quorumlite::{
     BackupFormat, BackupOptions, BackupStep, Config, LoadOptions, Node, WriteOptions, params,
 };
 
+use crate::support::files::{dump, has_scratch};
 use crate::support::{Cluster, eventually};
 
 const TABLE: &str = "CREATE TABLE t(a INTEGER PRIMARY KEY, b)";
@@ -20,10 +21,6 @@ async fn filled(config: Config) -> Node {
     node
 }
 
-async fn hash(node: &Node) -> String {
-    node.content_hash().await.expect("a hash").hash
-}
-
 fn compressed(format: BackupFormat) -> BackupOptions {
     BackupOptions { format, compress: true, ..BackupOptions::default() }
 }
@@ -33,7 +30,7 @@ async fn compressed_backups_round_trip() {
     let dir = tempfile::tempdir().unwrap();
     let [data, file, text, cut] = ["node", "db.gz", "sql.gz", "cut.gz"].map(|n| dir.path().join(n));
     let node = filled(Config::new(&data)).await;
-    let wanted = hash(&node).await;
+    let wanted = dump(&node).await;
     let made = node.backup(&file, compressed(BackupFormat::Sqlite)).await.unwrap();
     let streamed = node.backup_to(File::create(&text).unwrap(), compressed(BackupFormat::Sql));
     assert_eq!(streamed.await.unwrap().bytes, fs::metadata(&text).unwrap().len());
@@ -44,18 +41,18 @@ async fn compressed_backups_round_trip() {
     assert!(plain.starts_with(b"SQLite format 3"));
 
     let booted = Node::open(Config::new(dir.path().join("booted")).boot(&file)).await.unwrap();
-    assert_eq!(hash(&booted).await, wanted);
+    assert!(dump(&booted).await == wanted);
     booted.close().await.unwrap();
     let memory = Node::open(Config::new(":memory:")).await.unwrap();
     memory.execute_script_file(&text, WriteOptions::default()).await.unwrap();
-    assert_eq!(hash(&memory).await, wanted);
+    assert!(dump(&memory).await == wanted);
     for (node, stream) in [(&node, None), (&node, Some(plain)), (&memory, Some(bytes.clone()))] {
         node.execute("DELETE FROM t", ()).await.unwrap();
         match stream {
             None => node.load(&file, LoadOptions::default()).await.unwrap(),
             Some(all) => node.load_from(Cursor::new(all), LoadOptions::default()).await.unwrap(),
         };
-        assert_eq!(hash(node).await, wanted);
+        assert!(dump(node).await == wanted);
     }
 
     fs::write(&cut, &bytes[..bytes.len() - 4]).unwrap();
@@ -69,8 +66,8 @@ async fn compressed_backups_round_trip() {
             "{refused}"
         );
     }
-    assert_eq!(hash(&node).await, wanted);
-    assert_eq!(fs::read_dir(data.join("quorumlite.load")).unwrap().count(), 0);
+    assert!(dump(&node).await == wanted);
+    assert!(!has_scratch(&data));
     memory.close().await.unwrap();
     node.close().await.unwrap();
 }
@@ -159,7 +156,7 @@ async fn backups_made_while_64_write_have_the_content_of_their_index() {
         let sound: String = file.query_row("PRAGMA integrity_check", [], |row| row.get(0)).unwrap();
         assert_eq!(sound, "ok");
         let restored = Node::open(Config::new(":memory:").boot(&path)).await.unwrap();
-        assert_eq!(hash(&restored).await, hash(&replay).await, "at {index}");
+        assert_eq!(dump(&restored).await, dump(&replay).await, "at {index}");
         restored.close().await.unwrap();
     }
     replay.close().await.unwrap();

@@ -1,12 +1,12 @@
 //! Bit flips in one member's files cause no wrong answer and no lost write, and need no operator.
 
 use std::fs;
-use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumlite::{Consistency, Node, Role};
 
+use crate::support::files::{MAIN, SYSTEM, WAL, flip_bit};
 use crate::support::{Cluster, equal_content, eventually, query};
 
 const INSERT: &str = "INSERT INTO t(v) VALUES (randomblob(abs(random() % 6000)))";
@@ -19,12 +19,10 @@ fn newest(folder: &Path, suffix: &str) -> PathBuf {
 
 /// Flips the bit that `choose` picks below the number of bits in use.
 fn flip(path: &Path, choose: impl FnOnce(usize) -> usize) {
-    let bytes = fs::read(path).unwrap();
+    let bytes = fs::read(path).unwrap_or_default();
     let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { return };
     let bit = choose((last + 1) * 8);
-    let mut file = fs::File::options().write(true).open(path).unwrap();
-    file.seek(SeekFrom::Start(bit as u64 / 8)).unwrap();
-    file.write_all(&[bytes[bit / 8] ^ (1 << (bit % 8))]).unwrap();
+    flip_bit(path, bit / 8, bit % 8);
 }
 
 /// Damages the first node, which has no `join` option and so needs its list of members.
@@ -37,8 +35,6 @@ async fn survive_flips(flips: usize) {
             for _ in 0..10 {
                 sound.execute(INSERT, ()).await.unwrap();
             }
-            // This moves all pages from the WAL to the main file.
-            sound.execute("VACUUM", ()).await.unwrap();
         }
         sound.execute(INSERT, ()).await.unwrap();
         let expected = query(&sound, READ, Consistency::Linearizable).await.unwrap();
@@ -53,9 +49,11 @@ async fn survive_flips(flips: usize) {
         if is_closed {
             cluster.nodes[0].close().await.unwrap();
         }
-        let (folder, suffix) =
-            [("state", ".replica"), ("state", "-wal"), ("log", ".log")][round % 3];
-        flip(&newest(&cluster.data_dir(0).join(folder), suffix), |bits| random.usize(..bits));
+        let dir = cluster.data_dir(0);
+        let [checksums, log] = [("databases", ".checksums"), ("log", ".log")]
+            .map(|(folder, suffix)| newest(&dir.join(folder), suffix));
+        let files = [dir.join(MAIN), dir.join(WAL), dir.join(SYSTEM), checksums, log];
+        flip(&files[round % files.len()], |bits| random.usize(..bits));
         if is_closed {
             cluster.nodes[0] = cluster.open(0).await.unwrap();
         }
@@ -65,8 +63,8 @@ async fn survive_flips(flips: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_flips() {
-    survive_flips(5).await;
+async fn each_file_is_flipped_while_closed_and_while_open() {
+    survive_flips(10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

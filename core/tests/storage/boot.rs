@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use quorumlite::{BackupOptions, Config, Consistency, Node};
 use rusqlite::Connection;
-use rusqlite::config::DbConfig;
 
+use crate::support::files::dump;
 use crate::support::{equal_content, free_address, integer, member, query};
 
 const CONTENT: &str = "
@@ -52,7 +52,7 @@ async fn a_cluster_bootstraps_from_a_file() {
         assert_eq!(count(node, "SELECT min(rowid) * 100 + max(rowid) FROM t").await, 710);
         assert_eq!(count(node, "SELECT max(n) FROM log").await, 3);
         assert_eq!(count(node, "PRAGMA user_version").await, 5);
-        assert_eq!(count(node, "PRAGMA page_size").await, 4096);
+        assert_eq!(count(node, "PRAGMA page_size").await, 1024);
         assert_eq!(count(node, "PRAGMA auto_vacuum").await, 1);
     }
     let before = equal_content(&[&first, &others[0], &others[1]]).await;
@@ -71,12 +71,12 @@ async fn a_node_boots_from_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "old.db", "", CONTENT);
     let node = Node::open(Config::new(":memory:").boot(&from)).await.unwrap();
-    let before = node.content_hash().await.unwrap().hash;
+    let before = dump(&node).await;
     let path = dir.path().join("backup.db");
     node.backup(&path, BackupOptions::default()).await.unwrap();
     node.close().await.unwrap();
     let again = Node::open(Config::new(dir.path().join("node")).boot(&path)).await.unwrap();
-    assert_eq!(again.content_hash().await.unwrap().hash, before);
+    assert_eq!(dump(&again).await, before);
     again.close().await.unwrap();
     // The load leaves no temporary files.
     let mut names: Vec<_> =
@@ -86,7 +86,7 @@ async fn a_node_boots_from_a_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unreplicable_file_is_refused_and_leaves_the_directory_empty() {
+async fn an_unusable_file_is_refused_and_leaves_the_directory_empty() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("node");
     let no_database = dir.path().join("text.db");
@@ -105,27 +105,10 @@ async fn an_unreplicable_file_is_refused_and_leaves_the_directory_empty() {
     bytes[4096..8192].fill(0x5a);
     fs::write(&damaged, bytes).unwrap();
     let of = |name: &str, before: &str, content: &str| file(dir.path(), name, before, content);
-    let before_2012 = dir.path().join("before_2012.db");
-    let conn = Connection::open(&before_2012).unwrap();
-    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_LEGACY_FILE_FORMAT, true).unwrap();
-    let with_gaps = "CREATE TABLE t(a); CREATE INDEX i ON t(a DESC); INSERT INTO t(rowid, a) VALUES (7, 1), (900, 2)";
-    conn.execute_batch(with_gaps).unwrap();
-    drop(conn);
-    let largest = "CREATE TABLE t(a); INSERT INTO t(rowid) VALUES (9223372036854775807)";
-    let refused = [
-        (dir.path().join("none.db"), "CONFIG_LOAD"),
-        (no_database, "CONFIG_LOAD"),
-        (damaged, "CONFIG_LOAD"),
-        (of("utf16.db", "PRAGMA encoding = 'UTF-16'", "CREATE TABLE t(a)"), "CONFIG_LOAD"),
-        (of("rowid.db", "", largest), "CONFIG_LOAD"),
-        (before_2012, "CONFIG_LOAD"),
-        (of("row.db", "", "CREATE TABLE t AS SELECT zeroblob(17000000)"), "CONFIG_LOAD"),
-        (of("ours.db", "", "CREATE TABLE _quorumlite_meta(a)"), "CONFIG_LOAD"),
-        (of("dbstat.db", "", "CREATE VIRTUAL TABLE f USING dbstat"), "SQLITE_ERROR"),
-    ];
-    for (path, code) in refused {
+    let of_version_0_2 = of("ours.db", "", "CREATE TABLE _quorumlite_meta(a)");
+    for path in [dir.path().join("none.db"), no_database, damaged, of_version_0_2] {
         let error = Node::open(Config::new(&data).boot(&path)).await.unwrap_err();
-        assert_eq!(error.code(), code, "{}: {error}", path.display());
+        assert_eq!(error.code(), "CONFIG_LOAD", "{}: {error}", path.display());
         assert!(error.message().contains(path.to_str().unwrap()), "{error}");
     }
     let joins = member(dir.path(), "n1", &free_address(), &["127.0.0.1:1"]).boot("old.db");
@@ -179,4 +162,18 @@ async fn a_node_that_never_joined_counts_as_empty() {
     let node = Node::open(boots()).await.unwrap();
     assert_eq!(count(&node, "SELECT n FROM v").await, 2);
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_boots_from_a_dump_or_a_file_in_another_encoding() {
+    let dir = tempfile::tempdir().unwrap();
+    let (sql, text) = ("CREATE TABLE t AS SELECT 'é' AS a;", dir.path().join("dump.sql"));
+    // rqlite's dumps fill this table before any statement has created it.
+    fs::write(&text, format!("DELETE FROM sqlite_sequence; {sql}")).unwrap();
+    for from in [text, file(dir.path(), "utf16.db", "PRAGMA encoding = 'UTF-16'", sql)] {
+        let node = Node::open(Config::new(":memory:").boot(from)).await.unwrap();
+        node.execute("INSERT INTO t VALUES ('é')", ()).await.unwrap();
+        assert_eq!(count(&node, "SELECT count(*) FROM t WHERE a = 'é'").await, 2);
+        node.close().await.unwrap();
+    }
 }

@@ -1,7 +1,6 @@
 //! The offline check of a data directory, and recovery from a permanently lost majority.
 
 use std::fs;
-use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use quorumlite::{
     CheckReport, Config, Consistency, ErrorKind, Node, Severity, check, params, recover_lost_quorum,
 };
 
+use crate::support::files::{self, MAIN, SYSTEM, flip_bit};
 use crate::support::{
     Cluster, SECRET, copy_directory, equal_content, eventually, free_address, integer, member,
     query,
@@ -28,25 +28,13 @@ async fn standalone(dir: &Path) {
     node.close().await.unwrap();
 }
 
-/// The bytes of every file below `dir`.
+/// The files with data. SQLite's index and our checksums are derived from them.
 fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let mut files = Vec::new();
-    let mut folders = vec![dir.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            match path.is_dir() {
-                true => folders.push(path),
-                false => files.push((path.clone(), fs::read(&path).unwrap())),
-            }
-        }
-    }
-    // Skip SQLite's shared memory file and the lock file.
-    files.retain(|(path, _)| {
-        !path.to_string_lossy().ends_with("-shm") && !path.ends_with("quorumlite.lock")
-    });
-    files.sort();
-    files
+    let mut all = files::contents(dir);
+    let is_derived =
+        |name: &str| ["-shm", ".checksums", ".lock"].iter().any(|it| name.ends_with(it));
+    all.retain(|(path, bytes)| !bytes.is_empty() && !is_derived(&path.to_string_lossy()));
+    all
 }
 
 fn only_file(dir: &Path, suffix: &str) -> PathBuf {
@@ -101,12 +89,7 @@ async fn damage_is_found_wherever_it_is() {
             fs::write(path, bytes).unwrap();
         }
     };
-    let flip = |path: &Path, at: u64| {
-        let mut file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
-        let mut byte = [0];
-        file.seek(SeekFrom::Start(at)).and_then(|_| file.read_exact(&mut byte)).unwrap();
-        file.seek(SeekFrom::Start(at)).and_then(|_| file.write_all(&[byte[0] ^ 0x40])).unwrap();
-    };
+
     let finds = |code: &str| {
         let report = check(dir.path()).unwrap();
         assert!(!report.ok);
@@ -117,41 +100,21 @@ async fn damage_is_found_wherever_it_is() {
         restore();
     };
     let log = only_file(&dir.path().join("log"), ".log");
-    flip(&log, 500);
+    flip_bit(&log, 500, 6);
     finds("CORRUPTION_LOG");
 
     let identity = dir.path().join("node");
-    fs::write(&identity, "quorumlite 1\nnode").unwrap();
+    fs::write(&identity, "quorumlite 2\nnode").unwrap();
     finds("CORRUPTION_IDENTITY");
     fs::remove_file(&identity).unwrap();
     finds("CORRUPTION_IDENTITY");
 
-    let state = dir.path().join("state");
-    // A page of the database.
-    let node = Node::open(Config::new(dir.path())).await.unwrap();
-    for _ in 0..40 {
-        node.execute("INSERT INTO t(x) VALUES (randomblob(1000000))", ()).await.unwrap();
-    }
-    // Pages that SQLite's write-ahead log has, too, are read from there.
-    let wal = only_file(&state, "-wal");
-    eventually("a checkpoint that empties the write-ahead log", || async {
-        let length = fs::metadata(&wal).unwrap().len();
-        // A log that was truncated while writes went on, and grew a little since, stays.
-        if (1_000_000..5_000_000).contains(&length) {
-            node.execute("INSERT INTO t(x) VALUES (randomblob(1000000))", ()).await.unwrap();
-        }
-        (length < 1_000_000).then_some(())
-    })
-    .await;
-    node.close().await.unwrap();
-    let database = only_file(&state, ".replica");
-    let pristine = fs::read(&database).unwrap();
-    let mut damaged = pristine.clone();
-    damaged[4096 * 1000..4096 * 1010].fill(0xa5);
-    fs::write(&database, damaged).unwrap();
-    let report = check(dir.path()).unwrap();
-    assert!(!report.ok && codes(&report).contains(&"CORRUPTION_DATABASE"), "{report:?}");
-    fs::write(&database, pristine).unwrap();
+    flip_bit(&dir.path().join(SYSTEM), 5000, 6);
+    finds("CORRUPTION_DATABASE");
+    flip_bit(&dir.path().join(MAIN), 10_000, 6);
+    finds("CORRUPTION_PAGES");
+    fs::remove_file(dir.path().join(MAIN)).unwrap();
+    finds("CORRUPTION_PAGES");
     assert!(check(dir.path()).unwrap().ok);
 }
 

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use quorumlite::{Config, Consistency, ErrorKind, Node, ReadOptions, Statement, params};
+use quorumlite::{Config, Consistency, Node, ReadOptions, params};
 
-use crate::support::{eventually, integer, query};
+use crate::support::files::{MAIN, WAL};
+use crate::support::{TEST_TIMEOUT, eventually, query};
 
 const MIB: u64 = 1 << 20;
 /// The bytes of one large row: fewer than a command may carry.
@@ -21,16 +22,15 @@ fn temporary() -> tempfile::TempDir {
 }
 
 fn database(dir: &Path) -> PathBuf {
-    dir.join("state/quorumlite.replica")
+    dir.join(MAIN)
 }
 
-/// Uses only the path: opening and closing the file would drop SQLite's locks.
 fn bytes(path: &Path) -> u64 {
     std::fs::metadata(path).map_or(0, |file| file.len())
 }
 
 fn wal_bytes(dir: &Path) -> u64 {
-    bytes(&database(dir).with_extension("replica-wal"))
+    bytes(&dir.join(WAL))
 }
 
 /// The size of all files under `dir` except the database and the ballast.
@@ -80,142 +80,51 @@ impl Drop for Largest {
     }
 }
 
-/// A query that holds its read transaction longer than a checkpoint waits.
-async fn slow_query(node: &Node) -> String {
-    let mut steps = 50_000_u64;
-    loop {
-        let sql = format!(
-            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {steps}) \
-             SELECT count(*) FROM n WHERE EXISTS (SELECT 1 FROM t)"
-        );
-        let begun = Instant::now();
-        query(node, &sql, Consistency::None).await.expect("read");
-        if begun.elapsed() > Duration::from_millis(300) {
-            return sql;
-        }
-        steps *= 2;
-    }
-}
-
-/// The WAL stays bounded despite four constantly overlapping readers and one endless read.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
-    const WRITTEN: u64 = 300 * MIB;
-    /// The WAL size that readers may pin, plus the writes made before that is detected.
-    const BOUND: u64 = (128 + 96) * MIB;
-    let dir = temporary();
-    let config = Config::new(dir.path()).timeout(Duration::from_secs(120));
-    let node = Node::open(config).await.expect("the node opens");
-    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, x BLOB)", ()).await.expect("written");
-    node.execute("INSERT INTO t VALUES (0, zeroblob(10))", ()).await.expect("written");
-    let slow = slow_query(&node).await;
-
-    let stop = Arc::new(AtomicBool::new(false));
-    let mut readers = tokio::task::JoinSet::new();
-    for _ in 0..4 {
-        let (node, slow, stop) = (node.clone(), slow.clone(), stop.clone());
-        readers.spawn(async move {
-            let (mut answered, mut ended) = (0_u32, 0_u32);
-            while !stop.load(Ordering::Relaxed) {
-                match query(&node, &slow, Consistency::None).await {
-                    Ok(_) => answered += 1,
-                    Err(e) if e.code() == "BUSY_READ_INTERRUPTED" => ended += 1,
-                    Err(e) => panic!("{e:?}"),
-                }
-            }
-            (answered, ended)
-        });
-    }
-    let endless = tokio::spawn({
-        let node = node.clone();
-        async move {
-            let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
-                       SELECT count(*) FROM n WHERE EXISTS (SELECT 1 FROM t)";
-            let options = ReadOptions {
-                consistency: Some(Consistency::None),
-                // Long enough for even a slow machine to reach the WAL limit first.
-                timeout: Some(Duration::from_secs(1800)),
-                ..Default::default()
-            };
-            node.query_with(Statement::from(sql), options).await
-        }
-    });
-
-    let wal = dir.path().to_owned();
-    let largest = Largest::watch(move || wal_bytes(&wal));
-    // Rewrite the same rows, so that the WAL grows but the database does not.
-    for i in 0..WRITTEN / ROW as u64 {
+/// Rewrites the same rows, so that the WAL grows but the database does not.
+async fn rewrite(node: &Node, bytes: u64) {
+    for i in 0..bytes / ROW as u64 {
         let row = params![(i % 20) as i64, ROW];
         node.execute("REPLACE INTO t VALUES (?, randomblob(?))", row).await.expect("written");
     }
-    let largest = largest.seen();
-    stop.store(true, Ordering::Relaxed);
-    let (mut answered, mut ended) = (0, 0);
-    while let Some(reader) = readers.join_next().await {
-        let (a, e) = reader.expect("a reader");
-        (answered, ended) = (answered + a, ended + e);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn short_reads_that_never_pause_do_not_let_the_wal_grow() {
+    let dir = temporary();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.expect("it opens");
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, x BLOB)", ()).await.expect("written");
+    let read = || async {
+        loop {
+            query(&node, "SELECT sum(length(x)) FROM t", Consistency::None).await.expect("read");
+            tokio::task::yield_now().await;
+        }
+    };
+    let wal = dir.path().to_owned();
+    let largest = Largest::watch(move || wal_bytes(&wal));
+    tokio::select! {
+        () = rewrite(&node, 200 * MIB) => {}
+        _ = futures_util::future::join_all([(); 4].map(|()| read())) => {}
     }
-    println!(
-        "{} MiB written under reads: {answered} answered, {ended} ended; the write-ahead log had at \
-         most {} MiB",
-        WRITTEN / MIB,
-        largest / MIB
-    );
-    assert!(largest > 32 * MIB, "the reads were not in the way: this tests nothing");
-    assert!(largest <= BOUND, "{largest} bytes");
-    assert!(answered > 0);
-    let error = endless.await.expect("no panic").expect_err("it has no end");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_INTERRUPTED"));
-    // An idle node truncates the WAL.
-    eventually("an empty write-ahead log", || async {
-        (wal_bytes(dir.path()) < 4 * MIB).then_some(())
-    })
-    .await;
-    let rows = query(&node, "SELECT count(*) FROM t", Consistency::None).await.expect("read");
-    assert_eq!(integer(&rows), 20);
+    assert!((4 * MIB..100 * MIB).contains(&largest.seen()), "{} bytes", largest.seen());
     node.close().await.expect("closed");
 }
 
-/// An unread stream fails with an error once it pins too much of the WAL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_stream_cannot_pin_the_wal_indefinitely() {
-    const WRITTEN: u64 = 300 * MIB;
-    /// As above.
-    const BOUND: u64 = (128 + 96) * MIB;
+async fn a_stream_keeps_its_snapshot_and_the_wal_shrinks_after_it() {
     let dir = temporary();
-    let config = Config::new(dir.path()).timeout(Duration::from_secs(120));
-    let node = Node::open(config).await.expect("the node opens");
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.expect("it opens");
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, x BLOB)", ()).await.expect("written");
     let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
-               SELECT i, (SELECT count(*) FROM t) FROM n";
+               SELECT (SELECT count(*) FROM t WHERE id < i) FROM n";
     let stream = node.query_stream(sql.into(), ReadOptions::default()).await.expect("begun");
-    let wal = dir.path().to_owned();
-    let largest = Largest::watch(move || wal_bytes(&wal));
-    for i in 0..WRITTEN / ROW as u64 {
-        let row = params![(i % 20) as i64, ROW];
-        node.execute("REPLACE INTO t VALUES (?, randomblob(?))", row).await.expect("written");
+    rewrite(&node, 60 * MIB).await;
+    assert!(wal_bytes(dir.path()) > 50 * MIB, "the stream was not in the way");
+    for _ in 0..10 {
+        let rows = stream.next_batch().await.expect("rows").expect("no end");
+        assert!(rows.iter().all(|row| row[0].as_i64() == Some(0)));
     }
-    let largest = largest.seen();
-    assert!(largest > 100 * MIB, "the stream was not in the way: this tests nothing ({largest})");
-    assert!(largest <= BOUND, "{largest} bytes");
-    let mut rows = 0;
-    let error = loop {
-        match stream.next_batch().await {
-            Ok(some) => {
-                let some = some.expect("no end without an error");
-                // The rows that it returned come from its own snapshot.
-                assert!(some.iter().all(|row| row[1].as_i64() == Some(0)));
-                rows += some.len();
-            }
-            Err(error) => break error,
-        }
-    };
-    assert!(rows > 0);
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_INTERRUPTED"));
-    eventually("an empty write-ahead log", || async {
-        (wal_bytes(dir.path()) < 4 * MIB).then_some(())
-    })
-    .await;
+    drop(stream);
+    eventually("a short WAL", || async { (wal_bytes(dir.path()) <= 16 * MIB).then_some(()) }).await;
     node.close().await.expect("closed");
 }
 
@@ -238,7 +147,7 @@ async fn log_and_write_ahead_log_use_bounded_space() {
     while ROW * rows < megabytes as i64 * 1_000_000 {
         for _ in 0..ROWS {
             // It travels through the Raft log.
-            let row = params![rows, vec![rows as u8; ROW as usize]];
+            let row = params![rows, vec![rows as u8 | 1; ROW as usize]];
             node.execute("INSERT INTO t VALUES (?, ?)", row).await.expect("written");
             rows += 1;
         }

@@ -10,9 +10,13 @@ use quorumlite::{BackupOptions, Backups, LoadOptions, Node, Restore, WriteOption
 use tempfile::TempDir;
 
 use crate::stores::{backed_up, objects, patient, quick, run, url};
+use crate::support::files::contents;
 use crate::support::{copy_directory, eventually, integer};
 
 const KEY: &str = "the backup key of the fixtures";
+
+/// The folder with the files of the last version whose log had SQL statements.
+const REFUSED: &str = "refused";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
@@ -21,12 +25,20 @@ fn root() -> PathBuf {
 /// A temporary copy of each version's folder.
 fn fixtures() -> impl Iterator<Item = TempDir> {
     assert!(root().join(env!("CARGO_PKG_VERSION")).is_dir(), "run make upgrade-fixtures");
-    fs::read_dir(root()).unwrap().map(|entry| {
-        let (from, copy) = (entry.unwrap().path(), tempfile::tempdir().unwrap());
-        println!("{}", from.display());
-        copy_directory(&from, copy.path());
-        copy
-    })
+    let folders = fs::read_dir(root()).unwrap().map(|entry| entry.unwrap().path());
+    folders.filter(|folder| !folder.ends_with(REFUSED)).map(|folder| copy_of(&folder))
+}
+
+fn copy_of(folder: &Path) -> TempDir {
+    println!("{}", folder.display());
+    let copy = tempfile::tempdir().unwrap();
+    copy_directory(folder, copy.path());
+    copy
+}
+
+async fn values(node: &Node) -> String {
+    let sql = "SELECT group_concat(id || '=' || quote(v), ' ' ORDER BY id) FROM t";
+    node.query(sql, ()).await.unwrap().values()[0][0].as_str().unwrap().to_owned()
 }
 
 /// Inserts a row only if the node does not know the idempotency key.
@@ -37,8 +49,7 @@ async fn insert_once(node: &Node) {
 
 /// Compares the content with what the writer of the fixture saw, then writes to it.
 async fn verify(node: Node, dir: &Path) {
-    let expected = fs::read_to_string(dir.join("content-hash")).unwrap();
-    assert_eq!(node.content_hash().await.unwrap().hash, expected);
+    assert_eq!(values(&node).await, fs::read_to_string(dir.join("values")).unwrap());
     run(&node, "INSERT INTO t(v) VALUES ('new')").await;
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 9);
     node.close().await.unwrap();
@@ -72,6 +83,33 @@ async fn old_encrypted_archives_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_way_out() {
+    let dir = copy_of(&root().join(REFUSED));
+    let (data, new, before) =
+        (dir.path().join("node"), tempfile::tempdir().unwrap(), contents(dir.path()));
+    let restore = Restore { key: Some(KEY.into()), ..Restore::new(url(dir.path())) };
+    for error in [
+        Node::open(patient(&data)).await.unwrap_err(),
+        Node::open(patient(&data).boot(dir.path().join("backup.db"))).await.unwrap_err(),
+        quorumlite::check(&data).unwrap_err(),
+        quorumlite::recover_lost_quorum(&data).unwrap_err(),
+        Node::open(patient(new.path()).restore(restore.clone())).await.unwrap_err(),
+        Node::open(patient(new.path()).restore(Restore { or_empty: true, ..restore }))
+            .await
+            .unwrap_err(),
+    ] {
+        assert_eq!(error.code(), "FORMAT_TOO_OLD", "{error}");
+        assert!(error.message().contains("plain backup with 0.2"), "{error}");
+    }
+    assert!(contents(dir.path()) == before, "the files were changed");
+
+    let node = Node::open(patient(new.path())).await.unwrap();
+    node.load(dir.path().join("backup.db"), LoadOptions::default()).await.unwrap();
+    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 8);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "changes the repository: make upgrade-fixtures"]
 async fn write() {
     let temporary = tempfile::tempdir().unwrap();
@@ -85,10 +123,10 @@ async fn write() {
     let backups = Backups { key: Some(KEY.into()), ..quick(dir) };
     let node = Node::open(config.backups(backups)).await.unwrap();
     eventually("a base backup", || async { objects(dir, "base-").pop() }).await;
-    // A restore replays these from the archived log, and must compute the same values.
+    // A restore replays these from the archived log.
     insert_once(&node).await;
-    let values = params![None::<i64>, i64::MIN, 0.1, "téxt", vec![0u8, 255]];
-    node.execute("INSERT INTO t(v) VALUES (?), (?), (?), (?), (?)", values).await.unwrap();
+    let row = params![None::<i64>, i64::MIN, 0.1, "téxt", vec![0u8, 255]];
+    node.execute("INSERT INTO t(v) VALUES (?), (?), (?), (?), (?)", row).await.unwrap();
     node.transaction(|tx| async move {
         tx.query("SELECT * FROM t", ()).await?;
         tx.execute("INSERT INTO t(v) VALUES (random()), (datetime('now'))", ()).await.map(drop)
@@ -96,7 +134,8 @@ async fn write() {
     .await
     .unwrap();
     run(&node, "CREATE INDEX by_value ON t(v)").await;
-    fs::write(dir.join("content-hash"), backed_up(&node).await.hash).unwrap();
+    backed_up(&node).await;
+    fs::write(dir.join("values"), values(&node).await).unwrap();
     node.backup(dir.join("backup.db"), BackupOptions::default()).await.unwrap();
     node.close().await.unwrap();
     assert_eq!(objects(dir, "base-").len(), 1, "a later base would hide the archived log");

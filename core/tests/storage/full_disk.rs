@@ -61,13 +61,14 @@ async fn the_quota_refuses_growth_but_not_deletion() {
     node.execute(CREATE, ()).await.unwrap();
     assert_eq!(node.status().unwrap().space_warning, None);
     let rows = fill(&node).await;
-    assert!((9..=16).contains(&rows), "{rows}");
+    assert!((8..=9).contains(&rows), "{rows}");
     assert!(node.status().unwrap().space_warning.unwrap().contains("max_database_bytes"));
     node.execute(CREATE, ()).await.unwrap();
     let copy = node.execute("CREATE TABLE IF NOT EXISTS u AS SELECT * FROM t", ()).await;
     assert_full(&copy.unwrap_err());
     assert_rows(&node, rows).await;
     assert_recovers(&node).await;
+    node.execute("VACUUM", ()).await.unwrap();
     assert_eq!(node.status().unwrap().space_warning, None);
     node.close().await.unwrap();
 }
@@ -83,12 +84,9 @@ async fn a_node_restarts_on_a_disk_that_another_program_filled() {
         insert(&node).await.unwrap();
     }
     let sql = "INSERT INTO t(x) SELECT zeroblob(1700000) FROM t";
-    let voided = node.execute(sql, ()).await.unwrap_err();
-    assert_full(&voided);
-    assert!(voided.index().is_some());
+    assert_full(&node.execute(sql, ()).await.unwrap_err());
     eventually("a ballast", || async { data.join("quorumlite.ballast").metadata().ok() }).await;
-    // The backup also empties the WAL, which would otherwise be spare room.
-    node.backup_to(std::io::sink(), BackupOptions::default()).await.unwrap();
+
     node.close().await.unwrap();
     fs::write(dir.path().join("filler"), vec![1; 32 << 20]).unwrap_err();
 
@@ -135,11 +133,8 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     let Some((disks, _, nodes)) = cluster(dir.path(), &[200, 200, 32]).await else { return };
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
     fs::write(dir.path().join("2/filler"), vec![1; 32 << 20]).unwrap_err();
-    // This is more than the ballast and the WAL can provide, and does not compress.
-    let next = |x: &u64| Some(x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
-    let numbers = std::iter::successors(Some(1_u64), next);
-    let blob: Vec<u8> = numbers.flat_map(u64::to_le_bytes).take(3 << 20).collect();
-    nodes[0].execute("INSERT INTO t(x) VALUES (?)", params![blob]).await.unwrap();
+    // This is more than the ballast and the WAL can provide.
+    nodes[0].execute("INSERT INTO t(x) VALUES (randomblob(3 << 20))", ()).await.unwrap();
     let reason = || nodes[2].status().unwrap().not_serving.filter(|it| it.contains("disk is full"));
     eventually("the follower reports its disk", || async { reason() }).await;
     nodes[1].members().await.unwrap();
@@ -171,9 +166,9 @@ async fn update_that_fits_nowhere(megabytes: &[u32]) {
     for _ in 0..rows {
         insert(&nodes[0]).await.unwrap();
     }
-    let update = nodes[last].execute("UPDATE t SET x = zeroblob(99999)", ()).await.unwrap_err();
+    let update = nodes[last].execute("UPDATE t SET x = randomblob(99999)", ()).await.unwrap_err();
     assert_full(&update);
-    assert!(update.index().is_some(), "it passed admission, and was voided");
+
     let more = fill(&nodes[last]).await;
     assert!(more > 0);
     for (node, config) in nodes.iter_mut().zip(configs) {
@@ -217,7 +212,7 @@ mod slow {
             (counts.starts_with("191 pending") && ask(&mut all, "flush").contains("SQLITE_FULL"))
                 .then_some(())
         });
-        // Each attempt pauses all writers, and adds a write and its void to the log.
+        // Each attempt pauses all writers.
         eventually_sync("flushing causes no attempts", || {
             let before = ask(&mut all, "index");
             (0..15).for_each(|_| _ = ask(&mut all, "flush"));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorumlite::{BackupOptions, Config, Consistency, ErrorKind, LoadOptions, Node};
 use rusqlite::Connection;
 
+use crate::support::files::has_scratch;
 use crate::support::process::{self, Processes};
 use crate::support::{equal_content, eventually_sync, free_address, integer, member, query};
 
@@ -44,7 +45,7 @@ async fn a_file_replaces_the_content_of_a_cluster_from_any_node() {
         nodes.push(Node::open(config(i)).await.unwrap());
     }
     nodes[0].execute("CREATE TABLE old(a)", ()).await.unwrap();
-    nodes[0].execute("PRAGMA quorumlite_foreign_keys = OFF", ()).await.unwrap();
+
     let key = || quorumlite::WriteOptions { key: Some("once".into()), ..Default::default() };
     let once = || quorumlite::Statement::from("INSERT INTO old VALUES (1)");
     nodes[1].execute_with(once(), key()).await.unwrap();
@@ -56,8 +57,6 @@ async fn a_file_replaces_the_content_of_a_cluster_from_any_node() {
         assert_eq!(count(node, "SELECT count(*) FROM words('one')").await, 1);
         assert_eq!(count(node, "PRAGMA user_version").await, 7);
         assert_eq!(count(node, "SELECT count(*) FROM sqlite_schema WHERE name = 'old'").await, 0);
-        // Cluster settings survive the load.
-        assert_eq!(count(node, "PRAGMA quorumlite_foreign_keys").await, 0);
     }
     // The load undid the keyed write, so the same key applies it again.
     nodes[0].execute("CREATE TABLE old(a)", ()).await.unwrap();
@@ -88,29 +87,15 @@ async fn a_rejected_load_changes_nothing() {
     let mut bytes = std::fs::read(&damaged).unwrap();
     bytes[4096..8192].fill(0x5a);
     std::fs::write(&damaged, bytes).unwrap();
-    // This would make the statistics unreadable, so no node could open its database.
-    let statistics = "PRAGMA writable_schema = ON; CREATE TABLE sqlite_stat1(x); CREATE TABLE t(a)";
-    let view = "PRAGMA writable_schema = ON; CREATE TABLE t(a);
-        CREATE VIEW sqlite_stat1(tbl, idx, stat) AS SELECT a, a, a FROM t";
-    let refused = [
-        (dir.path().join("none.db"), "CONFIG_LOAD"),
-        (file(dir.path(), "statistics.db", statistics), "CONFIG_LOAD"),
-        (
-            file(dir.path(), "ours.db", "CREATE TABLE t(a REFERENCES _quorumlite_load)"),
-            "CONFIG_LOAD",
-        ),
-        (file(dir.path(), "view.db", view), "CONFIG_LOAD"),
-        (damaged, "CONFIG_LOAD"),
-        (file(dir.path(), "dbstat.db", "CREATE VIRTUAL TABLE f USING dbstat"), "SQLITE_ERROR"),
-    ];
-    for (path, code) in refused {
+    let of_version_0_2 = file(dir.path(), "ours.db", "CREATE TABLE _quorumlite_meta(a)");
+    let utf16 = file(dir.path(), "utf16.db", "PRAGMA encoding = 'UTF-16'; CREATE TABLE t(a)");
+    for path in [dir.path().join("none.db"), damaged, of_version_0_2, utf16] {
         let error = node.load(&path, LoadOptions::default()).await.unwrap_err();
-        assert_eq!(error.code(), code, "{}: {error}", path.display());
+        assert_eq!(error.code(), "CONFIG_LOAD", "{}: {error}", path.display());
     }
     assert_eq!(node.content_hash().await.unwrap().hash, before);
     // Nor is anything left in the directory.
-    let left = std::fs::read_dir(dir.path().join("node/quorumlite.load")).unwrap().count();
-    assert_eq!(left, 0);
+    assert!(!has_scratch(&dir.path().join("node")));
     node.close().await.unwrap();
 }
 
@@ -127,16 +112,13 @@ async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
     let error = node.load(&from, options).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "CANCELLED"));
     assert_eq!(node.content_hash().await.unwrap().hash, before);
-    // Of two concurrent loads, one wins completely or both run in sequence.
+    // Concurrent loads run in sequence.
     let other = file(dir.path(), "other.db", "CREATE TABLE other(a); INSERT INTO other VALUES (1)");
     let (first, second) = tokio::join!(
         node.load(&from, LoadOptions::default()),
         node.load(&other, LoadOptions::default())
     );
-    for lost in [&first, &second].into_iter().filter_map(|result| result.as_ref().err()) {
-        assert_eq!(lost.code(), "LOAD_SUPERSEDED", "{lost}");
-    }
-    assert!(first.is_ok() || second.is_ok());
+    first.and(second).unwrap();
     node.load(&from, LoadOptions::default()).await.unwrap();
     assert_eq!(count(&node, "SELECT count(*) FROM big").await, 2000);
     let backup = dir.path().join("backup.db");
@@ -244,29 +226,20 @@ async fn load_warnings_name_the_objects_and_the_settings() {
     assert!(node.load_warnings().await.unwrap().is_empty());
     node.load(file(dir.path(), "old.db", FROM_RQLITE), LoadOptions::default()).await.unwrap();
     let warnings = node.load_warnings().await.unwrap();
-    let expected = [
-        ("of child are", "PRAGMA quorumlite_foreign_keys = OFF"),
-        ("on audited, strings fail", "PRAGMA quorumlite_dqs_dml = ON"),
-    ];
-    assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
-    for (warning, (objects, advice)) in warnings.iter().zip(expected) {
-        assert!(warning.contains(objects) && warning.contains(advice), "{warning}");
-        node.execute(advice, ()).await.unwrap();
-        assert!(!node.load_warnings().await.unwrap().contains(warning));
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    for (warning, objects) in warnings.iter().zip(["of child are", "on audited, strings fail"]) {
+        assert!(warning.contains(objects) && warning.contains("rqlite_defaults"), "{warning}");
     }
     node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rqlite_defaults_survive_a_load_and_a_restart() {
+async fn rqlite_defaults_accept_a_schema_from_rqlite() {
     let dir = tempfile::tempdir().unwrap();
-    let config = Config::new(dir.path().join("n"));
-    let node = Node::open(config.clone().rqlite_defaults(true)).await.unwrap();
+    let node = Node::open(Config::new(dir.path().join("n")).rqlite_defaults(true)).await.unwrap();
     node.load(file(dir.path(), "old.db", FROM_RQLITE), LoadOptions::default()).await.unwrap();
     assert!(node.load_warnings().await.unwrap().is_empty());
-    node.close().await.unwrap();
 
-    let node = Node::open(config).await.unwrap();
     node.execute(r#"REPLACE INTO parent VALUES (1, "y")"#, ()).await.unwrap();
     node.execute(r#"CREATE TABLE checked(a CHECK (a <> "no"))"#, ()).await.unwrap();
     assert_eq!(count(&node, "SELECT count(*) FROM child, strings").await, 1);

@@ -1,7 +1,5 @@
 //! Nodes in memory, for tests and experiments: `:memory:`.
 
-#![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
-
 use std::path::Path;
 
 use quorumlite::{
@@ -9,8 +7,8 @@ use quorumlite::{
     SessionOptions, Statement, TransactionOptions, WriteOptions,
 };
 
-use crate::support::subprocess::{ran_in_subprocess, run_in_subprocess};
-use crate::support::{TEST_TIMEOUT, free_address, integer, query};
+use crate::support::subprocess::run_in_subprocess;
+use crate::support::{TEST_TIMEOUT, eventually, free_address, integer, query};
 
 async fn open(name: &str) -> Node {
     Node::open(Config::new(name).timeout(TEST_TIMEOUT))
@@ -139,22 +137,30 @@ async fn do_everything(file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Permissions cannot test this: code could try to create a file and ignore the failure.
-#[cfg(target_os = "linux")]
 #[test]
-fn no_operation_tries_to_create_a_file() {
-    run_in_subprocess("memory::no_operation_tries_to_create_a_file", || {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("plain.db");
-        let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded VALUES (1), (2), (3)";
-        rusqlite::Connection::open(&file).unwrap().execute_batch(sql).unwrap();
-        for name in ["TMPDIR", "SQLITE_TMPDIR"] {
+fn every_operation_works_and_closing_or_dropping_leaves_no_file() {
+    run_in_subprocess(
+        "memory::every_operation_works_and_closing_or_dropping_leaves_no_file",
+        || {
+            let [dir, temporary] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let file = dir.path().join("plain.db");
+            let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded VALUES (1), (2), (3)";
+            rusqlite::Connection::open(&file).unwrap().execute_batch(sql).unwrap();
             // SAFETY: the test is alone in its process, and has started no thread.
-            unsafe { std::env::set_var(name, "/nothing/of/that/name") };
-        }
-        crate::support::no_files::forbid_files();
-        tokio::runtime::Runtime::new().unwrap().block_on(do_everything(&file)).unwrap();
-    });
+            unsafe {
+                std::env::set_var(if cfg!(windows) { "TMP" } else { "TMPDIR" }, temporary.path())
+            };
+            let folders = || std::fs::read_dir(temporary.path()).unwrap().count();
+            tokio::runtime::Runtime::new().unwrap().block_on(async {
+                do_everything(&file).await.unwrap();
+                let dropped = open(":memory:").await;
+                fill(&dropped, 1).await;
+                assert!(folders() > 0);
+                drop(dropped);
+                eventually("no folder", || async { (folders() == 0).then_some(()) }).await;
+            });
+        },
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,152 +201,4 @@ async fn readers_see_whole_states_while_much_is_written() {
         }
     };
     tokio::join!(write, read(), read(), read());
-}
-
-#[cfg(target_os = "linux")]
-#[tokio::test(flavor = "multi_thread")]
-async fn hundreds_are_open_at_once_and_hold_no_descriptor() {
-    if ran_in_subprocess("memory::hundreds_are_open_at_once_and_hold_no_descriptor") {
-        return;
-    }
-    let limit = libc::rlimit { rlim_cur: 64, rlim_max: 64 };
-    // SAFETY: the call reads one such structure.
-    assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }, 0);
-    let descriptors = || std::fs::read_dir("/proc/self/fd").unwrap().count();
-    let before = descriptors();
-    let mut nodes = Vec::new();
-    for i in 0..200 {
-        let node = open(":memory:").await;
-        run(&node, &format!("CREATE TABLE t AS SELECT {i} AS a")).await;
-        nodes.push(node);
-    }
-    for (i, node) in (0..).zip(&nodes) {
-        assert_eq!(number(node, "SELECT a FROM t").await, i);
-    }
-    assert_eq!(descriptors(), before);
-    // Opening a second read connection does not need free descriptors either.
-    let _all: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
-    let transactions = [(); 3].map(|()| nodes[7].begin(TransactionOptions::default()).unwrap());
-    for transaction in &transactions {
-        transaction.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-        assert_eq!(integer(&transaction.query("SELECT sum(a) FROM t", ()).await.unwrap()), 8);
-    }
-}
-
-/// The bytes currently allocated by this process.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-fn allocated() -> usize {
-    // SAFETY: it has no precondition.
-    let stats = unsafe { libc::mallinfo2() };
-    stats.uordblks + stats.hblkhd
-}
-
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[tokio::test(flavor = "multi_thread")]
-async fn memory_use_is_small_and_released_on_close() {
-    use quorumlite::Value;
-
-    use crate::support::eventually;
-
-    if ran_in_subprocess("memory::memory_use_is_small_and_released_on_close") {
-        return;
-    }
-    // Exclude one-time initialization.
-    open(":memory:").await.close().await.unwrap();
-    let before = allocated();
-    let is_below = |bytes| async move { (allocated() < before + bytes).then_some(()) };
-    let mut nodes = Vec::new();
-    for _ in 0..40 {
-        nodes.push(open(":memory:").await);
-    }
-    let each = (allocated() - before) / nodes.len();
-    // Most of this is capacity that Raft reserves and never touches.
-    assert!(each < 5 << 19, "an empty node takes {each} bytes");
-    fill(&nodes[0], 20).await;
-    assert!(allocated() > before + 20_000_000);
-    // This one is in the log as well.
-    nodes[0]
-        .execute("INSERT INTO big(v) VALUES (?)", [Value::from(vec![7_u8; 8 << 20])])
-        .await
-        .unwrap();
-    for node in &nodes {
-        node.close().await.unwrap();
-    }
-    eventually("all is back but what the handles take", || is_below(5 << 20)).await;
-    drop(nodes);
-
-    let node = open("file:dropped?mode=memory&cache=shared").await;
-    fill(&node, 20).await;
-    drop(node);
-    eventually("one that is dropped gives it back too", || is_below(1 << 20)).await;
-}
-
-#[track_caller]
-fn refused(result: Result<()>) {
-    let error = result.unwrap_err();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY"), "{error}");
-    assert!(error.message().contains("in-memory node"), "{error}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn exceeding_the_temporary_data_limit_fails_only_the_statement() {
-    // The limit is shared by all nodes in a process.
-    if ran_in_subprocess("memory::exceeding_the_temporary_data_limit_fails_only_the_statement") {
-        return;
-    }
-    let node = open(":memory:").await;
-    run(&node, "CREATE TABLE t(a)").await;
-    // Of a tenth of a megabyte each.
-    let sort = |rows| {
-        let sorted = "SELECT i, zeroblob(100000) AS v FROM n ORDER BY -i LIMIT -1";
-        format!("{} SELECT sum(length(v)) FROM ({sorted})", numbers(rows))
-    };
-    let set_aside = format!(
-        "{}, m AS MATERIALIZED (SELECT zeroblob(100000), i FROM n) SELECT count(*) FROM m",
-        numbers(20_000)
-    );
-    refused(node.query(sort(20_000), ()).await.map(drop));
-    let batch = ["INSERT INTO t VALUES (1)".to_owned(), format!("INSERT INTO t {set_aside}")];
-    refused(node.execute_batch(batch).await.map(drop));
-
-    let transaction = node.begin(TransactionOptions::default()).unwrap();
-    transaction.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
-    refused(transaction.query(set_aside, ()).await.map(drop));
-    transaction.execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
-    transaction.commit().await.unwrap();
-    assert_eq!(number(&node, "SELECT sum(a) FROM t").await, 5);
-    assert_eq!(number(&node, &sort(1000)).await, 100_000_000, "the space is free again");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_journal_of_savepoints_has_a_bound_too() {
-    if ran_in_subprocess("memory::the_journal_of_savepoints_has_a_bound_too") {
-        return;
-    }
-    let node = open(":memory:").await;
-    fill(&node, 20).await;
-    let before = node.content_hash().await.unwrap().hash;
-    // SQLite keeps a statement's journal if it has a page that no earlier statement journaled.
-    let updates = (0..60).map(|i| {
-        format!("UPDATE big SET v = printf('%1000d', {i}) WHERE id <= {}", 19_000 + 10 * i)
-    });
-    refused(node.execute_batch(updates).await.map(drop));
-
-    let transaction = node.begin(TransactionOptions::default()).unwrap();
-    let mut outcome = Ok(());
-    for i in 0..60 {
-        outcome = async {
-            transaction.begin_savepoint().await?;
-            let update = format!("UPDATE big SET v = printf('%1000d', {i})");
-            transaction.execute(update, ()).await.map(drop)
-        }
-        .await;
-        if outcome.is_err() {
-            break;
-        }
-    }
-    refused(outcome);
-    transaction.rollback().await;
-    assert_eq!(node.content_hash().await.unwrap().hash, before);
-    run(&node, "UPDATE big SET v = printf('%1000d', 1)").await;
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, Node, Role, params};
+use quorumlite::{Config, Consistency, Node, Role, SessionOptions, params};
 
 use crate::support::proxy::Proxy;
+use crate::support::sessions::{connect_with, number, run};
 use crate::support::{
-    Cluster, TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
+    Cluster, SECRET, TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
 };
 
 const LOG_BYTES: u64 = 1024 * 1024;
@@ -26,10 +27,8 @@ async fn write_past_purge(cluster: &Cluster, writer: &Node, index: u64, first: i
         let id = next;
         next += 1;
         async move {
-            // The bytes travel in the log; randomblob() would not.
-            let bytes: Vec<u8> = (0..20_000u32).map(|i| (i * 31 + id as u32) as u8).collect();
-            let insert = "INSERT INTO t VALUES (?, ?)";
-            writer.execute(insert, params![id, bytes]).await.expect("a write");
+            let insert = "INSERT INTO t VALUES (?, randomblob(20000))";
+            writer.execute(insert, params![id]).await.expect("a write");
         }
     })
     .await;
@@ -147,13 +146,11 @@ async fn a_follower_with_an_old_copy_receives_only_what_differs() {
     // One page in a hundred.
     let change = "UPDATE t SET b = randomblob(3000) WHERE i % 100 = 0";
     cluster.nodes[0].execute(change, ()).await.unwrap();
-    let mut round = 0u8;
+
     // Both possible leaders have purged these entries.
     while !cluster.nodes.iter().all(|n| n.status().is_ok_and(|s| s.purged_index > seen + 1)) {
-        round = round.wrapping_add(1);
-        let bytes = vec![round; 20_000];
-        let update = "UPDATE t SET b = substr(?, 1, 3000) WHERE i = 7";
-        cluster.nodes[0].execute(update, params![bytes]).await.unwrap();
+        let update = "UPDATE t SET b = randomblob(3000) WHERE i % 1000 = 0";
+        cluster.nodes[0].execute(update, ()).await.unwrap();
     }
 
     let back = cluster.open(absent).await.unwrap();
@@ -170,45 +167,34 @@ async fn a_follower_with_an_old_copy_receives_only_what_differs() {
     cluster.close().await;
 }
 
-/// A checkpoint cannot finish during a write, so the snapshot must wait for it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_write_while_a_member_needs_a_snapshot_stops_no_node() {
+async fn read_transactions_keep_neither_a_returning_follower_nor_a_new_device_waiting() {
     let mut cluster = Cluster::start_with(small_log).await;
     cluster.nodes[0].execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b BLOB)", ()).await.unwrap();
-    cluster.nodes[0].execute("PRAGMA quorumlite_write_steps = 2000000000", ()).await.unwrap();
-    let absent = (cluster.leader().await + 1) % 3;
-    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-    let seen = cluster.nodes[absent].status().unwrap().last_log_index;
-    cluster.nodes[absent].close().await.unwrap();
-    drop(cluster.nodes.remove(absent));
-    write_past_purge(&cluster, &cluster.nodes[0], seen + 20, 0).await;
+    let seen = equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await.index;
+    cluster.nodes.pop().unwrap().close().await.unwrap();
+    let mut readers = Vec::new();
+    for node in &cluster.nodes {
+        let idle_timeout = 10 * TEST_TIMEOUT;
+        let reader =
+            connect_with(node, SessionOptions { idle_timeout, ..Default::default() }).await;
+        run(&reader, "BEGIN; SELECT count(*) FROM t").await;
+        readers.push(reader);
+    }
+    let rows = write_past_purge(&cluster, &cluster.nodes[0], seen + 20, 0).await;
 
-    let writer = cluster.nodes[0].clone();
-    let leader = cluster.nodes[cluster.leader().await].clone();
-    let before = leader.status().unwrap();
-    let long = tokio::spawn(async move {
-        let sql = "INSERT INTO t SELECT -1, count(*) FROM (WITH RECURSIVE n(i) AS \
-                   (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 12000000) SELECT i FROM n)";
-        let statement = quorumlite::Statement::new(sql, ());
-        let time_limit = quorumlite::WriteOptions {
-            timeout: Some(Duration::from_secs(120)),
-            ..Default::default()
-        };
-        writer.execute_with(statement, time_limit).await
-    });
-    eventually("the long write under way", || async {
-        (leader.status().ok()?.commit_index > before.commit_index).then_some(())
-    })
-    .await;
-    let back = cluster.open(absent).await.unwrap();
-    long.await.unwrap().unwrap();
-    let after = leader.status().unwrap();
-    assert_eq!((after.leader_id, after.term), (before.leader_id, before.term));
-    back.execute("INSERT INTO t VALUES (-2, x'')", ()).await.unwrap();
-    let mut all: Vec<&Node> = cluster.nodes.iter().collect();
-    all.push(&back);
-    equal_content(&all).await;
-    back.close().await.unwrap();
+    let device = Config::new(cluster.dir.path().join("device")).role(Role::Learner);
+    let device = device.join([&cluster.addresses[0]]).secret(SECRET).timeout(TEST_TIMEOUT);
+    for config in [cluster.config(2), device] {
+        let node = Node::open(config).await.unwrap();
+        let counted = query(&node, "SELECT count(*) FROM t", Consistency::Linearizable).await;
+        assert_eq!(integer(&counted.unwrap()), rows);
+        assert!(node.status().unwrap().snapshot.is_some(), "it has replayed the log");
+        node.close().await.unwrap();
+    }
+    for reader in &readers {
+        assert_eq!(number(reader, "SELECT count(*) FROM t").await, 0, "it has lost its snapshot");
+    }
     cluster.close().await;
 }
 
@@ -231,7 +217,7 @@ async fn a_live_query_continues_after_a_snapshot() {
     leader.execute("UPDATE filler SET a = 1", ()).await.unwrap();
     let index = leader.execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
     eventually("a purge of the insert", || async {
-        leader.execute("UPDATE filler SET a = ?", params![vec![7u8; 400_000]]).await.unwrap();
+        leader.execute("UPDATE filler SET a = randomblob(400000)", ()).await.unwrap();
         (leader.status().unwrap().purged_index > index).then_some(())
     })
     .await;

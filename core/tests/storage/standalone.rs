@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Consistency, ErrorKind, Node, ReadOptions, Statement, Value, params};
 
+use crate::support::files::MAIN;
 use crate::support::{self, eventually, integer, query};
 
 fn standalone(dir: &tempfile::TempDir) -> Config {
@@ -144,7 +145,7 @@ async fn the_log_is_purged_behind_a_durable_database() {
     node.execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b BLOB)", ()).await.unwrap();
     let status = eventually("a log that is purged again and again", || async {
         let insert = "INSERT INTO t(b) VALUES (?)";
-        node.execute(insert, params![vec![0u8; 20_000]]).await.unwrap();
+        node.execute(insert, params![vec![7u8; 20_000]]).await.unwrap();
         let status = node.status().unwrap();
         (status.purged_index > 300).then_some(status)
     })
@@ -192,12 +193,10 @@ async fn an_abandoned_open_releases_the_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
+async fn a_write_cannot_leave_state_on_the_connection_that_it_shares() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(standalone(&dir)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // Raft's reported log position may lag behind a response.
-    let before = node.status().unwrap().applied_index;
     for sql in ["BEGIN", "ATTACH 'x' AS x", "PRAGMA foreign_keys = OFF", "CREATE TEMP TABLE x(a)"] {
         let error = node.execute(sql, ()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Forbidden, "{sql}");
@@ -205,10 +204,21 @@ async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
         assert_eq!(error.kind(), ErrorKind::Forbidden, "{sql}");
         assert!(error.message().starts_with("statement 2: "), "{error}");
     }
-    assert!(node.status().unwrap().last_log_index <= before);
-    // Checks that depend on the schema run when the command is applied.
-    let error = node.execute("INSERT INTO t VALUES (sqlite_version())", ()).await.unwrap_err();
-    assert_eq!(error.code(), "FORBIDDEN_FUNCTION");
-    assert!(node.status().unwrap().applied_index > before);
+    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 0);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_database_is_a_plain_file_that_other_programs_read_but_cannot_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(standalone(&dir)).await.unwrap();
+    node.execute("CREATE TABLE t AS SELECT 7 AS a", ()).await.unwrap();
+    let (path, vfs) =
+        (standalone(&dir).dir().join(MAIN), if cfg!(windows) { "win32" } else { "unix" });
+    let plain =
+        rusqlite::Connection::open_with_flags_and_vfs(path, Default::default(), vfs).unwrap();
+    plain.busy_timeout(Duration::ZERO).unwrap();
+    assert_eq!(plain.query_row("SELECT a FROM t", [], |row| row.get(0)), Ok(7));
+    assert_eq!(plain.execute("DELETE FROM t", []).unwrap_err().to_string(), "database is locked");
     node.close().await.unwrap();
 }

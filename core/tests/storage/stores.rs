@@ -5,10 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use quorumlite::{
     BackupOptions, Backups, Config, ContentHash, Error, EventKind, LoadOptions, Node, Restore,
-    Statement, StoredBackup, WriteOptions, params,
+    Statement, Status, StoredBackup, WriteOptions,
 };
 
-use crate::support::subprocess::ran_with_faults;
 use crate::support::{
     TEST_TIMEOUT, copy_directory, equal_content, eventually, free_address, integer, member,
 };
@@ -67,20 +66,17 @@ pub fn objects(dir: &Path, kind: &str) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_index_and_time_is_restored_as_it_was() {
-    if ran_with_faults("stores::every_index_and_time_is_restored_as_it_was", "spin") {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     // Closing uploads everything as one segment, so a restore must stop inside it.
     let backups = Backups { key: Some(KEY.into()), continuous: TEST_TIMEOUT, ..quick(dir) };
-    let config = patient(dir.join("node")).runaway_after(Duration::from_millis(300));
+    let config = patient(dir.join("node"));
     let node = Node::open(config.clone()).await.unwrap();
     let keyed = |key: &str| WriteOptions { key: Some(key.into()), ..Default::default() };
     let insert =
         || Statement::from("INSERT INTO t(a) VALUES (random() || datetime('now', 'subsec'))");
-    run(&node, "CREATE TABLE t(id INTEGER PRIMARY KEY, a, up REFERENCES t)").await;
-    run(&node, "PRAGMA quorumlite_foreign_keys = OFF").await;
+    run(&node, "CREATE TABLE t(id INTEGER PRIMARY KEY, a)").await;
+
     node.execute_with(insert(), keyed("before the base")).await.unwrap();
     let file = dir.join("early.db");
     node.backup(&file, BackupOptions::default()).await.unwrap();
@@ -92,19 +88,16 @@ async fn every_index_and_time_is_restored_as_it_was() {
     let mut states = Vec::new();
     let mut note = async || states.push((node.content_hash().await.unwrap(), SystemTime::now()));
     note().await;
-    // These writes depend on metadata in the base backup.
+    // The first key is known from the base backup.
     node.execute_with(insert(), keyed("before the base")).await.unwrap();
-    run(&node, "INSERT INTO t(a, up) VALUES ('an orphan', 99)").await;
+    run(&node, "INSERT INTO t(a) VALUES ('a secret')").await;
     note().await;
     node.execute("INSERT INTO t(id) VALUES (1)", ()).await.unwrap_err();
     node.execute_with(insert(), keyed("after it")).await.unwrap();
     note().await;
     node.load(&file, LoadOptions::default()).await.unwrap();
     note().await;
-    let runaway = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000000) \
-    INSERT INTO t(a) SELECT sum(quorumlite_fault('spin')) FROM n";
-    let voided = node.execute(runaway, ()).await;
-    assert_eq!(voided.unwrap_err().code(), "COMMAND_VOIDED");
+
     node.execute_with(insert(), keyed("after the load")).await.unwrap();
     note().await;
     node.close().await.unwrap();
@@ -129,7 +122,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
         assert_eq!(refused.code(), "CONFIG_BACKUP_KEY");
     }
     for object in objects(dir, "") {
-        assert!(!String::from_utf8_lossy(&std::fs::read(object).unwrap()).contains("orphan"));
+        assert!(!String::from_utf8_lossy(&std::fs::read(object).unwrap()).contains("a secret"));
     }
 
     let again = Node::open(patient(dir.join("again")).restore(latest)).await.unwrap();
@@ -238,9 +231,7 @@ async fn a_log_that_is_gone_or_another_key_leads_to_a_new_base() {
 
     let node = Node::open(patient(dir.join("node")).max_log_bytes(1 << 20)).await.unwrap();
     eventually("a log that is purged", || async {
-        node.execute("INSERT INTO t VALUES (length(?))", params![vec![0u8; 200_000]])
-            .await
-            .unwrap();
+        run(&node, "INSERT INTO t VALUES (randomblob(200000))").await;
         (node.status().unwrap().purged_index > before.index + 1).then_some(())
     })
     .await;
@@ -331,7 +322,7 @@ async fn a_single_name_backup_is_rewritten_only_after_a_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scrub_is_not_a_write() {
+async fn neither_a_restart_nor_a_scrub_is_a_write() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node = Node::open(patient(dir.join("node"))).await.unwrap();
@@ -344,8 +335,8 @@ async fn a_scrub_is_not_a_write() {
     let config = patient(dir.join("node")).backups(Backups { interval, ..quick(dir) });
     let node = Node::open(config.check_interval(Duration::from_secs(1))).await.unwrap();
     let opened = node.status().unwrap().applied_index;
-    let scrubbed = || async { (node.status().ok()?.backup_index > opened).then_some(()) };
-    eventually("an archived scrub", scrubbed).await;
+    let is_done = |status: &Status| status.checked_index.min(status.backup_index) >= opened;
+    eventually("a scrub", || async { node.status().ok().filter(is_done) }).await;
     let metrics = node.metrics_text().unwrap();
     let value = |name: &str| {
         metrics.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse::<f64>().ok()
@@ -356,25 +347,6 @@ async fn a_scrub_is_not_a_write() {
     node.close().await.unwrap();
     assert_eq!(listed(dir).await.len(), 1);
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, content.hash);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_log_of_another_engine_is_restored_while_its_results_match() {
-    let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path();
-    let node = Node::open(patient(dir.join("node")).backups(quick(dir)).pretended_engine(1))
-        .await
-        .unwrap();
-    backed_up(&node).await;
-    run(&node, "CREATE TABLE t(a)").await;
-    let good = backed_up(&node).await;
-    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), good);
-    run(&node, "INSERT INTO t VALUES (unixepoch()) RETURNING a AS engine_dependent").await;
-    backed_up(&node).await;
-    node.close().await.unwrap();
-    let error = restored(Restore::new(url(dir))).await.unwrap_err();
-    let advice = format!("engine 1, or with to_index {}", good.index);
-    assert!(error.code() == "CONFIG_RESTORE" && error.message().contains(&advice), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

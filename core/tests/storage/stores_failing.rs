@@ -11,7 +11,7 @@ use crate::support::{TEST_TIMEOUT, eventually};
 
 /// More than two parts of an upload.
 pub const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 11) \
-                     SELECT zeroblob(1000000) FROM n";
+                     SELECT randomblob(1000000) FROM n";
 
 pub async fn failure(node: &Node) -> String {
     eventually("a failure", || async { node.status().unwrap().backup_error }).await
@@ -342,7 +342,7 @@ async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
     }
     // Kill during the download, the log replay and the installation.
     for (i, sign) in
-        ["quorumlite.boot/state", "quorumlite.boot/applying", "node", "log"].iter().enumerate()
+        ["quorumlite.boot/state", "quorumlite.boot/databases", "node", "log"].iter().enumerate()
     {
         let name = format!("again{i}");
         let path = dir.join(&name);

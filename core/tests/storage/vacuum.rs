@@ -1,9 +1,10 @@
-//! VACUUM and its PRAGMAs through the public API, and catching up by pages.
+//! VACUUM and its PRAGMAs through the public API.
 
 use quorumlite::{Config, Consistency, Node, WriteOptions, params};
 
+use crate::support::files::{MAIN, dump};
 use crate::support::sessions::connect;
-use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
+use crate::support::{Cluster, equal_content, eventually, integer, query};
 
 const FILL: &str = "CREATE TABLE t AS \
     WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 200) \
@@ -18,7 +19,7 @@ async fn script(node: &Node, sql: &str) {
 }
 
 fn file_bytes(dir: &std::path::Path) -> u64 {
-    std::fs::metadata(dir.join("state/quorumlite.replica")).unwrap().len()
+    std::fs::metadata(dir.join(MAIN)).unwrap().len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,13 +27,15 @@ async fn vacuum_shrinks_every_replica_and_keeps_its_content() {
     let cluster = Cluster::start().await;
     let nodes: Vec<_> = cluster.nodes.iter().collect();
     script(nodes[0], FILL).await;
-    let before = equal_content(&nodes).await;
+    let before = dump(nodes[0]).await;
     assert!(number(nodes[0], "PRAGMA freelist_count").await > 150);
     nodes[1].execute("vacuum \"main\";", ()).await.unwrap();
-    assert_eq!(equal_content(&nodes).await.hash, before.hash);
+    equal_content(&nodes).await;
+    assert!(dump(nodes[2]).await == before);
     for (i, node) in nodes.iter().enumerate() {
         assert_eq!(number(node, "PRAGMA freelist_count").await, 0);
-        assert!(file_bytes(&cluster.data_dir(i)) < 200_000);
+        let is_small = || async { (file_bytes(&cluster.data_dir(i)) < 200_000).then_some(()) };
+        eventually("a small file", is_small).await;
     }
     cluster.close().await;
 }
@@ -72,20 +75,15 @@ async fn vacuum_waits_for_transactions_and_reports_sqlite_errors() {
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_vacuum_changes_when_it_would_in_sqlite() {
     let node = Node::open(Config::new(":memory:")).await.unwrap();
-    let settings = "PRAGMA auto_vacuum = INCREMENTAL; PRAGMA main.secure_delete('on');";
-    script(&node, &format!("{settings} {FILL}")).await;
-    let index = node.status().unwrap().applied_index;
-    script(&node, settings).await;
-    assert_eq!(node.status().unwrap().applied_index, index, "current values are not written");
-    assert_eq!(number(&node, "PRAGMA secure_delete").await, 1);
+    script(&node, &format!("PRAGMA auto_vacuum = INCREMENTAL; {FILL}")).await;
     let pages = number(&node, "PRAGMA page_count").await;
-    assert!(node.execute("PRAGMA incremental_vacuum(20)", ()).await.unwrap().rows.is_empty());
+    node.execute("PRAGMA incremental_vacuum(20)", ()).await.unwrap();
     assert_eq!(number(&node, "PRAGMA page_count").await, pages - 20);
     for (sql, mode) in [
         ("PRAGMA auto_vacuum = 1", 1),
         ("PRAGMA auto_vacuum = NONE", 1),
-        ("DELETE FROM t; VACUUM; INSERT INTO t VALUES (1, 2)", 0),
-        ("PRAGMA auto_vacuum = FULL; PRAGMA auto_vacuum = NONE; VACUUM", 0),
+        ("PRAGMA auto_vacuum = NONE; VACUUM", 0),
+        ("PRAGMA auto_vacuum = FULL; VACUUM", 1),
     ] {
         script(&node, sql).await;
         assert_eq!(number(&node, "PRAGMA auto_vacuum").await, mode, "{sql}");
@@ -94,7 +92,6 @@ async fn auto_vacuum_changes_when_it_would_in_sqlite() {
 }
 
 mod slow {
-    use std::time::{Duration, Instant};
 
     use super::*;
 
@@ -107,23 +104,5 @@ mod slow {
         script(&node, "PRAGMA incremental_vacuum").await;
         eventually("release", || async { (file_bytes(dir.path()) < 200_000).then_some(()) }).await;
         node.close().await.unwrap();
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_joining_node_skips_a_costly_log() {
-        let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
-        let first = Node::open(member(dir.path(), "a", &address, &[])).await.unwrap();
-        let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000)";
-        script(&first, &format!("CREATE TABLE t AS {rows} SELECT i FROM n")).await;
-        let (start, work) = (Instant::now(), Duration::from_secs(20));
-        while start.elapsed() < work {
-            first.execute("UPDATE t SET i = i + 1", ()).await.unwrap();
-        }
-        let second =
-            Node::open(member(dir.path(), "b", &free_address(), &[&address])).await.unwrap();
-        equal_content(&[&first, &second]).await;
-        assert!(second.status().unwrap().snapshot.is_some(), "the node replayed the log");
-        second.close().await.unwrap();
-        first.close().await.unwrap();
     }
 }

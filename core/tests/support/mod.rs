@@ -4,10 +4,9 @@
 
 pub mod authority;
 pub mod churn;
+pub mod files;
 #[cfg(target_os = "linux")]
 pub mod freezable_disk;
-#[cfg(target_os = "linux")]
-pub mod no_files;
 pub mod process;
 pub mod proxy;
 pub mod serializable;

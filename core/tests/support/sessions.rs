@@ -53,7 +53,7 @@ pub async fn spawn_waiter(node: &Node, statements: &str) -> JoinHandle<()> {
     task
 }
 
-/// Inserts `count` rows of 1 MiB into `t(v)`. They are parameters, so they all go through the log.
+/// Inserts `count` rows of 1 MiB into `t(v)`.
 pub async fn insert_mebibytes(session: &Session, count: usize) {
     for _ in 0..count {
         let mut bytes = vec![0_u8; 1 << 20];

@@ -14,22 +14,12 @@ pub fn run_in_subprocess(name: &str, test: impl FnOnce()) {
 
 /// Reruns the calling test, `name`, in a child process. Returns true in the parent and false in the child.
 pub fn ran_in_subprocess(name: &str) -> bool {
-    rerun(name, None)
-}
-
-/// Like [`ran_in_subprocess`], with `faults` of the SQL function `quorumlite_fault` enabled.
-pub fn ran_with_faults(name: &str, faults: &str) -> bool {
-    rerun(name, Some(("QUORUMLITE_TEST_FAULTS", faults)))
-}
-
-fn rerun(name: &str, variable: Option<(&str, &str)>) -> bool {
     if std::env::var_os(CHILD).is_some() {
         return false;
     }
     let output = Command::new(std::env::current_exe().expect("this executable"))
         .args(["--exact", name, "--nocapture", "--test-threads=1"])
         .env(CHILD, "1")
-        .envs(variable)
         .stdin(Stdio::null())
         .output()
         .expect("a process");

@@ -11,7 +11,7 @@ fn request(client: u128, sequence: u64, acked_below: u64) -> Receipt {
 }
 
 fn returning(values: Vec<Value>, index: u64) -> CommandResult {
-    let rows = Rows::new(values.iter().map(|_| "a".to_owned()).collect(), vec![values]);
+    let rows = Rows::new(values.iter().map(|_| "a".to_owned()).collect::<Vec<_>>(), vec![values]);
     Ok(vec![ExecuteResult { rows, index, rows_affected: 1, ..Default::default() }])
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::*;
+use crate::support::files::{MAIN, SYSTEM, WAL, flip_bit};
 
 /// Adds `megabytes` of incompressible rows.
 async fn fill(node: &Node, megabytes: u32) {
@@ -11,9 +12,10 @@ async fn fill(node: &Node, megabytes: u32) {
     }
 }
 
-/// Enlarges the log but not the database.
+/// Enlarges the log, but the database only once.
 async fn grow_log(node: &Node) {
-    run(node, &format!("INSERT INTO t VALUES (length('{}'))", "x".repeat(200_000))).await;
+    run(node, "CREATE TABLE IF NOT EXISTS filler AS SELECT 0 AS v").await;
+    run(node, "UPDATE filler SET v = randomblob(200000)").await;
 }
 
 /// Writes until the log after `index` is purged.
@@ -52,17 +54,13 @@ async fn a_transfer_resumes_and_sends_only_missing_pages() {
 async fn damaged_files_are_replaced() {
     let site = Site::start(|config| config).await;
     fill(&site.server, 1).await;
-    // In a row, which a read finds, and in the header, which prevents opening.
-    for offset in [500_000, 0] {
+    // In a row, which a read finds, and in the headers, which prevent opening.
+    for (file, offset) in [(MAIN, 500_000), (MAIN, 0), (SYSTEM, 0)] {
         site.open_replica().await.close().await.unwrap();
-        let path = site.replica().dir().join("state/quorumlite.replica");
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[offset] ^= 1;
-        fs::write(path, bytes).unwrap();
+        flip_bit(&site.replica().dir().join(file), offset, 0);
         let phone = site.open_replica().await;
         let read = || query(&phone, "SELECT length(hex(v)) FROM t", Consistency::None);
-        eventually("a repair", || async { read().await.ok().filter(|_| images(&phone) == 1) })
-            .await;
+        eventually("a repair", || async { read().await.ok() }).await;
         equal_content(&[&site.server, &phone]).await;
         phone.close().await.unwrap();
     }
@@ -70,7 +68,7 @@ async fn damaged_files_are_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_follows_entries_that_replace_the_file() {
+async fn a_replica_loads_and_vacuums_without_a_new_image() {
     let site = Site::start(|config| config).await;
     let (phone, backup) = (site.open_replica().await, site.dir.path().join("backup.db"));
     insert(&phone).await;
@@ -109,7 +107,7 @@ mod slow {
         fill(&site.server, 4).await;
         let slow = Proxy::slow(site.proxy.address().to_owned(), 300_000).await;
         let opening = tokio::spawn(Node::open(replica(site.dir.path(), slow.address())));
-        let wal = site.config.dir().join("state/quorumlite.replica-wal");
+        let wal = site.config.dir().join(WAL);
         for _ in 0..250 {
             run(&site.server, "UPDATE busy SET v = randomblob(400000)").await;
             assert!(fs::metadata(&wal).unwrap().len() < 60 << 20);

@@ -15,41 +15,17 @@ async fn assert_refused(phone: &Node, code: &str, rows: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_engine_follows_and_takes_pages_for_other_results() {
-    let mut site = Site::start(|config| config.pretended_engine(2)).await;
-    let phone = Node::open(site.replica().pretended_engine(1)).await.unwrap();
-    insert(&phone).await;
-    assert_eq!(images(&phone), 1);
-    run(&phone, "INSERT INTO t VALUES (unixepoch()) RETURNING v AS engine_dependent").await;
-    insert(&phone).await;
-    equal_content(&[&site.server, &phone]).await;
-    assert_eq!(images(&phone), 2);
-    let metrics = phone.metrics_text().unwrap();
-    let repairs = metrics.lines().find(|line| line.starts_with("quorumlite_repairs")).unwrap();
-    assert!(repairs.ends_with(" 0"), "it was quarantined");
-
-    // A restart loses the digests of earlier entries.
-    phone.suspend().await.unwrap();
-    insert(&site.server).await;
-    insert(&site.server).await;
-    site.restart().await;
-    phone.resume().await.unwrap();
-    eventually("an image", || async { (images(&phone) == 3).then_some(()) }).await;
-    site.finish(phone).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_old_replica_does_not_hold_back_the_feature_version() {
-    let mut site = Site::start(|config| config.pretended_feature_versions(5..=9)).await;
-    let phone = Node::open(site.replica().pretended_feature_versions(5..=9)).await.unwrap();
+    let mut site = Site::start(|config| config.pretended_feature_versions(1..=1)).await;
+    let phone = Node::open(site.replica().pretended_feature_versions(1..=1)).await.unwrap();
     insert(&phone).await;
-    site.config = site.config.pretended_feature_versions(5..=10);
+    site.config = site.config.pretended_feature_versions(1..=2);
     site.restart().await;
-    assert_eq!(site.server.status().unwrap().cluster_feature_version, 10);
+    assert_eq!(site.server.status().unwrap().cluster_feature_version, 2);
     insert(&site.server).await;
     assert_refused(&phone, "FORBIDDEN_VERSION", 1).await;
     phone.close().await.unwrap();
-    let upgraded = site.open_replica().await;
+    let upgraded = Node::open(site.replica().pretended_feature_versions(1..=2)).await.unwrap();
     site.finish(upgraded).await;
 }
 
@@ -84,19 +60,4 @@ async fn a_restored_or_new_cluster_does_not_overwrite_a_replica() {
     run(&site.server, "CREATE TABLE t(v)").await;
     phone.close().await.unwrap();
     site.server.close().await.unwrap();
-}
-
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_scrub_finds_stored_values_that_differ() {
-        let often =
-            |config: Config| config.pretended_engine(2).check_interval(Duration::from_secs(1));
-        let site = Site::start(often).await;
-        let phone = Node::open(site.replica().pretended_engine(1)).await.unwrap();
-        run(&site.server, "INSERT INTO t SELECT unixepoch() AS engine_dependent").await;
-        eventually("an image", || async { (images(&phone) == 2).then_some(()) }).await;
-        site.finish(phone).await;
-    }
 }

@@ -63,18 +63,17 @@ fn rowids(request: &Request) -> Vec<i64> {
 async fn rqlite_format() {
     let mut receiver = Receiver::start(None);
     let node = open(with_credential(Config::new(":memory:")), &receiver).await;
-    let (old, new) = (json!({"id": 1, "v": "AP8="}), json!({"id": 2, "v": "\"\n"}));
+    let (old, new) = (json!({"id": 1, "v": "AP8="}), json!({"id": 1, "v": "\"\n"}));
     for (sql, event) in [
         (
             "INSERT INTO t VALUES (1, x'00ff')",
             json!({"op": "INSERT", "table": "t", "new_row_id": 1, "after": old}),
         ),
         (
-            "UPDATE t SET id = 2, v = char(34, 10)",
-            json!({"op": "UPDATE", "table": "t", "old_row_id": 1, "new_row_id": 2,
-                "before": old, "after": new}),
+            "UPDATE t SET v = char(34, 10)",
+            json!({"op": "UPDATE", "table": "t", "old_row_id": 1, "new_row_id": 1, "before": old, "after": new}),
         ),
-        ("DELETE FROM t", json!({"op": "DELETE", "table": "t", "old_row_id": 2, "before": new})),
+        ("DELETE FROM t", json!({"op": "DELETE", "table": "t", "old_row_id": 1, "before": new})),
     ] {
         let index = node.execute(sql, ()).await.unwrap().index;
         let body = receiver.answer(201).await.json();

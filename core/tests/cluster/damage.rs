@@ -1,0 +1,138 @@
+//! Damaged files are found by their checksums, give no wrong answer, and are repaired from another node.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use quorumlite::{Config, Consistency, EventKind, Node, Result, WriteOptions};
+
+use crate::support::files::{MAIN, SYSTEM, flip_bit};
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
+
+/// Changes one row on a sound replica, and none on a damaged one.
+const WRITE: &str = "INSERT INTO seen SELECT 1 FROM t WHERE v = 'sentinel 0' RETURNING n";
+
+async fn fill(node: &Node) {
+    for sql in [
+        "CREATE TABLE t(v)",
+        "CREATE TABLE seen(n)",
+        "CREATE TABLE large(b)",
+        "INSERT INTO t VALUES ('sentinel 0')",
+        "INSERT INTO large VALUES (randomblob(1000000))",
+    ] {
+        node.execute(sql, ()).await.unwrap();
+    }
+}
+
+async fn start(adjust: fn(Config) -> Config) -> Cluster {
+    let cluster = Cluster::start_with(adjust).await;
+    fill(&cluster.nodes[0]).await;
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    cluster
+}
+
+/// The local digit of the sentinel.
+async fn value(node: &Node) -> Result<i64> {
+    Ok(integer(&query(node, "SELECT substr(v, -1) + 0 FROM t", Consistency::None).await?))
+}
+
+/// Changes the digit of the sentinel in `file`.
+fn flip(file: &Path) {
+    let at = fs::read(file).unwrap().windows(9).position(|text| text == b"sentinel ").unwrap();
+    flip_bit(file, at + 9, 0);
+}
+
+async fn damage(cluster: &mut Cluster, i: usize, file: &str) {
+    cluster.nodes[i].close().await.unwrap();
+    flip(&cluster.data_dir(i).join(file));
+    cluster.nodes[i] = cluster.open(i).await.unwrap();
+}
+
+/// Checks that each node has the sentinel and `writes` rows in `seen`, and that its files are sound.
+async fn finish(cluster: Cluster, writes: i64) {
+    for node in &cluster.nodes {
+        let seen = query(node, "SELECT count(*) FROM seen", Consistency::Strong).await.unwrap();
+        assert_eq!((integer(&seen), value(node).await.unwrap()), (writes, 0));
+    }
+    for (i, node) in cluster.nodes.iter().enumerate() {
+        node.close().await.unwrap();
+        assert_eq!(quorumlite::check(cluster.data_dir(i)).unwrap().findings, []);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_flipped_bit_repairs_it_before_it_runs_a_write() {
+    let mut cluster = start(|config| config).await;
+    damage(&mut cluster, 2, MAIN).await;
+    cluster.nodes[2].transfer_leadership("n3", None).await.unwrap();
+    assert_eq!(cluster.nodes[0].execute(WRITE, ()).await.unwrap().rows.len(), 1);
+    finish(cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_damaged_replicas_of_three_are_repaired_from_the_third() {
+    let mut cluster = start(|config| config).await;
+    for i in [1, 2] {
+        damage(&mut cluster, i, MAIN).await;
+    }
+    finish(cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_damaged_system_database_steps_down_and_repairs_it() {
+    let mut cluster = start(|config| config).await;
+    // Only a retry with this key reads the page with its result.
+    let sql = "INSERT INTO seen VALUES (1) RETURNING printf('%4000s', 'sentinel 0'), 'key'";
+    let options = WriteOptions { key: Some("once".into()), timeout: None };
+    let write = async |node: &Node| node.execute_with(sql.into(), options.clone()).await.unwrap();
+    let first = write(&cluster.nodes[0]).await;
+    // This drops the other copy of the result, which its request ID has.
+    cluster.nodes[0].execute(WRITE, ()).await.unwrap();
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    damage(&mut cluster, 2, SYSTEM).await;
+    let victim = &cluster.nodes[2];
+    victim.transfer_leadership("n3", None).await.unwrap();
+    let events = victim.events().unwrap();
+    assert_eq!(write(victim).await, first);
+    for kind in [EventKind::Alarm, EventKind::AlarmCleared] {
+        let seen = async { while events.next().await.unwrap().kind != kind {} };
+        tokio::time::timeout(TEST_TIMEOUT, seen).await.unwrap();
+    }
+    assert_ne!(cluster.leader().await, 2);
+    finish(cluster, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_copy_is_refused_and_kept_until_the_right_file_is_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (config, file) = (Config::new(dir.path()), dir.path().join(MAIN));
+    let node = Node::open(config.clone()).await.unwrap();
+    fill(&node).await;
+    node.close().await.unwrap();
+    flip(&file);
+    let damaged = fs::read(&file).unwrap();
+
+    let node = Node::open(config.clone()).await.unwrap();
+    for error in [value(&node).await.unwrap_err(), node.execute(WRITE, ()).await.unwrap_err()] {
+        assert_eq!(error.code(), "CORRUPTION_PAGES", "{error}");
+    }
+    assert!(node.status().unwrap().database_warning.unwrap().contains("restore a backup"));
+    node.close().await.unwrap();
+    assert!(fs::read(&file).unwrap() == damaged, "the file was changed");
+
+    flip(&file);
+    let node = Node::open(config).await.unwrap();
+    assert_eq!(node.execute(WRITE, ()).await.unwrap().rows.len(), 1);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_repairs_damage_that_no_statement_reads() {
+    let mut cluster = start(|config| config.check_interval(Duration::from_secs(1))).await;
+    damage(&mut cluster, 2, MAIN).await;
+    let checked = || async { cluster.nodes[2].status().ok().filter(|s| s.checked_index > 0) };
+    assert_eq!(eventually("a scrub without a finding", checked).await.database_warning, None);
+    cluster.nodes[2].close().await.unwrap();
+    assert_eq!(quorumlite::check(cluster.data_dir(2)).unwrap().findings, []);
+    cluster.close().await;
+}
