@@ -17,6 +17,7 @@ pub(crate) const RESERVED: usize = 4;
 /// SQLite never writes the page at this offset, which Windows does not even let us read.
 pub(crate) const LOCK_OFFSET: u64 = 1 << 30;
 
+const HEADER_BYTES: i64 = 100;
 const NAME: &CStr = c"quorumlite-system";
 const BASE: &CStr = if cfg!(windows) { c"win32" } else { c"unix" };
 
@@ -103,14 +104,22 @@ unsafe extern "C" fn read(
     // SAFETY: only a file with `Methods` has this method, and `data` has `length` bytes.
     unsafe {
         let base = (*(*file).pMethods.cast::<Methods>()).base;
-        let code = (*base).xRead.map_or(ffi::SQLITE_IOERR, |read| read(file, data, length, offset));
+        let Some(read) = (*base).xRead else { return ffi::SQLITE_IOERR };
         // SQLite also reads parts of the header, but relies only on the whole first page.
-        let is_page = code == ffi::SQLITE_OK && length >= 512;
-        if is_page && !is_valid(slice::from_raw_parts(data.cast(), length as usize), offset as u64)
-        {
-            return ffi::SQLITE_IOERR_DATA;
+        if offset + i64::from(length) <= HEADER_BYTES {
+            return read(file, data, length, offset);
         }
-        code
+        // It reads the content of an overflow page without the reserved bytes.
+        let (mut page, skipped) = ([0; PAGE], offset as usize % PAGE);
+        let start = offset - skipped as i64;
+        let code = read(file, page.as_mut_ptr().cast(), PAGE as c_int, start);
+        match page.get(skipped..skipped + length as usize) {
+            Some(part) if code != ffi::SQLITE_OK || is_valid(&page, start as u64) => {
+                ptr::copy_nonoverlapping(part.as_ptr(), data.cast(), part.len());
+                code
+            }
+            _ => ffi::SQLITE_IOERR_DATA,
+        }
     }
 }
 
