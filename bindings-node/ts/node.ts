@@ -495,8 +495,6 @@ export class Node {
    *
    * @throws {@link QuorumliteError}
    * - `Config` if the file is unreadable or damaged (`CONFIG_LOAD`).
-   * - `Busy` if a node lacks the disk space, about four times the file size (`BUSY_DISK`).
-   * - `Conflict` if another file was loaded at the same time (`LOAD_SUPERSEDED`).
    * - Other kinds as for `execute`.
    * @example
    * ```ts
