@@ -1,16 +1,16 @@
 //! [`check`]: offline verification of a data directory.
 
-use quorumlite_pages::Places;
-use quorumlite_pages::store::{check_file, stored_synced_index};
 use std::path::Path;
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::Member;
 use quorumlite_log::Log;
+use quorumlite_pages::Places;
+use quorumlite_pages::store::{check_file, stored_synced_index};
 use quorumlite_system::{Applied, Catalog, check_database};
 
-use crate::consensus::integrity::repair::LogSummary;
-use crate::consensus::integrity::{history, repair, startup_check};
+use crate::consensus::integrity::repair::{self, LogSummary};
+use crate::consensus::integrity::{history, startup_check};
 use crate::directory::REJOIN_MARKER;
 use crate::{DataDirectory, StoredIdentity};
 

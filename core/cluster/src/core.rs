@@ -1,10 +1,5 @@
 //! [`ClusterCore`]: connects the components of a node, and orders their start and shutdown.
 
-use crate::maintenance::repair::Repair;
-use crate::routing::acknowledge::Acknowledger;
-use crate::writes::Writes;
-use quorumlite_sqlite::Pool;
-use quorumlite_vfs::Mount;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,13 +8,14 @@ use std::time::Instant;
 use futures_util::future::OptionFuture;
 use quorumlite_base::address::split_address;
 use quorumlite_base::env;
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::metrics::Counters;
 use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::Pool;
 use quorumlite_transport::local_network::{Announcement, announce};
 use quorumlite_transport::{Client, Local, Server, Tls};
+use quorumlite_vfs::Mount;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -29,7 +25,7 @@ use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
-use crate::consensus::{Consensus, Options};
+use crate::consensus::{Consensus, Options, blocking};
 use crate::databases::Databases;
 use crate::devices::{DeviceAccess, Tokens};
 use crate::dial_out::follower;
@@ -39,25 +35,26 @@ use crate::dispatch::{Dispatcher, Services};
 use crate::http_options::HttpOptions;
 use crate::identity::load_identity;
 use crate::import_file::ImportFile;
-use crate::maintenance::backups::BackupService;
-use crate::maintenance::observer::Observer;
-use crate::maintenance::status::Reporter;
+use crate::maintenance::backups::{self, BackupService};
+use crate::maintenance::observer::{self, Observer};
+use crate::maintenance::repair::Repair;
+use crate::maintenance::status::{self, Reporter};
 use crate::maintenance::webhooks::Webhooks;
-use crate::maintenance::{
-    backup_watch, backups, fenced_locks, observer, shipper, slow_leader, status,
-};
-use crate::membership::feature_versions::VersionUpgrade;
+use crate::maintenance::{backup_watch, fenced_locks, shipper, slow_leader};
+use crate::membership::feature_versions::{self, VersionUpgrade};
 use crate::membership::service::MembershipService;
-use crate::membership::{feature_versions, removal, voter_manager};
+use crate::membership::{removal, voter_manager};
 use crate::outbox::Outbox;
 use crate::peers::Peers;
 use crate::proto::LeaderOptions;
 use crate::replica::Replica;
+use crate::routing::acknowledge::Acknowledger;
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
 use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
+use crate::writes::Writes;
 
 /// Starts, owns and stops the components of one open data directory.
 ///
@@ -125,8 +122,7 @@ impl ClusterCore {
         let extended = || if is_filled { deadline + env::since(begun) } else { deadline };
         let archive = backups::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
-        let directory = blocking::run(move || boot(&directory, &given).map(|()| directory));
-        let directory = directory.await.map_err(|e| Error::closed().with_source(e))??;
+        let directory = blocking(move || boot(&directory, &given).map(|()| directory)).await?;
         let directory = Arc::new(directory);
         let mut abandoned = std::pin::pin!(abandoned);
         if config.has_initial_data() && !config.peers.is_empty() {
@@ -142,8 +138,7 @@ impl ClusterCore {
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
         if let Some(file) = config.inspected.clone() {
             let (directory, config) = (directory.clone(), config.clone());
-            let imported = blocking::run(move || import(&directory, &config, &file));
-            imported.await.map_err(|e| Error::closed().with_source(e))??;
+            blocking(move || import(&directory, &config, &file)).await?;
         }
         let deadline = extended();
         let mut config = config.clone();

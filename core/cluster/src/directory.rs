@@ -1,18 +1,17 @@
 //! [`DataDirectory`]: the directory lock and the identity file.
 
-use std::fs;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{ErrorKind as IoKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorumlite_base::address::validate_node_id;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::disk::{self, Cause};
 use quorumlite_base::host::folder::Folder;
-use quorumlite_base::host::fork::{CloseOnFork, OpenDirectory};
+use quorumlite_base::host::fork::{self, CloseOnFork, OpenDirectory};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
-use quorumlite_base::host::{ballast, disk, fork, private, system};
+use quorumlite_base::host::{ballast, private, system};
 use quorumlite_transport::ClusterId;
 pub use quorumlite_transport::hex;
 

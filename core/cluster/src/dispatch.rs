@@ -1,7 +1,5 @@
 //! [`Dispatcher`]: passes each RPC from another node to the component that handles it.
 
-use crate::routing::acknowledge::Acknowledger;
-use crate::writes::Writes;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -17,14 +15,15 @@ use crate::dial_out::source::Source;
 use crate::maintenance::backups::BackupService;
 use crate::membership::service::MembershipService;
 use crate::peers::Peers;
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{self, Method};
 use crate::replica::Replica;
+use crate::routing::acknowledge::Acknowledger;
 use crate::routing::deadline::{deadline, within};
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
 use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
+use crate::writes::Writes;
 
 /// Hands requests to the node, once it has started.
 #[derive(Default)]

@@ -9,9 +9,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::plain_file::{content_hash, file_stamp};
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
+
+use crate::consensus::blocking;
+use crate::plain_file::{content_hash, file_stamp};
 
 /// The file with the content hash and the [`file_stamp`] that were last accepted.
 pub(crate) const ACCEPTED: &str = "quorumlite.imported";
@@ -53,7 +54,7 @@ impl ImportFile {
             };
             Ok(hash.map(|hash| ImportFile { is_accepted: hash == accepted, path, hash, stamp }))
         };
-        blocking::run(inspect).await.map_err(|e| Error::closed().with_source(e))?
+        blocking(inspect).await
     }
 
     /// The content of [`ACCEPTED`] once this file is accepted.

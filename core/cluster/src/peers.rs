@@ -18,11 +18,11 @@ use quorumlite_transport::{CallError, Lane, Local};
 use tokio::sync::{Notify, watch};
 
 use crate::consensus::{Consensus, MemberEntry, codec};
+use crate::leader_options;
 use crate::problem::{Problem, Vitals};
-use crate::proto::{BackupReport, LeaderOptions, Method};
+use crate::proto::{self, BackupReport, LeaderOptions, Method};
 use crate::replica::Replica;
 use crate::supervisors::{self, Supervisors};
-use crate::{leader_options, proto};
 
 /// A member that does not answer a ping for so long is called unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);

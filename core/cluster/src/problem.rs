@@ -56,7 +56,6 @@ impl Vitals {
         }
     }
 
-    /// An older version reports nothing, and so appears to have no problem.
     pub(crate) fn from_ping(pong: &proto::PingResponse) -> Vitals {
         Vitals {
             applied_index: pong.applied_index,
@@ -99,7 +98,7 @@ impl Vitals {
     }
 
     /// The most serious problem. `expected` is an index that another member applied some time ago:
-    /// stale data alone is no fault, because a long statement makes every member's data stale.
+    /// stale data alone is no fault, because a large commit makes every member's data stale.
     pub(crate) fn problem(&self, expected: u64) -> Option<Problem> {
         if self.has_slow_disk() {
             Some(Problem::SlowDisk)
@@ -127,7 +126,7 @@ impl fmt::Display for Problem {
             ),
             Problem::Behind => f.write_str(
                 "it is more than 3 s behind the other members. If it does not catch up, check its \
-                 status, its network and its load, and end long read transactions on the leader",
+                 status, its network and its load",
             ),
             Problem::SuspendedClient(pid) => write!(
                 f,

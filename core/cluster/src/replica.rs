@@ -1,18 +1,17 @@
 //! [`Replica`]: whether the local node can serve requests, and waiting until it can.
 
-use crate::consensus::codec;
-use quorumlite_base::changes::Commit;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{Client, Server};
 
-use crate::consensus::Consensus;
+use crate::consensus::{Consensus, codec};
 use crate::identity::Identity;
 use crate::proto;
 use crate::uplink::Uplink;

@@ -70,7 +70,6 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         | IgnoreEarlierReadLeases
         | ReadLeaseStartsAtGrant
         | ReadLeaseIgnoresSuspension => can_fail_over && plan.checks_read_leases,
-        KeepEarlyRead => runs(Workload::Registers) || runs(Workload::Counter),
         SkipDigest => runs(Workload::ListAppend),
         KeepHalfBatch => runs(Workload::Bank),
         ForgetKeys => runs(Workload::Set),

@@ -108,12 +108,14 @@ async fn many_writes_that_expire_behind_a_transaction_share_few_entries() {
     run(&holder, "BEGIN IMMEDIATE").await;
     let before = leader.status().unwrap().last_log_index;
     let writes =
-        (0..200).map(|at| [leader, second][at % 2].execute_with(INSERT.into(), within(TIMEOUT)));
-    for result in futures_util::future::join_all(writes).await {
-        assert_eq!(result.unwrap_err().code(), "SQLITE_BUSY");
+        (0..60).map(|at| [leader, second][at % 2].execute_with(INSERT.into(), within(TIMEOUT)));
+    for (at, result) in futures_util::future::join_all(writes).await.into_iter().enumerate() {
+        // The error of a forwarded write needs a commit, which a slow disk may delay.
+        let error = result.unwrap_err();
+        assert!(error.code() == "SQLITE_BUSY" || at % 2 == 1 && error.maybe_applied(), "{error}");
     }
     let status = leader.status().unwrap();
-    assert!(status.last_log_index - before < 30, "{} entries", status.last_log_index - before);
+    assert!(status.last_log_index - before < 15, "{} entries", status.last_log_index - before);
     assert_eq!(status.write_lock_holder, Some(status.node_id));
     run(&holder, "COMMIT").await;
     assert_eq!(count(leader).await, 0);

@@ -52,8 +52,6 @@ bugs! {
     ReadWithoutBarrier,
     /// The leader returns a read index without confirming its leadership.
     ReadIndexWithoutQuorum,
-    /// A read that ran concurrently with its barrier is accepted on a lagging node.
-    KeepEarlyRead,
     /// A new leader's read index omits writes that earlier leaders acknowledged.
     ForgetEarlierLeader,
     /// A write is acknowledged before the holders of read leases have applied it.

@@ -1,20 +1,15 @@
-//! Connections of a local socket: a [`Stream`] for tasks, and a [`BlockingStream`] for threads.
+//! Connections of a local socket: a [`Stream`] for tasks, and a [`SyncStream`] for threads.
 //!
 //! Forked children inherit neither, and writing raises no `SIGPIPE`.
 
 use std::io::{self, Read};
-use std::net::Shutdown;
-use std::os::fd::AsFd;
-use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::geteuid;
 use socket2::{SockRef, Socket};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
-use crate::clock;
-use crate::host::fork::{CloseOnFork, ForkGuard};
+use crate::host::fork::CloseOnFork;
 
 #[cfg(not(target_vendor = "apple"))]
 const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
@@ -26,7 +21,7 @@ const SEND_FLAGS: i32 = 0;
 pub struct Stream(CloseOnFork<UnixStream>);
 
 impl Stream {
-    /// The caller must have held a [`ForkGuard`] since it opened `stream`.
+    /// The caller must have held a `ForkGuard` since it opened `stream`.
     pub(super) fn new(stream: UnixStream) -> io::Result<Stream> {
         #[cfg(target_vendor = "apple")]
         SockRef::from(&stream).set_nosigpipe(true)?;
@@ -63,75 +58,13 @@ impl Stream {
         let send = || SockRef::from(&*self.0).send_with_flags(bytes, SEND_FLAGS);
         self.0.try_io(Interest::WRITABLE, send)
     }
-
-    /// Deregisters the connection, so that its traffic wakes no thread of the runtime.
-    pub fn into_blocking(self) -> io::Result<BlockingStream> {
-        let _no_fork = ForkGuard::new();
-        let copy = self.0.as_fd().try_clone_to_owned()?;
-        CloseOnFork::new(Socket::from(copy)).map(BlockingStream)
-    }
-}
-
-/// A connection on which a thread waits by itself.
-pub struct BlockingStream(CloseOnFork<Socket>);
-
-impl BlockingStream {
-    /// Whether this system has such connections.
-    pub const IS_SUPPORTED: bool = true;
-
-    /// Reads. Fails with `WouldBlock` after `limit`, or sooner if a signal arrives.
-    pub fn read(&self, buffer: &mut [u8], limit: Duration) -> io::Result<usize> {
-        self.wait(PollFlags::IN, limit);
-        let mut socket: &Socket = &self.0;
-        socket.read(buffer)
-    }
-
-    /// Writes. Fails as [`BlockingStream::read`] does.
-    pub fn write(&self, bytes: &[u8], limit: Duration) -> io::Result<usize> {
-        match self.0.send_with_flags(bytes, SEND_FLAGS) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.wait(PollFlags::OUT, limit);
-                self.0.send_with_flags(bytes, SEND_FLAGS)
-            }
-            written => written,
-        }
-    }
-
-    /// Socket timeouts would save this system call, but are rounded up to several milliseconds.
-    fn wait(&self, flags: PollFlags, limit: Duration) {
-        if !limit.is_zero() {
-            let limit = Timespec::try_from(limit).ok();
-            // The operation that follows reports any error.
-            let _ = poll(&mut [PollFd::new(&*self.0, flags)], limit.as_ref());
-        }
-    }
-
-    /// Waits on the runtime until an operation of this kind may succeed.
-    pub async fn ready(&self, interest: Interest) {
-        match self.register() {
-            Ok(copy) if copy.ready(interest).await.is_ok() => {}
-            // Without a free descriptor, the caller has to poll.
-            _ => clock::sleep(Duration::from_millis(1)).await,
-        }
-    }
-
-    fn register(&self) -> io::Result<Stream> {
-        let _no_fork = ForkGuard::new();
-        Stream::new(UnixStream::from_std(self.0.try_clone()?.into())?)
-    }
-
-    /// Ends the connection, and wakes any thread that waits on it.
-    pub fn shutdown(&self) {
-        // The peer may have ended it already.
-        let _ = self.0.shutdown(Shutdown::Both);
-    }
 }
 
 /// A connection whose reads and writes block.
 pub struct SyncStream(CloseOnFork<Socket>);
 
 impl SyncStream {
-    /// The caller must have held a [`ForkGuard`] since it opened `socket`.
+    /// The caller must have held a `ForkGuard` since it opened `socket`.
     pub(super) fn new(socket: Socket) -> io::Result<SyncStream> {
         #[cfg(target_vendor = "apple")]
         socket.set_nosigpipe(true)?;

@@ -8,13 +8,9 @@ use std::io;
 #[cfg(unix)]
 use std::mem::MaybeUninit;
 use std::thread::{self, JoinHandle};
-#[cfg(unix)]
-use std::time::Duration;
 
 #[cfg(windows)]
 pub(super) use windows::SignalsBlocked;
-#[cfg(windows)]
-pub use windows::{ProcessorTime, processor_time};
 
 use crate::error::{Error, ErrorKind};
 use crate::host::floats::StandardFloats;
@@ -91,80 +87,6 @@ pub fn spawn_error(e: io::Error) -> Error {
         ),
     )
     .with_source(e)
-}
-
-/// CPU time used by the calling thread.
-#[cfg(unix)]
-pub fn processor_time() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the output pointer is valid for writes.
-    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-}
-
-/// A thread's CPU clock, readable from other threads.
-#[cfg(unix)]
-#[derive(Debug, Clone, Copy)]
-pub struct ProcessorTime {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    clock: libc::clockid_t,
-    #[cfg(target_vendor = "apple")]
-    thread: libc::mach_port_t,
-    #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
-    since: std::time::Instant,
-}
-
-#[cfg(any(target_os = "linux", target_os = "android"))]
-impl ProcessorTime {
-    pub fn of_this_thread() -> ProcessorTime {
-        let mut clock = 0;
-        // SAFETY: the thread is alive and `clock` is writable.
-        unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) };
-        ProcessorTime { clock }
-    }
-
-    /// CPU time used, or zero once the thread has exited.
-    pub fn used(&self) -> Duration {
-        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: `time` is writable; an invalid clock returns an error and leaves it unchanged.
-        unsafe { libc::clock_gettime(self.clock, &raw mut time) };
-        Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-    }
-}
-
-#[cfg(target_vendor = "apple")]
-impl ProcessorTime {
-    pub fn of_this_thread() -> ProcessorTime {
-        // SAFETY: the thread is alive. The call takes no reference on the port, so none must be released.
-        ProcessorTime { thread: unsafe { libc::pthread_mach_thread_np(libc::pthread_self()) } }
-    }
-
-    /// CPU time used, or zero once the thread has exited.
-    pub fn used(&self) -> Duration {
-        let (wanted, mut words) = (libc::THREAD_BASIC_INFO as u32, libc::THREAD_BASIC_INFO_COUNT);
-        // SAFETY: all-zero is valid for the struct and `words` is its size; a dead thread only causes an error.
-        let found = unsafe {
-            let mut found: libc::thread_basic_info = std::mem::zeroed();
-            libc::thread_info(self.thread, wanted, (&raw mut found).cast(), &raw mut words);
-            found
-        };
-        let of = |time: libc::time_value_t| {
-            Duration::new(time.seconds as u64, time.microseconds as u32 * 1000)
-        };
-        of(found.user_time) + of(found.system_time)
-    }
-}
-
-/// Without per-thread CPU clocks, estimates a tenth of the elapsed time.
-#[cfg(not(any(windows, target_os = "linux", target_os = "android", target_vendor = "apple")))]
-impl ProcessorTime {
-    pub fn of_this_thread() -> ProcessorTime {
-        ProcessorTime { since: std::time::Instant::now() }
-    }
-
-    pub fn used(&self) -> Duration {
-        self.since.elapsed() / 10
-    }
 }
 
 /// The system's id of the calling thread.

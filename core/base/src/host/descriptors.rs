@@ -4,10 +4,8 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
-use std::os::unix::net::UnixStream;
 
 use rustix::fs::{Mode, OFlags};
-use rustix::io::Errno;
 
 /// The lowest descriptor that our files may use.
 const FIRST: i32 = 3;
@@ -29,13 +27,6 @@ pub fn fill_standard() -> io::Result<()> {
         }
         let _kept = null.into_raw_fd();
     }
-}
-
-/// Whether the process may open `number` more files now.
-pub fn are_free(number: usize) -> bool {
-    let pairs = (0..number.div_ceil(2)).map(|_| UnixStream::pair()).collect::<io::Result<Vec<_>>>();
-    // Other errors, such as unsupported Unix sockets, say nothing about the limit.
-    !pairs.is_err_and(|e| matches!(Errno::from_io_error(&e), Some(Errno::MFILE | Errno::NFILE)))
 }
 
 pub(super) fn is_above_standard(opened: &impl AsRawFd) -> bool {

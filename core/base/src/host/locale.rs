@@ -21,18 +21,9 @@ impl ThreadLocale {
         let create = || unsafe {
             libc::newlocale(libc::LC_NUMERIC_MASK, c"C".as_ptr(), ptr::null_mut()) as usize
         };
-        Self::select(*fork::once(&C, create))
-    }
-
-    /// Selects the application's locale, for its callbacks.
-    pub fn of_process() -> ThreadLocale {
-        const LC_GLOBAL_LOCALE: usize = usize::MAX;
-        Self::select(LC_GLOBAL_LOCALE)
-    }
-
-    fn select(locale: usize) -> ThreadLocale {
-        // SAFETY: both callers pass a locale that is never freed.
-        ThreadLocale { before: unsafe { libc::uselocale(locale as libc::locale_t) } }
+        let locale = *fork::once(&C, create) as libc::locale_t;
+        // SAFETY: the locale is never freed.
+        ThreadLocale { before: unsafe { libc::uselocale(locale) } }
     }
 }
 

@@ -1,12 +1,10 @@
 //! Platform-specific file and process calls for Unix. `windows/system.rs` has the same interface.
 
-use std::ffi::OsString;
 use std::fs::File;
 pub use std::fs::{canonicalize, remove_file, rename};
 use std::io;
-use std::os::unix::ffi::OsStringExt;
 pub use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Opens a directory to read its metadata.
 pub fn open_dir(path: &Path) -> io::Result<File> {
@@ -57,9 +55,4 @@ pub fn is_alive(process: i32) -> bool {
     let Some(process) = rustix::process::Pid::from_raw(process) else { return false };
     // Another user's process gives a permission error, but exists.
     rustix::process::test_kill_process(process) != Err(rustix::io::Errno::SRCH)
-}
-
-/// Converts encoded bytes to a path.
-pub fn path_of(bytes: Vec<u8>) -> PathBuf {
-    OsString::from_vec(bytes).into()
 }

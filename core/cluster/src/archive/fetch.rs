@@ -1,5 +1,6 @@
 //! Restore: finds the backups, and downloads a base and the archived log.
 
+use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -11,7 +12,6 @@ use quorumlite_base::env::{self, threads};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
-use std::fs::File;
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::{Catalog, Goal, Object, StoredBackup};

@@ -7,8 +7,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
@@ -21,12 +21,12 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use url::Url;
 
-use super::http::Connector;
+use super::folder;
+use super::http::{self, Connector};
 use super::io::run_blocking;
 use super::name::{EXTENSION, is_cluster};
 use super::options::{invalid_store, is_path};
 use super::secrets::Secrets;
-use super::{folder, http};
 
 /// Immediate retries of a request. The caller handles longer outages.
 const RETRIES: usize = 4;

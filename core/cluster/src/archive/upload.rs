@@ -1,6 +1,7 @@
 //! [`Archive`]: lists, uploads and verifies backups.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::sync::Mutex;
-use std::fs::File;
 
 use super::catalog::{Catalog, Object};
 use super::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER};

@@ -1,6 +1,7 @@
 //! gzip compression ([RFC 1952](https://www.rfc-editor.org/rfc/rfc1952)) of backup files. Readers
 //! detect it by the magic bytes, never by the file name.
 
+use std::fs::File;
 use std::io::{self, BufWriter, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -10,7 +11,6 @@ use flate2::write::GzEncoder;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
-use std::fs::File;
 
 use super::target::ThrottledFile;
 

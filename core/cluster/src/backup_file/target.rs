@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::descriptors::open_above;
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::disk::check_free_space;
+use quorumlite_base::host::disk::{backup_failed, check_free_space};
 #[cfg(unix)]
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork::CloseOnFork;

@@ -3,7 +3,6 @@
 //! The result is a single-member cluster with a purged log, so joining nodes receive a snapshot. A
 //! flag in the identity file keeps an incomplete directory from opening.
 
-use crate::plain_file;
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
@@ -21,6 +20,7 @@ use crate::consensus::MemberInfo;
 use crate::consensus::integrity::repair;
 use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, directory_error};
 use crate::import_file::{ACCEPTED, ImportFile, differs};
+use crate::plain_file;
 use crate::random::{random_id, random_node_id};
 use crate::replica::Replica;
 

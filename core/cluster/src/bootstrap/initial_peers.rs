@@ -11,8 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::Local;

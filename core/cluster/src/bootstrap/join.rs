@@ -14,8 +14,7 @@ use super::context::{Bootstrap, JoinOptions};
 use crate::consensus::{MemberEntry, codec};
 use crate::discovery::HELLO_TIMEOUT;
 use crate::membership::service::belongs_to;
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);

@@ -10,12 +10,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 
 use super::boot::{self, FOLDER};
 use crate::archive::{Archive, Restored, Source, TimelineFile, fetch};
 use crate::config::Config;
+use crate::consensus::blocking;
 use crate::directory::{DataDirectory, StoredIdentity, hex, unhex};
 
 /// Initializes an empty `directory` from the `restore` option, if set. All background work has
@@ -59,7 +59,7 @@ async fn fill(
         }
     };
     let (directory, config) = (directory.clone(), config.clone());
-    let begun = blocking::run(move || {
+    let begun = blocking(move || {
         let fetched = file.map_or(Ok(()), |file| boot::adopt(&made, &file)).and(fetched);
         let (restored, origin) = match fetched {
             Ok(fetched) => fetched.unzip(),
@@ -76,7 +76,7 @@ async fn fill(
         }
         Ok(restored)
     });
-    begun.await.map_err(|e| Error::closed().with_source(e))?
+    begun.await
 }
 
 /// Empties the directory if its restore was interrupted, so that it can look for its peers again.
@@ -134,5 +134,5 @@ async fn in_directory<T: Send + 'static>(
     work: impl FnOnce(&DataDirectory) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let directory = directory.clone();
-    blocking::run(move || work(&directory)).await.map_err(|e| Error::closed().with_source(e))?
+    blocking(move || work(&directory)).await
 }

@@ -1,12 +1,12 @@
 //! Appends the entries that the leader has decided.
 
-use super::codec;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_system::CommandResult;
 
+use super::codec;
 use crate::consensus::handle::not_leader;
 use crate::consensus::raft::Consensus;
 use crate::consensus::read_leases::Commit;

@@ -9,12 +9,10 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
 use quorumlite_pages::store::Store;

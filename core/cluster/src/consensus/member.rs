@@ -12,7 +12,6 @@ pub struct MemberInfo {
     /// `host:port`; empty for a standalone node.
     pub address: String,
     /// The ID of its data directory. Another directory is another member, even under the same name.
-    /// `None` in memberships from older versions.
     pub directory: Option<DirectoryId>,
     /// Members with the same label fail together. An empty label is its own domain.
     pub failure_domain: String,

@@ -1,6 +1,5 @@
 //! [`Consensus`]: the start and shutdown of a Raft node.
 
-use super::space::SpaceCheck;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,8 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
-use quorumlite_base::env;
-use quorumlite_base::env::{TaskGroup, blocking};
+use quorumlite_base::env::{self, TaskGroup, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::host::disk::Space;
@@ -26,11 +24,12 @@ use super::clock::Clock;
 use super::compaction::{Compaction, CompactionTask};
 use super::failure::Failure;
 use super::handle::RaftHandle;
-use super::integrity::history::History;
-use super::integrity::{history, startup_check};
-use super::leadership::Leadership;
+use super::heartbeats;
+use super::integrity::history::{self, History};
+use super::integrity::startup_check;
+use super::leadership::{self, Leadership};
 use super::member::{DirectoryId, MemberInfo};
-use super::membership::RaftMembership;
+use super::membership::{self, RaftMembership};
 use super::network::addresses::Addresses;
 use super::network::client::Network;
 use super::network::service::RaftService;
@@ -40,6 +39,7 @@ use super::read_leases::ReadLeases;
 use super::snapshot::databases::MemberSource;
 use super::snapshot::progress::Transfers;
 use super::snapshot::receive::SnapshotReceiver;
+use super::space::SpaceCheck;
 use super::start::{start_failed, start_raft};
 use super::storage::export::LogExport;
 use super::storage::log_store::LogStore;
@@ -47,7 +47,6 @@ use super::storage::shutdown::release;
 use super::storage::state_machine::{ApplyThread, StateMachine};
 use super::timing::READ_LEASE_WAIT;
 use super::types::NodeId;
-use super::{heartbeats, leadership, membership};
 
 /// The part of a node's configuration that consensus uses.
 #[derive(Clone)]

@@ -60,7 +60,7 @@ fn raft_config() -> Result<Arc<openraft::Config>> {
         // The log is purged by size: see `compaction`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // Raft would block if this filled up during a long command.
+        // Raft would block if this filled up while a large commit is applied.
         state_machine_channel_size: Some(1 << 24),
         // A new learner may vote once it is this close to the end of the log.
         replication_lag_threshold: 64,

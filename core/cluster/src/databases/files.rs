@@ -8,8 +8,6 @@
 //!
 //! A damaged file is fetched from another node. If it may have another program's data, it is kept aside.
 
-use quorumlite_pages::proto::Commit;
-use quorumlite_sqlite::prepare_plain_file;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,8 +17,9 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_pages::ChangeEncoder;
-use quorumlite_pages::proto::{Change, FetchRequest, Lock, Opened};
+use quorumlite_pages::proto::{Change, Commit, FetchRequest, Lock, Opened};
 use quorumlite_pages::store::{Found, Store};
+use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
 
 use super::Databases;

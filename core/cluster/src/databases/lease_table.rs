@@ -2,12 +2,11 @@
 //!
 //! Leases are not in the log. Safety does not depend on them: of two holders, one gets a conflict.
 
-use quorumlite_base::env::InjectedBug;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;

@@ -3,9 +3,8 @@
 //! The connection's thread runs its session for as long as that need not wait for a timer, which spares a
 //! transaction most switches between threads. It takes no timer itself, because the runtime may be gone.
 
-use std::io;
 use std::sync::{Arc, Weak};
-use std::{process, thread};
+use std::{io, process, thread};
 
 use quorumlite_base::env;
 use quorumlite_pages::proto::request::Call;

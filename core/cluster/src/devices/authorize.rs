@@ -12,8 +12,7 @@ use quorumlite_system::{Action, Key};
 use sha2::{Digest, Sha256};
 
 use crate::consensus::codec::{decode, encode, malformed};
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{self, Method};
 use crate::writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
 
 /// Above any request of this library.

@@ -1,6 +1,5 @@
 //! [`Tokens`]: issues, lists and revokes device tokens.
 
-use crate::routing::Caller;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -16,6 +15,7 @@ use quorumlite_transport::{Credential, Local, Tls, Token};
 use crate::consensus::codec::malformed;
 use crate::random::random_id;
 use crate::replica::Replica;
+use crate::routing::Caller;
 use crate::writes::Writes;
 
 const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 86_400);

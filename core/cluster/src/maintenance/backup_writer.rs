@@ -9,8 +9,7 @@ use std::time::Duration;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::disk::check_free_space;
+use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
 use quorumlite_system::verify_image;
 

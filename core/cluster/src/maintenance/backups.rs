@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::sync::Mutex;

@@ -6,18 +6,17 @@
 //!
 //! A wrong decision only restarts the application: the fence rejects the old instance's writes.
 
-use crate::routing::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_system::leases::Claim;
-use quorumlite_system::leases::FENCED_LOCKS;
+use quorumlite_system::leases::{Claim, FENCED_LOCKS};
 use quorumlite_transport::CallError;
 use tracing::Instrument;
 
 use crate::consensus::HEARTBEAT;
 use crate::peers::Peers;
+use crate::routing::Caller;
 use crate::routing::failover::is_refused;
 use crate::writes::Writes;
 

@@ -7,8 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use tracing::Instrument;
 
 use crate::consensus::HEARTBEAT;

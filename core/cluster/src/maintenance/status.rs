@@ -3,14 +3,11 @@
 //! Monitoring must never block the node. It takes no lock that is held during disk I/O, metrics are
 //! atomic counters, and the queues of events and log records drop items when they are full.
 
-use super::repair::Repair;
-use crate::writes::Writes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::ErrorKind;
 use quorumlite_base::metrics::{Counters, Exporter, Totals, samples, text};
 use quorumlite_base::role::Role;
@@ -23,6 +20,7 @@ use tracing::Instrument;
 use super::backups::BackupService;
 use super::clock_warning;
 use super::observer::Observer;
+use super::repair::Repair;
 use super::tolerance::Tolerance;
 use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
@@ -30,6 +28,7 @@ use crate::databases::Databases;
 use crate::peers::{PeerHealth, Peers};
 use crate::replica::Replica;
 use crate::supervisors::application;
+use crate::writes::Writes;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);

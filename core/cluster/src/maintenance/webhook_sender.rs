@@ -8,18 +8,16 @@
 //! Each acknowledgement is committed during the next request, except the last of a sealed range.
 //! Ranges grow with the backlog, so that wait does not limit throughput.
 
-use crate::routing::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::changes::Webhook;
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::sync::Mutex;
-use quorumlite_system::feeds;
-use quorumlite_system::feeds::FeedState;
+use quorumlite_system::feeds::{self, FeedState};
 
 use crate::replica::Replica;
+use crate::routing::Caller;
 use crate::webhook::{Endpoint, Request, WebhookOptions};
 use crate::writes::Writes;
 

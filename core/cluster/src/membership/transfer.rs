@@ -8,8 +8,7 @@ use quorumlite_base::role::Role;
 
 use super::service::{MembershipService, unknown_member};
 use crate::consensus::codec;
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
 
 /// The longest interval between checks for the new leader.

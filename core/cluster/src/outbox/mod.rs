@@ -5,7 +5,6 @@
 mod sender;
 mod store;
 
-use crate::writes::{Writes, check_size};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -27,6 +26,7 @@ use crate::consensus::codec;
 use crate::devices::read_only_token;
 use crate::proto::OutboxRecord;
 use crate::replica::Replica;
+use crate::writes::{Writes, check_size};
 
 /// The durable outbox of a data directory.
 pub struct Outbox {

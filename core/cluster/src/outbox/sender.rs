@@ -3,10 +3,6 @@
 //! Only the log decides an outcome. After any other answer the write stays pending and is sent
 //! again, because an earlier attempt may have applied it.
 
-use crate::consensus::codec;
-use crate::proto::OutboxRecord;
-use crate::writes::Identified;
-use quorumlite_system::proto::{OutboxPosition, Receipt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,9 +11,12 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_system::CommandResult;
+use quorumlite_system::proto::{OutboxPosition, Receipt};
 
 use super::Outbox;
-use crate::consensus::transfer_time;
+use crate::consensus::{codec, transfer_time};
+use crate::proto::OutboxRecord;
+use crate::writes::Identified;
 
 /// The time for one attempt, in addition to the transfer. It exceeds the time that a write may run.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);

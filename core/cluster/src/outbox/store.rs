@@ -4,8 +4,6 @@
 //! one write, and a backup of a running application holds only complete ones. The files are
 //! separate from the replica and the log, which a snapshot or a repair replaces.
 
-use quorumlite_base::host::temporary_folder::TemporaryFolder;
-use quorumlite_system::proto::OutboxPosition;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -16,6 +14,8 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::files;
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
+use quorumlite_system::proto::OutboxPosition;
 
 use crate::proto::{OutboxRecord, Statement};
 use crate::random::random_u64;

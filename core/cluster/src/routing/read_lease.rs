@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_transport::{CallError, Lane};
@@ -19,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use crate::consensus::codec::{directory_from_proto, directory_to_proto};
-use crate::consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT, codec};
+use crate::consensus::codec::{self, directory_from_proto, directory_to_proto};
+use crate::consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT};
 use crate::proto::{Method, ReadLeaseAction, ReadLeaseRequest, ReadLeaseResponse};
 use crate::random::random_u64;
 use crate::replica::Replica;

@@ -1,16 +1,12 @@
 //! [`Reads`]: local reads, reads on the leader, and read barriers.
 
-use std::ops::ControlFlow;
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::{Either, ready, select};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Origin, Pool, Read};
@@ -19,10 +15,9 @@ use super::deadline::{deadline, remaining_ms, within};
 use super::forwarded_reads::ForwardedReads;
 use super::leader::{Request, Router};
 use super::read_lease::ReadLeaseKeeper;
-use crate::consensus::codec::{directory_from_proto, directory_to_proto};
-use crate::consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes, codec};
-use crate::proto;
-use crate::proto::Method;
+use crate::consensus::codec::{self, directory_from_proto, directory_to_proto};
+use crate::consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes};
+use crate::proto::{self, Method};
 use crate::replica::Replica;
 
 /// How long one round of the read barrier may take before its readers try again.
@@ -126,34 +121,6 @@ impl Reads {
             None => self.pool.query(database, statement.clone(), read.clone()).await?,
         };
         Ok((rows, self.consensus.store().memory().visible_index.load(Ordering::SeqCst)))
-    }
-
-    /// Gets the read index for `level`. If the barrier is uncontended, runs `read` concurrently
-    /// (Raft thesis 6.4), and breaks with its result if that index was applied before it started.
-    /// Otherwise the caller must wait for the returned index and read then.
-    pub async fn read_during_barrier<T, F>(
-        &self,
-        level: Consistency,
-        deadline: Instant,
-        read: impl FnOnce() -> F,
-    ) -> Result<ControlFlow<T, u64>>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let barrier = pin!(self.shared_read_index(level, deadline));
-        if !self.barrier.is_idle() {
-            return barrier.await.map(ControlFlow::Continue);
-        }
-        let applied = self.consensus.database().applied_index();
-        let early = pin!(read());
-        let (index, early) = match select(barrier, early).await {
-            Either::Left((index, early)) => (index?, Either::Left(early)),
-            Either::Right((result, barrier)) => (barrier.await?, Either::Right(ready(result))),
-        };
-        if index <= applied || InjectedBug::KeepEarlyRead.is_active() {
-            return early.await.map(ControlFlow::Break);
-        }
-        Ok(ControlFlow::Continue(index))
     }
 
     /// The log index that covers everything committed before this call.

@@ -108,8 +108,8 @@ impl Executor {
             if must_record {
                 let receipts = rest.iter().map(|write| write.receipt.clone()).collect();
                 let recorded = boxed(self.refusals.record(database, receipts, error.clone())).await;
-                has_lookups |= !recorded.is_empty();
-                results.extend(recorded);
+                has_lookups |= recorded.has_lookups;
+                results.extend(recorded.results);
             }
             results.resize(writes.len(), Err(error));
         }

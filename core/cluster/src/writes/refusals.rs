@@ -11,6 +11,7 @@ use quorumlite_system::{CommandResult, Lookup, Lookups};
 use tokio::sync::oneshot;
 
 use super::messages::MAX_GROUP_WRITES;
+use super::queue::Answer;
 use crate::consensus::{Consensus, blocking};
 use crate::databases::Decider;
 use crate::proto::CommitRequest;
@@ -34,7 +35,7 @@ struct Refusal {
     database: String,
     receipts: Vec<Receipt>,
     error: Error,
-    reply: oneshot::Sender<Vec<CommandResult>>,
+    reply: oneshot::Sender<Answer>,
 }
 
 impl Refusals {
@@ -44,13 +45,13 @@ impl Refusals {
     }
 
     /// Makes `error` the outcome of the writes with `receipts`, unless they have one. Returns the results
-    /// of the first ones, which the caller must still confirm; none after a failure.
+    /// of the first ones, or none after a failure.
     pub(super) async fn record(
         self: &Arc<Self>,
         database: &str,
         receipts: Vec<Receipt>,
         error: Error,
-    ) -> Vec<CommandResult> {
+    ) -> Answer {
         let ((reply, results), this, database) =
             (oneshot::channel(), self.clone(), database.to_owned());
         self.waiting.lock().push(Refusal { database: database.clone(), receipts, error, reply });
@@ -89,9 +90,9 @@ impl Refusals {
             let at_index =
                 |error: Error| error.index().map_or(error.clone().with_index(index), |_| error);
             for (refusal, results) in group.into_iter().zip(results) {
-                _ = refusal
-                    .reply
-                    .send(results.into_iter().map(|it| it.map_err(at_index)).collect());
+                let results = results.into_iter().map(|it| it.map_err(at_index)).collect();
+                // A commit also confirms the lookups before it.
+                _ = refusal.reply.send(Answer { results, has_lookups: index == 0, failure: None });
             }
             break;
         }

@@ -10,7 +10,7 @@ use tokio::net::windows::named_pipe::{ClientOptions, NamedPipeServer, ServerOpti
 use tokio::sync::Mutex;
 use windows_sys::Win32::Foundation::ERROR_PIPE_BUSY;
 
-pub use super::local_stream::{BlockingStream, Stream};
+pub use super::local_stream::Stream;
 use crate::host::folder::FileId;
 use crate::host::system::is_one_of;
 use crate::host::user::{Access, check_owner};

@@ -1,8 +1,6 @@
 //! The connections of `../local_stream.rs`, as named pipes.
 
-use std::convert::Infallible;
 use std::io;
-use std::time::Duration;
 
 use tokio::io::Interest;
 use tokio::net::windows::named_pipe::{NamedPipeClient, NamedPipeServer};
@@ -47,32 +45,5 @@ impl Stream {
             Stream::Client(pipe) => pipe.try_write(bytes),
             Stream::Server(pipe) => pipe.try_write(bytes),
         }
-    }
-
-    pub fn into_blocking(self) -> io::Result<BlockingStream> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-}
-
-/// Not available: a pipe stays associated with the runtime's completion port.
-pub struct BlockingStream(Infallible);
-
-impl BlockingStream {
-    pub const IS_SUPPORTED: bool = false;
-
-    pub fn read(&self, _: &mut [u8], _: Duration) -> io::Result<usize> {
-        match self.0 {}
-    }
-
-    pub fn write(&self, _: &[u8], _: Duration) -> io::Result<usize> {
-        match self.0 {}
-    }
-
-    pub async fn ready(&self, _: Interest) {
-        match self.0 {}
-    }
-
-    pub fn shutdown(&self) {
-        match self.0 {}
     }
 }

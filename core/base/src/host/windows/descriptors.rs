@@ -6,10 +6,6 @@ pub fn fill_standard() -> io::Result<()> {
     Ok(())
 }
 
-pub fn are_free(_: usize) -> bool {
-    true
-}
-
 pub fn open_above<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     open()
 }

@@ -6,7 +6,6 @@ use std::ptr;
 
 const LC_NUMERIC: c_int = 4;
 const PER_THREAD: c_int = 1;
-const PER_PROCESS: c_int = 2;
 
 unsafe extern "C" {
     fn _configthreadlocale(mode: c_int) -> c_int;
@@ -30,11 +29,6 @@ impl ThreadLocale {
             set_numeric(c"C");
         }
         guard
-    }
-
-    /// Selects the application's locale, for its callbacks.
-    pub fn of_process() -> ThreadLocale {
-        Self::select(PER_PROCESS)
     }
 
     fn select(mode: c_int) -> ThreadLocale {

@@ -215,11 +215,6 @@ pub fn is_alive(process: i32) -> bool {
     }
 }
 
-/// Converts encoded bytes to a path. Lossy if they are not valid UTF-8.
-pub fn path_of(bytes: Vec<u8>) -> PathBuf {
-    String::from_utf8_lossy(&bytes).into_owned().into()
-}
-
 /// Pins this library, whose threads never exit. Node.js would unload it with the worker that loaded it.
 pub(crate) fn pin_library() {
     static WITHIN: u16 = 0;

@@ -8,8 +8,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_system::Applied;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
-use crate::consensus::types;
-use crate::consensus::types::TypeConfig;
+use crate::consensus::types::{self, TypeConfig};
 
 pub(crate) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
 

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorumlite_base::error::Result;
-
 use quorumlite_system::{Applied, Position};
 
 use super::member::{policy_from_proto, policy_to_proto};
 use super::message::{decode, malformed, present};
 use crate::consensus::member::{MemberEntry, MemberInfo};
-use crate::consensus::types;
 use crate::consensus::types::{
-    LogId, Membership, NodeId, SnapshotMeta, StoredMembership, Vote, members,
+    self, LogId, Membership, NodeId, SnapshotMeta, StoredMembership, Vote, members,
 };
 use crate::proto;
 

@@ -16,8 +16,8 @@ use quorumlite_log::Log;
 use quorumlite_system::Database;
 
 use super::startup_check::read_error;
-use crate::consensus::types::{Entry, LogId, Payload, TypeConfig, Vote};
-use crate::consensus::{codec, types};
+use crate::consensus::codec;
+use crate::consensus::types::{self, Entry, LogId, Payload, TypeConfig, Vote};
 use crate::proto;
 
 /// The file that marks a directory as diverged from its cluster.

@@ -7,8 +7,7 @@ use std::io;
 use std::sync::mpsc;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk;
-use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::disk::{self, Cause};
 use quorumlite_log::{Done, Log, LogPosition};
 use quorumlite_system::{Applied, Database, Writer};
 

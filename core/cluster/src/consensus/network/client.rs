@@ -23,8 +23,7 @@ use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::addresses::Addresses;
 use super::timestamps::TimestampEcho;
-use crate::consensus::codec;
-use crate::consensus::codec::directory_to_proto;
+use crate::consensus::codec::{self, directory_to_proto};
 use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
 use crate::consensus::read::freshness::Freshness;
@@ -37,8 +36,7 @@ use crate::consensus::timing::{
     APPEND_TIMEOUT, HEARTBEAT, HEARTBEAT_TIMEOUT, RPC_TIMEOUT, transfer_time,
 };
 use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{self, Method};
 
 /// The maximum number of appends in flight to one follower.
 const WINDOW: usize = 8;

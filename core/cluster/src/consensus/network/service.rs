@@ -11,8 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
 };
-use quorumlite_base::env;
-use quorumlite_base::env::{InjectedBug, blocking};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_pages::store::Store;
@@ -22,10 +21,10 @@ use tokio::sync::watch;
 
 use super::client::Network;
 use super::timestamps::FollowerClock;
+use crate::consensus::codec;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::history::History;
-use crate::consensus::member::DirectoryId;
-use crate::consensus::member::MemberEntry;
+use crate::consensus::member::{DirectoryId, MemberEntry};
 use crate::consensus::network::addresses::Addresses;
 use crate::consensus::read::freshness::Freshness;
 use crate::consensus::read_leases::ReadLeases;
@@ -34,10 +33,8 @@ use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
 use crate::consensus::space::check_append;
 use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};
-use crate::consensus::types::{Entry, NodeId, TypeConfig, Vote};
-use crate::consensus::{codec, types};
-use crate::proto;
-use crate::proto::Method;
+use crate::consensus::types::{self, Entry, NodeId, TypeConfig, Vote};
+use crate::proto::{self, Method};
 
 /// Raft's server side.
 pub struct RaftService {

@@ -70,11 +70,6 @@ impl<T: Clone + Send + 'static> ReadBarrier<T> {
         ReadBarrier { round, rounds, waiters }
     }
 
-    /// Whether no round is in progress.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.rounds.load(Ordering::Relaxed) == 0
-    }
-
     /// The answer of a round that began after this call.
     pub async fn index(&self) -> Result<T> {
         if self.rounds.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).is_ok() {

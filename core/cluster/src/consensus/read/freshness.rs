@@ -7,12 +7,10 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use openraft::{Instant as _, ServerState};
-use quorumlite_base::env;
-use quorumlite_base::env::suspended_time;
+use quorumlite_base::env::{self, suspended_time};
 use quorumlite_base::sync::{Mutex, MutexGuard};
 
-use crate::consensus::types;
-use crate::consensus::types::{LogId, Metrics};
+use crate::consensus::types::{self, LogId, Metrics};
 
 /// Samples closer than this are merged.
 const RESOLUTION: Duration = Duration::from_millis(10);

@@ -11,18 +11,17 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy, ServerState};
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_log::Log;
 use quorumlite_system::Database;
 
 use super::freshness::Freshness;
+use crate::consensus::codec;
 use crate::consensus::handle::{RaftHandle, not_leader};
 use crate::consensus::member::DirectoryId;
 use crate::consensus::timing::RPC_TIMEOUT;
-use crate::consensus::types::{LogId, Membership, NodeId};
-use crate::consensus::{codec, types};
+use crate::consensus::types::{self, LogId, Membership, NodeId};
 use crate::proto;
 
 /// The log indexes that reads must wait for, from a leader that has confirmed its term.

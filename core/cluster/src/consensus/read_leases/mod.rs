@@ -22,8 +22,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;
 

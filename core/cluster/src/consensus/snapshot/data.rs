@@ -1,8 +1,8 @@
 //! [`SnapshotData`]: the content of a snapshot, as openraft holds it.
 
-use quorumlite_base::cancel::Cancel;
 use std::path::Path;
 
+use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::files;
 

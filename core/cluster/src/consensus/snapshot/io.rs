@@ -4,8 +4,7 @@ use std::path::Path;
 
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk;
-use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::disk::{self, Cause};
 
 /// The uncompressed size of a chunk. It is small enough to arrive within the receiver's idle
 /// timeout on the slowest link.

@@ -13,8 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::require_free_bytes;
 use quorumlite_base::host::files;
@@ -27,8 +26,8 @@ use super::data::{Snapshot, SnapshotData};
 use super::io::{PAGES_PER_REQUEST, blocking, storage_failed};
 use super::old_copy::{HASH_BUFFER, OldCopy, PageHash, SEED_FILE, page_hash};
 use crate::consensus::apply::queue::{FileGuard, ReadyImage};
-use crate::consensus::types::{SnapshotMeta, StoredMembership, Vote};
-use crate::consensus::{codec, types};
+use crate::consensus::codec;
+use crate::consensus::types::{self, SnapshotMeta, StoredMembership, Vote};
 use crate::proto;
 
 /// The file that collects the pages. Old content is reused only if its hash matches.

@@ -18,13 +18,11 @@ use super::data::{Snapshot, SnapshotData};
 use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, blocking, not_ready};
 use super::old_copy::page_hash;
 use super::progress::{Transfer, Transfers};
-use crate::consensus::codec;
-use crate::consensus::codec::directory_to_proto;
+use crate::consensus::codec::{self, directory_to_proto};
 use crate::consensus::member::DirectoryId;
 use crate::consensus::timing::transfer_time;
 use crate::consensus::types::Vote;
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{self, Method};
 use crate::random::random_u64;
 
 /// The maximum number of chunks in flight.

@@ -17,8 +17,8 @@ use quorumlite_system::Database;
 
 use crate::consensus::apply::fast_path::FastPath;
 use crate::consensus::apply::worker::observed;
-use crate::consensus::types::{Entry, LogId, TypeConfig, Vote};
-use crate::consensus::{codec, types};
+use crate::consensus::codec;
+use crate::consensus::types::{self, Entry, LogId, TypeConfig, Vote};
 use crate::proto;
 
 /// The most bytes of entries in one replication message, unless a single entry is larger.

@@ -4,14 +4,9 @@
 //! calls applied may therefore run ahead of the files; reads, snapshots and purging use the index that
 //! the apply thread publishes.
 
-use crate::consensus::apply::deferred::Deferred;
-use crate::consensus::apply::handle::ApplyHandle;
-use crate::consensus::apply::worker::ApplyLoop;
-use crate::consensus::snapshot::io::blocking;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -25,13 +20,16 @@ use quorumlite_log::Log;
 use quorumlite_system::{Applied, Database, Writer};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::consensus::apply::deferred::Deferred;
 use crate::consensus::apply::fast_path::FastPath;
+use crate::consensus::apply::handle::ApplyHandle;
 use crate::consensus::apply::pages::PageApplier;
 use crate::consensus::apply::queue::{ApplyFailure, ApplyQueue, ToApply, Work};
-use crate::consensus::codec;
-use crate::consensus::codec::{applied_log_id, snapshot_meta};
+use crate::consensus::apply::worker::ApplyLoop;
+use crate::consensus::codec::{self, applied_log_id, snapshot_meta};
 use crate::consensus::failure::panicked;
 use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
+use crate::consensus::snapshot::io::blocking;
 use crate::consensus::snapshot::live_database::LiveDatabase;
 use crate::consensus::snapshot::retention::LogRetention;
 use crate::consensus::types::{LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
