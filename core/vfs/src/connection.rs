@@ -238,8 +238,8 @@ impl Connection {
     fn attach(&mut self, is_damaged: bool) -> Result<proto::Opened> {
         self.lock = Lock::Free;
         self.client.connect(|| self.mount.connect())?;
-        let (database, fence) = (self.name.clone(), self.options.fence);
-        let opened = self.call(Call::Open(Open { database, fence, is_damaged }))?.opened;
+        let database = self.name.clone();
+        let opened = self.call(Call::Open(Open { database, is_damaged }))?.opened;
         let opened = opened.unwrap_or_default();
         if self.id != 0 && self.id != opened.id {
             let message = "the database was deleted or replaced after this connection had opened it: \
@@ -507,7 +507,8 @@ impl Connection {
             Ok(())
         };
         let send = |chunk| {
-            self.client.call(commit_call(chunk, true, &Attachment::default()), timeout).map(drop)
+            let call = commit_call(chunk, self.options, &Attachment::default());
+            self.client.call(call, timeout).map(drop)
         };
         let old = (!replaces).then_some(&mut self.snapshot as &mut dyn Pages);
         let encoded =
@@ -553,7 +554,7 @@ impl Connection {
         let attachment = std::mem::take(&mut self.attachment);
         loop {
             self.lock = Lock::Free;
-            match self.call(commit_call(change.clone(), !options.early_unlock, &attachment)) {
+            match self.call(commit_call(change.clone(), options, &attachment)) {
                 Err(e) if should_retry(&e, &mut deadline, options.timeout) => {
                     self.lock_again(None)?.ok_or(e)?;
                 }
@@ -613,7 +614,8 @@ impl Cache {
     }
 }
 
-fn commit_call(change: Change, keeps_lock: bool, attachment: &Attachment) -> Call {
+fn commit_call(change: Change, options: Options, attachment: &Attachment) -> Call {
+    let (keeps_lock, fence) = (change.is_chunk || !options.early_unlock, options.fence);
     let (conditions, receipts) = (attachment.conditions.clone(), attachment.receipts.clone());
-    Call::Commit(proto::Commit { change: Some(change), keeps_lock, conditions, receipts })
+    Call::Commit(proto::Commit { change: Some(change), keeps_lock, conditions, receipts, fence })
 }
