@@ -12,6 +12,7 @@ use quorumlite_base::env::{Elapsed, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
+use super::deadline::remaining_ms;
 use crate::consensus::{Consensus, codec, stopped_maybe_applied};
 use crate::peers::Peers;
 use crate::proto;
@@ -43,11 +44,22 @@ pub(crate) struct Request {
     pub read: u64,
     /// For a write, the timeout of one attempt.
     pub timeout: Duration,
+    /// For [`Method::Execute`], the deadline of the statements.
+    pub run_until: Option<Instant>,
 }
 
 impl Request {
     pub(crate) fn new(method: Method, body: Bytes) -> Request {
-        Request { method, body, read: 0, timeout: MAX_ATTEMPT }
+        Request { method, body, read: 0, timeout: MAX_ATTEMPT, run_until: None }
+    }
+
+    /// The body of an attempt that takes up to `timeout`. Each tells the leader how much time is left
+    /// by then. Protobuf merges messages that follow each other.
+    pub(super) fn body(&self, timeout: Duration) -> Bytes {
+        let Some(run_until) = self.run_until else { return self.body.clone() };
+        let (timeout_ms, run_ms) = (timeout.as_millis() as u64, remaining_ms(run_until));
+        let times = proto::ExecuteRequest { timeout_ms, run_ms, ..Default::default() };
+        [&self.body[..], &codec::encode(&times)].concat().into()
     }
 
     /// The lane and the timeout of one attempt.
@@ -204,7 +216,7 @@ impl Router {
         decode: &impl Fn(Bytes) -> Result<T>,
     ) -> Attempt<T> {
         let (lane, timeout) = request.limits(deadline);
-        let (method, body) = (request.method as u32, request.body.clone());
+        let (method, body) = (request.method as u32, request.body(timeout));
         let mut abandoned =
             AbandonedRead { replica: &self.replica, leader, address, read: request.read };
         let sent =

@@ -49,7 +49,7 @@ impl Router {
             read: request.read,
         };
         let exchange = async {
-            let sent = connection.call(request.method, request.body.clone(), timeout).await;
+            let sent = connection.call(request.method, request.body(timeout), timeout).await;
             abandoned.read = 0;
             // The answer counts only once its index is applied here. Otherwise a connection lost in
             // between would block `session` reads for as long as the replica is offline.

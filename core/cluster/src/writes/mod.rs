@@ -242,25 +242,17 @@ impl Writes {
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
         let (all, name) = (writes.iter().map(Identified::to_proto).collect(), database.to_owned());
-        let mut request =
+        let request =
             proto::ExecuteRequest { writes: all, database: name, read_lease, ..Default::default() };
         // The data travels twice: to the leader, then to the followers.
         let timeout =
             MAX_ATTEMPT + transfer_time(2 * writes.iter().map(|it| it.bytes).sum::<usize>());
         let local = || self.executor.execute(database, writes.clone(), attempt);
         let decode = |body| group_from_proto(codec::decode(body, "the results of writes")?);
-        // Each round tells the leader again how much time is left.
-        loop {
-            let end = deadline.min(env::now() + timeout);
-            (request.timeout_ms, request.run_ms) = (remaining_ms(end), remaining_ms(run_until));
-            let remote =
-                Request { timeout, ..Request::new(Method::Execute, codec::encode(&request)) };
-            match self.acknowledger.router.track_attempts(unknown, end, remote, local, decode).await
-            {
-                Err(_) if (end..deadline).contains(&env::now()) => {}
-                answered => return answered,
-            }
-        }
+        let body = codec::encode(&request);
+        let remote =
+            Request { timeout, run_until: Some(run_until), ..Request::new(Method::Execute, body) };
+        self.acknowledger.router.track_attempts(unknown, deadline, remote, local, decode).await
     }
 
     /// Executes the writes of another node.
