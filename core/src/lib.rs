@@ -134,4 +134,10 @@ struct GettingStarted;
 #[doc(hidden)]
 pub mod simulation {
     pub use quorumlite_base::env::simulation::*;
+
+    /// The components of an open node in this process, for the calls that other processes make.
+    pub fn core(node: &crate::Node) -> Option<std::sync::Arc<quorumlite_cluster::ClusterCore>> {
+        let crate::backend::Route::Local(node) = node.backend.route() else { return None };
+        node.core().ok().cloned()
+    }
 }

@@ -1,12 +1,15 @@
-//! A feed delivers exactly the committed changes, in order, on any node: replaying it into plain
+//! A feed delivers the net changes of every commit, in order, on any node: replaying it into plain
 //! SQLite gives the same tables. Only unacknowledged commits are delivered again, and unchanged.
 
 #[path = "../../../tests/sql/feeds/mirror.rs"]
 mod mirror;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use mirror::Mirror;
 pub use mirror::content_queries;
-use quorumlite::{Commit, Rows};
+use quorumlite::{Change, ChangeOp, Commit, Rows};
 
 use crate::trace::{broken, require};
 
@@ -49,13 +52,37 @@ impl Deliveries {
     /// `content` has each of [`content_queries`] with its result at [`Deliveries::position`].
     pub fn check(&self, content: &[(String, Rows)]) {
         let result = Mirror::open().and_then(|mirror| {
-            self.commits.iter().try_for_each(|commit| mirror.apply(commit))?;
-            content.iter().try_for_each(|(sql, rows)| mirror.compare(sql, rows))
+            let mut unknown = BTreeSet::new();
+            for commit in &self.commits {
+                let changes =
+                    commit.changes.iter().filter_map(|it| without_resets(it, &mut unknown));
+                mirror.apply(&Commit { changes: changes.collect(), ..commit.clone() })?;
+            }
+            let is_known =
+                |sql: &str| !unknown.iter().any(|table| sql.ends_with(&format!(" {table}")));
+            let mut known = content.iter().filter(|(sql, _)| is_known(sql));
+            known.try_for_each(|(sql, rows)| mirror.compare(sql, rows))
         });
         if let Err(error) = result {
             broken!("{error}")
         }
     }
+}
+
+/// A consumer reads a table again after its reset, which cannot be done afterwards. The mirror keeps
+/// such a table empty and `unknown`, until it is dropped.
+fn without_resets(change: &Change, unknown: &mut BTreeSet<Arc<str>>) -> Option<Change> {
+    match (change.op, &change.sql) {
+        (ChangeOp::Reset, _) => {
+            unknown.insert(change.table.clone());
+            let sql = Some(format!("DELETE FROM {}", change.table));
+            return Some(Change { op: ChangeOp::Schema, sql, ..change.clone() });
+        }
+        (_, Some(sql)) if sql.starts_with("DROP TABLE") => _ = unknown.remove(&change.table),
+        (_, None) if unknown.contains(&change.table) => return None,
+        _ => {}
+    }
+    Some(change.clone())
 }
 
 /// `repeated` has the positions whose effect was committed with more than one acknowledgement.
