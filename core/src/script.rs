@@ -111,6 +111,8 @@ struct Runner {
     /// The settings to restore when the transaction ends.
     outer_settings: Option<ConnectionSettings>,
     writes_schema: bool,
+    /// A `PRAGMA defer_foreign_keys` that is meant for the next transaction.
+    deferral: Option<String>,
 }
 
 impl Runner {
@@ -196,6 +198,8 @@ impl Runner {
             return connection.configure(connection.settings().with(setting, is_on));
         } else if STORAGE_PRAGMAS.contains(&name) && state.transaction().is_some() {
             return Ok(());
+        } else if name == "defer_foreign_keys" && self.begun.is_none() {
+            self.deferral = Some(sql.to_owned());
         } else if name == "writable_schema" {
             // The leader would not run such statements.
             state.lock(limits)?;
@@ -205,7 +209,11 @@ impl Runner {
     }
 
     fn begin(&mut self, state: &mut State, limits: &Limits) -> Result<()> {
-        if state.transaction().is_some() { Ok(()) } else { state.begin(self.mode, limits) }
+        if state.transaction().is_some() {
+            return Ok(());
+        }
+        state.begin(self.mode, limits)?;
+        self.deferral.take().map_or(Ok(()), |sql| state.run(sql.into(), limits).map(drop))
     }
 
     fn commit(&mut self, state: &mut State, limits: &Limits) -> Result<()> {

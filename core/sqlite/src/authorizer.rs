@@ -8,7 +8,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_vfs::CONDITIONS_TABLE;
 use rusqlite::ffi;
 
-use crate::sql::{is_one_of, starts_with};
+use crate::sql::{begins_with, is_one_of, mentions, starts_with};
 
 /// The savepoint around each request on the leader.
 pub(crate) const REQUEST_SAVEPOINT: &str = "quorumlite_request";
@@ -116,6 +116,12 @@ pub(crate) struct Action<'a> {
     pub(crate) is_running: bool,
 }
 
+/// Whether SQLite may answer `sql` from its cached schema, without checking that this is current.
+pub(crate) fn trusts_cached_schema(sql: &str) -> bool {
+    begins_with(sql, &["EXPLAIN"])
+        || mentions(sql, "pragma") && INSPECTING_PRAGMAS.iter().any(|name| mentions(sql, name))
+}
+
 impl Scope {
     pub(crate) fn is_shared(self) -> bool {
         !matches!(self, Scope::Session | Scope::Script)
@@ -172,6 +178,10 @@ impl Action<'_> {
         let (is_shared, is_trusted) = (scope.is_shared(), origin == Origin::Application);
         let is_own = |name: &str| name.eq_ignore_ascii_case(REQUEST_SAVEPOINT);
         let (code, message) = match self.code {
+            ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (
+                "FORBIDDEN_FUNCTION",
+                "load_extension() is not available: register functions with a session instead",
+            ),
             _ if !is_shared && is_trusted => return Ok(()),
             _ if origin == Origin::Device && !self.is_allowed_to_devices() => (
                 "FORBIDDEN_RIGHTS",

@@ -140,11 +140,12 @@ impl Connection {
         let Request { statements, steps, origin, .. } = *request;
         self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
         let mut results = Vec::with_capacity(statements.len());
+        let has_sql = statements.iter().any(|it| !after_blanks(&it.sql).is_empty());
         for (position, statement) in statements.iter().enumerate() {
             self.configure(statement.settings)?;
             let outcome = match steps.get(position) {
                 Some(step) => step.replay(self, position + 1, statement, limits)?,
-                None if statements.len() > 1
+                None if has_sql
                     && after_blanks(&statement.sql).is_empty()
                     && statement.params.is_empty() =>
                 {

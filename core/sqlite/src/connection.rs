@@ -23,12 +23,12 @@ use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{OpenFlags, ffi};
 
-use crate::authorizer::{Access, Origin, Scope};
+use crate::authorizer::{Access, Origin, Scope, trusts_cached_schema};
 use crate::bind::bind;
 use crate::error::{convert, too_much_memory, write_in_query};
 use crate::hooks::Hooks;
 use crate::prepared::Prepared;
-use crate::sql::{Verb, begins_with, only_statement};
+use crate::sql::{Verb, only_statement, pragma};
 use crate::{functions, memory, settings, stack};
 
 /// The default limit on the memory of a result, in bytes.
@@ -421,7 +421,7 @@ impl Connection {
                 self.trusted(|this| settings::read(&this.sqlite)).unwrap_or(self.settings);
         }
         // Many PRAGMAs act when they are compiled, and SQLite never compiles an EXPLAIN again.
-        let is_reusable = || !prepared.access.is_pragma && !begins_with(sql, &["EXPLAIN"]);
+        let is_reusable = || !prepared.access.is_pragma && !trusts_cached_schema(sql);
         if let Some(key) =
             key.or_else(|| (is_reusable() && sql.len() <= MAX_CACHED_BYTES).then(|| sql.to_owned()))
         {
@@ -438,16 +438,44 @@ impl Connection {
         {
             return Ok((Some(key), prepared));
         }
-        // It uses the cached schema without checking that it is current.
-        if begins_with(sql, &["EXPLAIN"]) {
+        // SQLite would answer with the mode that the file had at this connection's last read.
+        let is_mode = |(name, value): (String, Option<_>)| name == "auto_vacuum" && value.is_none();
+        if trusts_cached_schema(sql) || pragma(sql).is_some_and(is_mode) {
             self.check_schema()?;
         }
-        Ok((None, self.compile(only_statement(sql)?)?))
+        let sql = only_statement(sql)?;
+        let is_busy_timeout = pragma(sql).is_some_and(|(name, _)| name == "busy_timeout");
+        let compiled =
+            if is_busy_timeout { self.compile_busy_timeout(sql) } else { self.compile(sql) };
+        Ok((None, compiled?))
+    }
+
+    /// This PRAGMA installs SQLite's own busy handler, which cannot be cancelled. Ours takes over its time.
+    fn compile_busy_timeout(&mut self, sql: &str) -> Result<Prepared> {
+        let known = self.hooks.busy_timeout.get();
+        self.sqlite.busy_timeout(known.unwrap_or_default()).map_err(convert)?;
+        let compiled = self.compile(sql);
+        if compiled.is_ok() && pragma(sql).is_some_and(|(_, value)| value.is_some()) {
+            let millis =
+                self.sqlite.pragma_query_value(None, "busy_timeout", |row| row.get::<_, u32>(0));
+            self.hooks.busy_timeout.set(millis.ok().map(|it| Duration::from_millis(it.into())));
+        }
+        // SAFETY: as in `new`.
+        unsafe { self.hooks.install(self.sqlite.handle()) };
+        compiled
     }
 
     /// Makes SQLite read the schema again if another connection has changed it.
     pub(crate) fn check_schema(&self) -> Result<()> {
         self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
+    }
+
+    /// Whether `sql` seems to use a table of sqlite-vec, which keeps a part of a row that it has refused.
+    pub fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> bool {
+        let Ok(access) = self.access(sql, limits) else { return false };
+        let exists =
+            |table: &String| self.sqlite.table_exists(Some("main"), &*format!("{table}_rowids"));
+        access.tables.iter().any(|table| exists(table) == Ok(true))
     }
 
     pub(crate) fn compile(&mut self, sql: &str) -> Result<Prepared> {

@@ -67,6 +67,18 @@ impl Connection {
         }
     }
 
+    /// # Errors
+    /// `FORMAT_TOO_OLD` if the file has the internal tables of version 0.2.
+    pub fn check_not_old_replica(&mut self) -> Result<()> {
+        let sql = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_meta'";
+        if self.run(sql, &Limits::none()).is_ok_and(|rows| !rows.is_empty()) {
+            let message = "it is from a data directory of Quorumlite 0.2: write a plain backup \
+                           with 0.2, and load that";
+            return Err(Error::config("FORMAT_TOO_OLD", message));
+        }
+        Ok(())
+    }
+
     /// The value of the PRAGMA `name`.
     pub fn pragma(&mut self, name: &str, limits: &Limits) -> Result<Value> {
         let rows = self.run(&format!("PRAGMA {name}"), limits)?;

@@ -41,7 +41,7 @@ pub(crate) fn from_code(code: i32, mut message: String) -> Error {
     let error = match code & 0xff {
         ffi::SQLITE_CONSTRAINT => error(ErrorKind::Constraint),
         _ if code == ffi::SQLITE_BUSY_SNAPSHOT => {
-            let message = "a concurrent write has changed what the transaction has read: run it again, or begin it with BEGIN IMMEDIATE";
+            let message = "database is locked: a concurrent write has changed what the transaction has read: run it again, or begin it with BEGIN IMMEDIATE";
             Error::new(ErrorKind::Conflict, "CONFLICT", message)
         }
         ffi::SQLITE_BUSY => error(ErrorKind::Busy).with_advice("another transaction has kept the write lock for too long. Keep transactions short, or allow more time"),

@@ -30,6 +30,8 @@ pub(crate) struct Hooks {
     call: RefCell<Option<Call>>,
     /// `last_insert_rowid()` before the statement, until that inserts the same rowid again.
     pub(crate) old_rowid: Cell<Option<i64>>,
+    /// The value of `PRAGMA busy_timeout`, if it was set. It replaces each call's `lock_deadline`.
+    pub(crate) busy_timeout: Cell<Option<Duration>>,
 }
 
 struct Call {
@@ -142,14 +144,15 @@ unsafe extern "C" fn progress(data: *mut c_void) -> c_int {
 }
 
 /// Our VFS spends the pause in the queue for the lock.
-unsafe extern "C" fn busy(data: *mut c_void, _: c_int) -> c_int {
+unsafe extern "C" fn busy(data: *mut c_void, attempts: c_int) -> c_int {
     // SAFETY: see the top of the file.
     let hooks = unsafe { hooks(data) };
-    let left = hooks
-        .call
-        .borrow()
-        .as_ref()
-        .map(|it| it.lock_deadline.min(it.deadline).saturating_duration_since(env::now()));
+    let left = hooks.call.borrow_mut().as_mut().map(|call| {
+        if let Some(timeout) = hooks.busy_timeout.get().filter(|_| attempts == 0) {
+            call.lock_deadline = env::now() + timeout;
+        }
+        call.lock_deadline.min(call.deadline).saturating_duration_since(env::now())
+    });
     let Some(left) = left.filter(|left| !left.is_zero() && !hooks.should_stop()) else { return 0 };
     // SAFETY: the VFS is registered, and has this method.
     unsafe {

@@ -3,7 +3,7 @@
 use std::hash::BuildHasher;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use foldhash::fast::FixedState;
@@ -15,6 +15,7 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_vfs::{Mount, Options};
+use rusqlite::limits::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::authorizer::{Origin, Scope};
@@ -24,8 +25,8 @@ use crate::connection::{Connection, Limits, MAX_RESULT_BYTES};
 const QUICK: Duration = Duration::from_micros(200);
 /// It is abandoned there after this time.
 const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
-/// Larger parameters, in bytes, can make a single instruction slow.
-const MAX_INLINE_BYTES: usize = 4 << 10;
+/// Larger values, in bytes, can make a single instruction slow.
+const MAX_INLINE_BYTES: i32 = 16 << 10;
 /// The limit on transactions and streams. Each may block a thread, of which Tokio has 512.
 const MAX_HOLDERS: usize = 256;
 
@@ -47,6 +48,8 @@ pub struct Pool {
     max_queries: usize,
     queries: Arc<Semaphore>,
     holders: Arc<Semaphore>,
+    /// The connections have used up the descriptors of the process.
+    lacks_files: AtomicBool,
     /// The hashes of SQL texts that were [`QUICK`].
     quick: [AtomicU64; 512],
 }
@@ -64,7 +67,15 @@ impl Pool {
             (4 * std::thread::available_parallelism().map_or(1, usize::from)).clamp(16, 128);
         let [queries, holders] = [max_queries, MAX_HOLDERS].map(|it| Arc::new(Semaphore::new(it)));
         let (idle, quick) = (Mutex::new(Some(Vec::new())), [const { AtomicU64::new(0) }; _]);
-        Arc::new(Pool { mount, idle, max_queries, queries, holders, quick })
+        Arc::new(Pool {
+            mount,
+            idle,
+            max_queries,
+            queries,
+            holders,
+            lacks_files: AtomicBool::new(false),
+            quick,
+        })
     }
 
     pub fn mount(&self) -> &Arc<Mount> {
@@ -134,16 +145,23 @@ impl Pool {
         let (pool, database, _on_drop) =
             (self.clone(), database.to_owned(), limits.cancel.on_drop());
         let result = env::blocking::run(move || {
-            let _permit = permit;
-            loop {
-                let mut pooled = pool.take(&database, Scope::Query, read.origin)?;
+            let run = || loop {
+                let mut pooled = pool.take_shared(&database, read.origin, &limits)?;
                 pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
                 match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
                     Err(error)
                         if error.code() == "DATABASE_REPLACED" && env::now() < limits.deadline => {}
                     result => return result,
                 }
+            };
+            let result = run();
+            drop(permit);
+            if pool.lacks_files.load(Relaxed) && pool.running() == 0 {
+                pool.lacks_files.store(false, Relaxed);
+                let idle = pool.idle.lock().as_mut().map(std::mem::take);
+                drop(idle);
             }
+            result
         });
         result.await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
     }
@@ -161,13 +179,16 @@ impl Pool {
         let (slot, hash) = self.slot(&statement.sql);
         let mut limits = read.limits();
         if !may_be_slow {
-            (slot.load(Relaxed) == hash && statement.size() <= MAX_INLINE_BYTES).then_some(())?;
+            (slot.load(Relaxed) == hash).then_some(())?;
             limits.deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
         }
         let _permit = self.queries.try_acquire().ok()?;
         let mut pooled = self.lend(self.take_idle(database)?, Scope::Query, read.origin);
         pooled.native().set_may_block(false);
+        let limit_values = |bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes).ok();
+        let usual = if may_be_slow { None } else { limit_values(MAX_INLINE_BYTES) };
         let result = self.run(&mut pooled, statement, settings, &limits);
+        usual.map(|bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes));
         pooled.native().set_may_block(true);
         let is_final = |error: &Error| {
             may_be_slow
@@ -201,6 +222,26 @@ impl Pool {
     fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
         let hash = FixedState::default().hash_one(sql);
         (&self.quick[hash as usize % self.quick.len()], hash)
+    }
+
+    /// If the process has no descriptors for another connection, this waits for that of another query.
+    fn take_shared(
+        self: &Arc<Self>,
+        database: &str,
+        origin: Origin,
+        limits: &Limits,
+    ) -> Result<Pooled> {
+        loop {
+            let may_wait = self.running() > 1 && env::now() < limits.deadline;
+            match self.take(database, Scope::Query, origin) {
+                Err(error) if may_wait && error.code() == "TOO_MANY_OPEN_FILES" => {
+                    self.lacks_files.store(true, Relaxed);
+                    limits.cancel.reason().map_or(Ok(()), Err)?;
+                    env::block_for(Duration::from_millis(2));
+                }
+                taken => return taken,
+            }
+        }
     }
 
     fn take_idle(&self, database: &str) -> Option<Connection> {

@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use crate::error::convert;
-use crate::sql::mentions;
+use crate::sql::pragma;
 
 /// Unlike their PRAGMAs, these also work within a transaction.
 const SWITCHES: [(ConnectionSetting, DbConfig); 4] = [
@@ -49,9 +49,8 @@ pub(crate) fn apply(
 
 /// Whether the PRAGMA `sql` may change a setting.
 pub(crate) fn may_change(sql: &str) -> bool {
-    ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1]
-        .iter()
-        .any(|name| mentions(sql, name))
+    let names = ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1];
+    pragma(sql).is_some_and(|(name, _)| names.contains(&&*name))
 }
 
 pub(crate) fn read(sqlite: &Connection) -> Result<ConnectionSettings> {

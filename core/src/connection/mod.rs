@@ -65,6 +65,11 @@ impl SharedConnection {
         })))
     }
 
+    /// Cancelled when this or the node is closed.
+    pub(crate) fn closed(&self) -> &Cancel {
+        &self.0.closed
+    }
+
     pub(crate) fn node(&self) -> &Backend {
         &self.0.node
     }
@@ -80,7 +85,14 @@ impl SharedConnection {
     ) -> Result<T> {
         let (inner, in_flight) = (self.0.clone(), self.0.node.writes().token());
         let mut state = inner.state.clone().lock_owned().await;
-        inner.closed.reason().map_or(Ok(()), Err)?;
+        if inner.closed.ended() {
+            inner.node.check_open()?;
+            return Err(Error::new(
+                ErrorKind::Closed,
+                "CLOSED",
+                "the session is closed: open another one",
+            ));
+        }
         // The holder of the write lock must not wait for those who wait for it.
         let mut permit = None;
         if state.needs_permit() {
@@ -93,9 +105,18 @@ impl SharedConnection {
         }
         let limits = state.limits(&inner.closed);
         let mut abandon = Abandon(Some(limits.cancel.clone()));
+        let was_running = state.transaction().is_some() && !limits.cancel.ended();
         let result = env::blocking::run(move || {
             let _permit = state.keep_permit(permit);
             let result = work(&mut state, &limits);
+            // Nobody receives this result, so the next call must report that the transaction has ended.
+            if was_running
+                && result.is_err()
+                && state.transaction().is_none()
+                && limits.cancel.ended()
+            {
+                state.failure = limits.cancel.reason();
+            }
             inner.end_call(&mut state);
             drop(in_flight);
             result
@@ -111,8 +132,8 @@ impl SharedConnection {
     }
 
     /// Cancels the running call, rolls back, and releases the connection.
-    pub(crate) async fn close(&self, reason: Error) {
-        self.0.closed.fail(reason);
+    pub(crate) async fn close(&self) {
+        self.0.closed.cancel();
         let mut state = self.0.state.lock().await;
         state.release();
         *self.0.status.lock() = Status { in_transaction: false, ..state.status() };

@@ -69,6 +69,7 @@ impl Record {
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (timestamp_us, seed) = (now.as_micros() as i64, env::random::u64().unwrap_or_default());
         let mut digest = Digest::new(&statement.sql);
+        let changes = connection.counters().2;
         let outcome = with_recorded(timestamp_us, seed, || {
             let mut sink = sink.map(|sink| {
                 |rows: Rows| {
@@ -95,7 +96,9 @@ impl Record {
         };
         let result =
             outcome.map(|outcome| TransactionResult::new(outcome, is_local || access.is_read_only));
-        self.has_writes |= access.writes_main() && !is_local && result.is_ok();
+        // `OR FAIL` keeps the changes that precede its error.
+        let has_effect = result.is_ok() || connection.counters().2 != changes;
+        self.has_writes |= access.writes_main() && !is_local && has_effect;
         self.changes_schema |= access.changes_schema;
         self.needs_connection |=
             access.uses_temporary && (access.writes_main() || !access.tables.is_empty());

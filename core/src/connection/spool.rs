@@ -9,6 +9,7 @@ use futures_util::stream::{self, StreamExt};
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::check_free_space;
 use quorumlite_base::statement::Rows;
 use quorumlite_cluster::consensus::codec::{rows_from_proto, rows_to_proto};
 
@@ -47,6 +48,7 @@ impl Spool {
             .map_err(failed)?;
         let (file, bytes) = (self.file.insert(file), rows_to_proto(&rows).encode_to_vec());
         self.batches += 1;
+        check_free_space(file, bytes.len() as u64).map_err(failed)?;
         file.write_all(&(bytes.len() as u64).to_le_bytes())
             .and_then(|()| file.write_all(&bytes))
             .map_err(failed)

@@ -12,7 +12,8 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::{
-    Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, locate, mentions, timed_out,
+    Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, after_blanks, locate,
+    mentions, timed_out,
 };
 use quorumlite_system::Key;
 use tokio::sync::OwnedSemaphorePermit;
@@ -48,8 +49,8 @@ pub(crate) struct State {
     pub(super) open: Option<Open>,
     /// Why the transaction has ended, if its caller may not know that.
     pub(crate) failure: Option<Error>,
-    /// The last statement was a COMMIT that failed and ended its transaction.
-    pub(crate) has_failed_commit: bool,
+    /// The error of the last statement, if that was a COMMIT which ended its transaction.
+    pub(crate) failed_commit: Option<Error>,
     pub(super) status: Status,
 }
 
@@ -69,6 +70,8 @@ pub(crate) struct Open {
     pub(crate) savepoints: Vec<String>,
     /// Releasing the first savepoint commits.
     pub(crate) is_savepoint: bool,
+    /// Its user has tried to turn foreign keys off, which SQLite ignores within a transaction.
+    pub(crate) wants_keys_off: bool,
     pub(super) began: Instant,
     pub(super) idle_since: Instant,
     /// Why its snapshot was released. Its record can still be committed.
@@ -102,7 +105,7 @@ impl State {
         after: u64,
     ) -> Result<State> {
         let key = options.key.as_deref().map(Key::of_transaction).transpose()?;
-        let (connection, permit, open, failure, has_failed_commit, status) = Default::default();
+        let (connection, permit, open, failure, failed_commit, status) = Default::default();
         Ok(State {
             node: node.clone(),
             purpose,
@@ -113,7 +116,7 @@ impl State {
             permit,
             open,
             failure,
-            has_failed_commit,
+            failed_commit,
             status,
         })
     }
@@ -264,8 +267,11 @@ impl State {
         // A session's deferred transaction is SQLite's own.
         let is_recorded = !is_read_only
             && (mode == TransactionMode::Optimistic || !is_immediate && !self.is_session());
-        if let Some(key) = self.key {
+        // The write lock alone does not prove that the replica is current: a new leader may grant it too.
+        if is_immediate || self.key.is_some() {
             self.catch_up(None, limits)?;
+        }
+        if let Some(key) = self.key {
             let node = self.node.clone();
             self.wait(async move { node.check_key(key).await })?;
         }
@@ -275,13 +281,14 @@ impl State {
         connection.run(if has_snapshot { "BEGIN IMMEDIATE" } else { "BEGIN" }, limits)?;
         let (now, cancel, record) =
             (env::now(), limits.cancel.clone(), is_recorded.then(Record::default));
-        let (savepoints, is_savepoint, expiry, watched) = Default::default();
+        let (savepoints, is_savepoint, wants_keys_off, expiry, watched) = Default::default();
         self.open = Some(Open {
             mode,
             record,
             has_snapshot,
             savepoints,
             is_savepoint,
+            wants_keys_off,
             began: now,
             idle_since: now,
             expiry,
@@ -385,8 +392,12 @@ impl State {
             (_, Some(open)) => open.has_snapshot = true,
             (_, None) => self.record_position(),
         }
-        if let (Ok(result), Verb::Change) = (&result, verb) {
-            self.note_change(result);
+        match (&result, verb) {
+            (Ok(result), Verb::Change) => self.note_change(result),
+            (Err(_), Verb::Change) if self.connection()?.counters().1 == 0 => {
+                self.status.last_change = TransactionResult::default();
+            }
+            _ => {}
         }
         result
     }
@@ -483,7 +494,10 @@ impl State {
     }
 
     /// Runs `work` within the open transaction, and undoes it if it fails.
-    fn atomically<T>(&mut self, work: impl FnOnce(&mut State) -> Result<T>) -> Result<T> {
+    pub(crate) fn atomically<T>(
+        &mut self,
+        work: impl FnOnce(&mut State) -> Result<T>,
+    ) -> Result<T> {
         self.run_own("SAVEPOINT quorumlite_batch")?;
         let result = work(self);
         if self.open.is_some() {
@@ -502,11 +516,11 @@ impl State {
         statements: &[Statement],
         limits: &Limits,
     ) -> Result<Vec<TransactionResult>> {
-        self.atomically(|this| {
-            let run = |(position, statement): (usize, &Statement)| {
+        let has_sql = statements.iter().any(|it| !after_blanks(&it.sql).is_empty());
+        self.atomically(|this| { let run = |(position, statement): (usize, &Statement)| {
                 let result = match this.connection()?.access(&statement.sql, limits) {
                     Ok(access) if access.control.is_some() => Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TRANSACTION_CONTROL", "a batch is atomic, and cannot control transactions: run that statement alone")),
-                    Err(error) if error.code() == "SQL_EMPTY" && statements.len() > 1 => Ok(TransactionResult::default()),
+                    Err(error) if error.code() == "SQL_EMPTY" && has_sql => Ok(TransactionResult::default()),
                     _ if env::now() >= limits.deadline => Err(timed_out()),
                     _ => this.run(statement.clone(), limits),
                 };

@@ -91,6 +91,19 @@ impl FrameReader {
         Ok(())
     }
 
+    #[cfg(test)]
+    pub(super) fn read_with<M: Message + Default>(
+        &mut self,
+        mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<M> {
+        loop {
+            if let Some(message) = self.decode()? {
+                return Ok(message);
+            }
+            self.fill(&mut read)?;
+        }
+    }
+
     async fn fill_from(&mut self, stream: &Stream) -> io::Result<()> {
         stream.ready(Interest::READABLE).await?;
         match self.fill(|buffer| stream.try_read(buffer)) {

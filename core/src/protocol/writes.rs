@@ -79,13 +79,13 @@ mod tests {
         let claim = |holder: i64| Claim { holder, ..Claim::default() };
         let claims = ClaimSet::new((0..=MAX_CLAIMS as i64).map(claim).collect());
         assert_eq!(claims.to_vec().len(), MAX_CLAIMS);
-        for (holder, action, code) in [
-            (-1, ClaimAction::Take, "BUSY_ATTACHED"),
-            (0, ClaimAction::Renew, "CLOSED"),
-            (0, ClaimAction::Release, "CLOSED"),
-            (-1, ClaimAction::Take, "CLOSED"),
+        for (action, code) in [
+            (claim(-1).take(), "BUSY_ATTACHED"),
+            (claim(0).renew(), "CLOSED"),
+            (claim(0).release(), "CLOSED"),
+            (claim(-1).take(), "CLOSED"),
         ] {
-            let result = claims.track(claim(holder), action, async { Err(Error::closed()) }).await;
+            let result = claims.track(&action, async { Err(Error::closed()) }).await;
             assert_eq!(result.unwrap_err().code(), code);
         }
     }

@@ -177,6 +177,11 @@ impl RemoteNode {
         &self.handle.attachment.dialer
     }
 
+    #[cfg(test)]
+    pub(crate) fn claims(&self) -> Vec<quorumlite_system::leases::Claim> {
+        self.dialer().claims.to_vec()
+    }
+
     pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
         &self.handle.queue
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Aggregate, Scope, StatementInfo, is_query, mentions};
@@ -131,7 +131,7 @@ impl Session {
         statement: &Statement,
         cancel: Cancel,
     ) -> Result<Option<TransactionResult>> {
-        self.try_query(statement, Some(cancel), true)
+        self.try_query(statement, Some(Cancel::child([&cancel, self.connection.closed()])), true)
     }
 
     /// As [`Session::try_query_blocking`], within the bounds of
@@ -165,11 +165,9 @@ impl Session {
     /// the statement may need the session's own connection: call [`Session::execute_streaming`].
     ///
     /// # Errors
-    /// As [`Node::query_stream`](crate::Node::query_stream).
+    /// As [`Node::query_stream`](crate::Node::query_stream), even with `lossy_text`.
     pub async fn query_stream(&self, statement: &Statement) -> Result<Option<RowStream>> {
-        let Some(statement) = self.for_pool(statement).filter(|_| !self.options.lossy_text) else {
-            return Ok(None);
-        };
+        let Some(statement) = self.for_pool(statement) else { return Ok(None) };
         let node = self.connection.node();
         query_stream(node, statement, self.options.of_read(None), self.options.timeout.is_none())
             .await
@@ -329,13 +327,7 @@ impl Session {
     /// Cancels the running statement, and rolls back any transaction. Later calls fail with `Closed`.
     /// Idempotent.
     pub async fn close(&self) {
-        self.connection
-            .close(Error::new(
-                ErrorKind::Closed,
-                "CLOSED",
-                "the session is closed: open another one",
-            ))
-            .await;
+        self.connection.close().await;
     }
 }
 

@@ -3,10 +3,11 @@
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
-    Control, Limits, Verb, after_blanks, first_keyword, mentions, pragma, quote, sqlite_error,
-    tokens,
+    Control, Limits, Verb, after_blanks, first_keyword, is_one_of, mentions, pragma, quote,
+    setting_of, sqlite_error, tokens,
 };
 
 use crate::connection::{State, TransactionMode, TransactionResult, is_conflict};
@@ -20,14 +21,13 @@ pub(crate) type Streamed = (TransactionResult, Option<RowStream>);
 /// Runs one statement of any kind. A plain BEGIN has `mode`.
 pub(crate) fn execute(
     state: &mut State,
-    statement: Statement,
+    mut statement: Statement,
     mode: TransactionMode,
     streams: bool,
     limits: &Limits,
 ) -> Result<Streamed> {
-    let is = |words: &[&str]| {
-        words.iter().any(|word| word.eq_ignore_ascii_case(first_keyword(&statement.sql)))
-    };
+    keep_children(state, &mut statement);
+    let is = |words: &[&str]| is_one_of(first_keyword(&statement.sql), words);
     if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
         return control(state, &statement.sql, mode, limits)
             .map(|()| (TransactionResult::default(), None));
@@ -44,9 +44,29 @@ pub(crate) fn execute(
         || is(&["CREATE", "ALTER", "DROP", "ANALYZE", "REINDEX"])
         || is_stored_pragma(&statement.sql)
     {
-        return write(state, limits, |state| run(state, statement.clone()));
+        return write(state, limits, |state| {
+            match state.connection()?.uses_vectors(&statement.sql, limits) {
+                true => state.atomically(|state| run(state, statement.clone())),
+                false => run(state, statement.clone()),
+            }
+        });
     }
     reporting(state, |state| run(state, statement))
+}
+
+/// Migration tools turn foreign keys off after BEGIN to rebuild a table. Its DROP must not cascade then.
+fn keep_children(state: &mut State, statement: &mut Statement) {
+    let Some(open) = state.transaction() else { return };
+    match first_keyword(&statement.sql) {
+        keyword if is_one_of(keyword, &["PRAGMA"]) => {
+            open.wants_keys_off |=
+                setting_of(&statement.sql) == Some((ConnectionSetting::ForeignKeys, false));
+        }
+        keyword if is_one_of(keyword, &["DROP"]) && open.wants_keys_off => {
+            statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
+        }
+        _ => {}
+    }
 }
 
 /// Whether `sql` is a PRAGMA that writes to the database.
@@ -89,14 +109,15 @@ pub(super) fn write<T>(
 }
 
 /// Fails if the transaction has ended without the caller's knowledge, because the caller would
-/// otherwise apply the rest of it without the start. Such a failure is reported once.
+/// otherwise apply the rest of it without the start. Such a failure is reported once, but the
+/// loss of the write lock until ROLLBACK or COMMIT.
 pub(super) fn reporting<T>(
     state: &mut State,
     work: impl FnOnce(&mut State) -> Result<T>,
 ) -> Result<T> {
     let result = state.check().and_then(|()| work(state));
-    state.failure = None;
-    state.has_failed_commit = false;
+    state.failure.take_if(|failure| failure.code() != "BUSY_WRITE_LOCK_LOST");
+    state.failed_commit = None;
     result
 }
 
@@ -112,10 +133,13 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
         _ => (default, sql),
     };
     let control = state.connection()?.access(sql, &Limits::none())?.control.clone();
-    // SQLite leaves a transaction open when its COMMIT fails, so libraries send a ROLLBACK next.
-    if control == Some(Control::Rollback) && (state.check().is_err() || state.has_failed_commit) {
-        (state.failure, state.has_failed_commit) = (None, false);
-        return Ok(());
+    // SQLite leaves a transaction open when its COMMIT fails, so libraries repeat that or send a ROLLBACK.
+    if let Some(Control::Rollback | Control::Commit) = control
+        && let Some(error) = state.check().err().or_else(|| state.failed_commit.take())
+    {
+        let error = Some(error).filter(|_| control == Some(Control::Commit));
+        (state.failure, state.failed_commit) = (None, error.clone());
+        return error.map_or(Ok(()), Err);
     }
     let mut commits = false;
     let result = reporting(state, |state| {
@@ -161,6 +185,6 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
             _ => state.connection()?.run(sql, limits).map(drop),
         }
     });
-    state.has_failed_commit = commits && result.is_err() && state.transaction().is_none();
+    state.failed_commit = result.clone().err().filter(|_| commits && state.transaction().is_none());
     result
 }

@@ -100,16 +100,16 @@ async fn a_session_describes_a_table_created_on_another_node() {
     let nodes = cluster_with_table(&dir).await;
     let options = SessionOptions { consistency: Some(Acknowledged), ..SessionOptions::default() };
     let session = nodes[1].session(options.clone()).unwrap();
-    session.describe_cached(READ).await.unwrap();
+    session.describe(READ).await.unwrap();
     let paused = pause_apply(&nodes[1]);
     nodes[0].execute("CREATE TABLE u(b)", ()).await.unwrap();
-    let cached = timeout(TEST_TIMEOUT, session.describe_cached(READ)).await;
+    let cached = timeout(TEST_TIMEOUT, session.describe(READ)).await;
     cached.expect("a cache hit needs no read index").unwrap();
     let limited = nodes[1].session(SessionOptions { timeout: Some(MOMENT), ..options }).unwrap();
     // On a slow machine, an attempt can time out before it has the read index.
     let waits_for_apply = async {
         loop {
-            let error = limited.describe_cached("SELECT b FROM u").await.unwrap_err();
+            let error = limited.describe("SELECT b FROM u").await.unwrap_err();
             assert_ne!(error.kind(), ErrorKind::Sql, "{error}");
             if error.message().contains("did not reach") {
                 break;
@@ -118,7 +118,7 @@ async fn a_session_describes_a_table_created_on_another_node() {
     };
     timeout(TEST_TIMEOUT, waits_for_apply).await.expect("a cache miss waits for the table");
     drop(paused);
-    session.describe_cached("SELECT b FROM u").await.unwrap();
+    session.describe("SELECT b FROM u").await.unwrap();
     close(nodes).await;
 }
 
@@ -146,6 +146,7 @@ async fn without_a_majority_the_error_names_the_session_level() {
 async fn a_single_node_reads_on_the_calling_thread() {
     let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t AS SELECT 1 AS a", ()).await.unwrap();
+    node.query(READ, ()).await.unwrap();
     let rows = node.try_query_blocking(&READ.into(), &at(Acknowledged, 30_000)).unwrap();
     assert_eq!(rows.map(|rows| rows.len()), Some(1));
     node.close().await.unwrap();

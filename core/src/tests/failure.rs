@@ -227,8 +227,7 @@ async fn an_unknown_entry_kind_stops_a_follower_with_an_upgrade_error() {
     leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let term = leader.status().unwrap().term;
     for (term, stops) in [(term - 1, false), (term, true)] {
-        let entry =
-            proto::Entry { term, index: 1 << 20, body: vec![0x7f, 1].into(), voided: false };
+        let entry = proto::Entry { term, index: 1 << 20, body: vec![0x7f, 1].into() };
         let append = codec::encode(&proto::AppendRequest {
             vote: Some(proto::Vote { term, node_id: "n1".to_owned(), committed: true }),
             entries: vec![entry],

@@ -9,7 +9,7 @@ use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
-use quorumlite_sqlite::FIRST_FEATURE_VERSION as OLD;
+use quorumlite_system::FIRST_FEATURE_VERSION as OLD;
 
 use super::{SECRET, TEST_TIMEOUT};
 use crate::{Config, ErrorKind, Node};
@@ -88,30 +88,6 @@ async fn a_raise_is_valid_only_in_its_term() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_not_raised_while_a_member_has_halted() {
-    let dir = tempfile::tempdir().unwrap();
-    let (addresses, [one, two]) = mixed(dir.path()).await;
-    let database = one.core_for_test().consensus.database();
-    database.halt(database.applied_index() + 1);
-    two.close().await.unwrap();
-    let two = Node::open(config(dir.path(), 1, &addresses, OLD..=NEW)).await.unwrap();
-    for node in [&one, &two] {
-        // One of them leads.
-        _ = node.core_for_test().upgrade.raise_feature_version().await;
-        assert_eq!(feature_version(node), OLD, "an older build may be what can go on");
-    }
-    one.retry_apply(None).await.unwrap();
-    let began = std::time::Instant::now();
-    while feature_version(&one) == OLD || feature_version(&two) == OLD {
-        assert!(began.elapsed() < TEST_TIMEOUT, "nothing is in the way any more");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    for node in [one, two] {
-        node.close().await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn data_of_a_retired_feature_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(dir.path()).pretended_feature_versions(NEW..=NEW);
@@ -119,7 +95,7 @@ async fn data_of_a_retired_feature_version_is_rejected() {
     let consensus = &node.core_for_test().consensus;
     let index = node.status().unwrap().last_log_index + 1;
     let append = proto::AppendRequest {
-        entries: vec![proto::Entry { term: 1, index, body: vec![0].into(), voided: false }],
+        entries: vec![proto::Entry { term: 1, index, body: vec![0].into() }],
         earlier_feature_versions_upto: index,
         ..Default::default()
     };
@@ -159,34 +135,6 @@ async fn a_downgraded_member_receives_nothing_of_a_newer_feature_version() {
     let three = Node::open(config(dir.path(), 2, &addresses, OLD..=NEW)).await.unwrap();
     three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     for node in [one, two, three] {
-        node.close().await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_foreign_keys_can_be_set_for_writes_while_a_member_is_old() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_, nodes) = mixed::<2>(dir.path()).await;
-    let session = nodes[0].session(Default::default()).unwrap();
-    let orphan = "INSERT INTO child VALUES (1)";
-    for sql in [
-        "CREATE TABLE child(a REFERENCES missing)",
-        "PRAGMA foreign_keys = OFF",
-        "PRAGMA dqs_dml = ON",
-        "PRAGMA legacy_alter_table = OFF",
-        orphan,
-        "BEGIN",
-        orphan,
-        "COMMIT",
-        "PRAGMA recursive_triggers = ON",
-    ] {
-        session.execute(sql, ()).await.expect(sql);
-    }
-    for next in ["BEGIN", "ROLLBACK"] {
-        assert_eq!(session.execute(orphan, ()).await.unwrap_err().code(), "CONFIG_FEATURE");
-        session.execute(next, ()).await.unwrap();
-    }
-    for node in nodes {
         node.close().await.unwrap();
     }
 }

@@ -1,12 +1,9 @@
 //! The work whose instructions `benchmarks/instructions.py` counts under callgrind. It is here
-//! because the program of these tests is built anyway, and because decoding is not public.
+//! because the program of these tests is built anyway.
 
 use std::hint::black_box;
 
 use futures_util::future::join_all;
-use quorumlite_cluster::consensus::codec;
-use quorumlite_cluster::consensus::types::Payload;
-use quorumlite_cluster::proto;
 
 use crate::tests::TEST_TIMEOUT;
 use crate::{Config, Node, ReadOptions, Statement, params};
@@ -33,21 +30,6 @@ fn insert() -> Statement {
     Statement::new(INSERT, params![vec![7_u8; 200]])
 }
 
-/// The request that a follower receives for 64 writes.
-fn append() -> bytes::Bytes {
-    let command = |sequence| proto::Command {
-        client: vec![1; 16],
-        sequence,
-        seed: u64::MAX,
-        statements: vec![codec::statement_to_proto(&insert())],
-        ..Default::default()
-    };
-    let batch =
-        proto::CommandBatch { commands: (1..=64).map(command).collect(), ..Default::default() };
-    let entry = proto::Entry { body: codec::batch_to_entry(&batch).0, ..Default::default() };
-    codec::encode(&proto::AppendRequest { entries: vec![entry], ..Default::default() })
-}
-
 // Single-threaded, so that all 64 writes are queued before the proposer runs.
 #[tokio::test(flavor = "current_thread")]
 #[ignore = "only for counting: make instructions"]
@@ -66,6 +48,7 @@ async fn work() {
         tokio::task::unconstrained(join_all((0..64).map(|_| write()))).await;
     })
     .await;
+    node.query("SELECT 1 FROM t", ()).await.unwrap();
     count("a point read", 5, 20, async || {
         for id in 1..=20 {
             let select = Statement::new("SELECT v FROM t WHERE id = ?", params![id * 7]);
@@ -79,16 +62,4 @@ async fn work() {
     })
     .await;
     node.close().await.unwrap();
-
-    let received = append();
-    count("decoding a received entry of 64 writes", 3, 1, async || {
-        let request: proto::AppendRequest = codec::decode(received.clone(), "an append").unwrap();
-        for entry in request.entries {
-            let Ok(Payload::Normal(data)) = codec::payload_from_bytes(entry.body) else {
-                panic!("no commands")
-            };
-            assert_eq!(codec::batch_from_entry(data).unwrap().commands.len(), 64);
-        }
-    })
-    .await;
 }

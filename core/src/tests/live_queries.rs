@@ -4,10 +4,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryStreamExt};
-use quorumlite_sqlite::FOREIGN_KEYS_ON;
 use tokio::time::timeout;
 
-use super::{TEST_TIMEOUT, close, cluster};
+use super::{TEST_TIMEOUT, close, cluster, occupy_readers};
 use crate::{Config, ErrorKind, Node, Rows, Watch, params};
 
 const BRIEF: Duration = Duration::from_millis(100);
@@ -64,7 +63,6 @@ async fn is_quiet(watch: &Watch) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn indirect_dependencies_are_tracked() {
-    let long = format!("DELETE FROM a /*{}*/", " ".repeat(20_000));
     for (query, write) in [
         // SQLite's authorizer does not report these dependencies.
         ("SELECT x FROM a JOIN b USING(k)", "DELETE FROM b"),
@@ -85,8 +83,6 @@ async fn indirect_dependencies_are_tracked() {
         ("SELECT count(*) FROM docs_content", "INSERT INTO docs VALUES ('new')"),
         ("SELECT name FROM sqlite_schema", "CREATE TABLE c(x)"),
         ("PRAGMA user_version", "PRAGMA user_version = 7"),
-        // This write is too long for the write history.
-        (COUNT, long.as_str()),
     ] {
         let node = in_memory().await;
         let watch = started(&node, query).await;
@@ -106,7 +102,7 @@ async fn a_query_runs_only_after_writes_to_its_tables() {
     let other = started(&node, "SELECT count(*) FROM b").await;
     let lock = node.lock("name", Default::default()).await.unwrap();
     node.execute_batch([lock.guard(), "INSERT INTO docs VALUES ('new')".into()]).await.unwrap();
-    node.execute_batch([FOREIGN_KEYS_ON, "INSERT INTO b SELECT k + 1 FROM a"]).await.unwrap();
+    node.execute_batch(["INSERT INTO b SELECT k + 1 FROM a"]).await.unwrap();
     assert_eq!(next_integer(&other).await, 2);
     assert!(is_quiet(&watch).await);
     let transaction = node.begin(Default::default()).unwrap();
@@ -115,16 +111,6 @@ async fn a_query_runs_only_after_writes_to_its_tables() {
     transaction.commit().await.unwrap();
     assert_eq!(next_integer(&watch).await, 2);
     lock.release().await.unwrap();
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cascade_is_noticed_when_one_command_enables_foreign_keys() {
-    let node = in_memory().await;
-    node.execute("PRAGMA quorumlite_foreign_keys = OFF", ()).await.unwrap();
-    let watch = started(&node, COUNT).await;
-    node.execute_batch([FOREIGN_KEYS_ON, "DELETE FROM parent"]).await.unwrap();
-    assert_eq!(next_integer(&watch).await, 0);
     node.close().await.unwrap();
 }
 
@@ -214,12 +200,11 @@ async fn a_cancelled_or_busy_read_loses_no_change() {
     let (watch, other) = (started(&reader, COUNT).await, started(&reader, COUNT).await);
     node.execute(INSERT, ()).await.unwrap();
     assert_eq!(next_integer(&other).await, 2);
-    let readers = node.core_for_test().consensus.database().readers();
-    let permits: Vec<_> = std::iter::from_fn(|| readers.try_permit()).collect();
+    let reads = occupy_readers(&reader).await;
     assert!(timeout(BRIEF, watch.next(None)).await.is_err());
     // This read fails with `BUSY_READ_QUEUE`.
     assert!(is_quiet(&watch).await);
-    drop(permits);
+    drop(reads);
     assert_eq!(next_integer(&watch).await, 2);
     reader.close().await.unwrap();
     node.close().await.unwrap();

@@ -6,6 +6,7 @@ mod feature_versions;
 mod instructions;
 mod keys;
 mod live_queries;
+mod lost_locks;
 mod members;
 mod queue;
 mod read_leases;
@@ -60,6 +61,20 @@ pub(crate) fn at(consistency: Consistency, timeout_ms: u64) -> ReadOptions {
     }
 }
 
+/// Starts more endless reads than can run at once. Dropping the result ends them.
+async fn occupy_readers(node: &Node) -> tokio::task::JoinSet<()> {
+    let sql =
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n";
+    let mut reads = tokio::task::JoinSet::new();
+    for node in vec![node.clone(); 128] {
+        reads.spawn(
+            async move { _ = node.query_with(sql.into(), at(Consistency::None, 60_000)).await },
+        );
+    }
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    reads
+}
+
 pub(crate) async fn close(nodes: [Node; 3]) {
     for node in nodes {
         node.close().await.expect("a node closes");
@@ -70,6 +85,12 @@ pub(crate) async fn close(nodes: [Node; 3]) {
 async fn only_the_leader_serves_weak_reads_without_waiting() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
+    nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+    for node in &nodes {
+        node.query_with("SELECT a FROM t".into(), at(Consistency::Linearizable, 30_000))
+            .await
+            .unwrap();
+    }
     let now = |node: &Node, level| {
         node.try_query_blocking(&"SELECT 1".into(), &at(level, 1000)).unwrap().is_some()
     };
@@ -138,7 +159,7 @@ async fn a_session_sees_the_conflicting_row() {
         assert!(error.index() > Some(index), "{error:?}");
     }
     // A write that never reached the log has no index.
-    let refused = follower.execute("DETACH other", ()).await.unwrap_err();
+    let refused = follower.execute(" ".repeat(17 << 20), ()).await.unwrap_err();
     assert_eq!(refused.index(), None);
     close(nodes).await;
 }
@@ -230,69 +251,6 @@ async fn a_single_node_opens_after_its_timeout() {
         let config = Config::new(dir.path()).timeout(Duration::from_nanos(1));
         Node::open(config).await.unwrap().close().await.unwrap();
     }
-}
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let to = to.join(entry.file_name());
-        match entry.file_type().unwrap() {
-            kind if kind.is_dir() => copy(&entry.path(), &to),
-            kind if kind.is_file() => _ = std::fs::copy(entry.path(), to).unwrap(),
-            _ => {}
-        }
-    }
-}
-
-/// If opening timed out, each retry would replay the same transaction from the start.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_opens_when_replay_exceeds_its_timeout() {
-    // On a busy machine the write may be over before the files are copied and open.
-    for _ in 0..5 {
-        if opens_before_the_end_of_a_write().await {
-            return;
-        }
-    }
-    panic!("opening waits for the write");
-}
-
-async fn opens_before_the_end_of_a_write() -> bool {
-    let dir = tempfile::tempdir().unwrap();
-    let node =
-        Node::open(Config::new(dir.path().join("killed")).timeout(TEST_TIMEOUT * 2)).await.unwrap();
-    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let write = tokio::spawn({
-        let node = node.clone();
-        let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 6000000)";
-        async move { node.execute(format!("INSERT INTO t {rows} SELECT sum(i % 7) FROM n"), ()).await }
-    });
-    let applied = node.core_for_test().consensus.database().applied_index();
-    while node.core_for_test().consensus.apply.applying() <= Some(applied) {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    // The files that a kill would leave now.
-    copy(&dir.path().join("killed"), &dir.path().join("left"));
-    // It has an address that its membership does not know yet.
-    let config = Config::new(dir.path().join("left")).timeout(Duration::from_millis(200));
-    let config = config.listen("127.0.0.1:0").secret(SECRET);
-    let again = Node::open(config).await.unwrap();
-    let rows = |level| {
-        let read = again.query_with("SELECT count(*) FROM t".into(), at(level, 60_000));
-        async move { read.await.unwrap().get(0).unwrap()[0].as_i64() }
-    };
-    let was_behind = rows(Consistency::None).await == Some(0);
-    // Consistent reads do not return the old state.
-    assert_eq!(rows(Consistency::Session).await, Some(1));
-    assert_eq!(rows(Consistency::Linearizable).await, Some(1));
-    let began = Instant::now();
-    while again.members().await.unwrap().iter().any(|member| member.address.is_empty()) {
-        assert!(began.elapsed() < TEST_TIMEOUT, "nobody could find it");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    again.close().await.unwrap();
-    write.await.unwrap().unwrap();
-    node.close().await.unwrap();
-    was_behind
 }
 
 impl Node {

@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use quorumlite_cluster::consensus::Admission;
-
 use crate::tests::{TEST_TIMEOUT, close, cluster};
 use crate::{Config, ErrorKind, Node, Statement, WriteOptions, params};
 
@@ -32,7 +29,6 @@ async fn queued_writes_keep_their_order_and_fail_independently() {
         for value in from..from + 1000 {
             writes.push(node.enqueue(INSERT, params![value]).await.unwrap());
             if value % 100 == 50 {
-                // The first is rejected locally, the others by every replica.
                 for wrong in ["DETACH other", "INSERT INTO nowhere VALUES (?)", INSERT] {
                     writes.push(node.enqueue(wrong, params![value]).await.unwrap());
                 }
@@ -141,49 +137,4 @@ async fn closing_flushes_the_queue_and_reports_losses() {
     assert_eq!((lost.kind(), lost.code()), (ErrorKind::Timeout, "QUEUE_NOT_WRITTEN"));
     assert!(lost.message().contains("1 were not sent, and 1 were in flight"), "{lost}");
     node.close().await.unwrap();
-}
-
-/// A blocked writer has not built its command yet.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_proposal_queue_is_bounded() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = single_node(&dir).await;
-    node.execute("ALTER TABLE t ADD COLUMN b", ()).await.unwrap();
-    let consensus = &node.core_for_test().consensus;
-    let large = 16 << 20;
-    let mut permits = Vec::new();
-    while let Some(permit) =
-        consensus.proposer.queue_permit(large, Admission::Exempt).now_or_never()
-    {
-        permits.push(permit);
-        assert!(permits.len() * large <= 64 << 20, "there is no end");
-    }
-    let write = |seconds| {
-        let timeout = Some(Duration::from_secs_f64(seconds));
-        let insert = "INSERT INTO t(a, b) VALUES (1, ?)";
-        let insert = Statement::new(insert, params![vec![7; large - 1000]]);
-        node.execute_with(insert, WriteOptions { timeout, ..Default::default() })
-    };
-    assert_eq!(write(0.3).await.unwrap_err().kind(), ErrorKind::Timeout);
-    drop(permits);
-    write(60.0).await.unwrap();
-    assert_eq!(values(&node).await, [1]);
-    node.close().await.unwrap();
-}
-
-/// The follower has not applied the view, so only the leader can tell what the write costs.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_queued_write_reports_the_leaders_preflight_error() {
-    let dir = tempfile::tempdir().unwrap();
-    let nodes = cluster(dir.path()).await;
-    let paused = nodes[1].core_for_test().consensus.database().pause_apply();
-    let view = format!("CREATE VIEW wide AS SELECT max({}) AS a FROM t", ["a"; 100].join(","));
-    nodes[0].execute_batch(["CREATE TABLE t(a)", &view]).await.unwrap();
-    let insert = format!("INSERT INTO t {}", ["SELECT a FROM wide"; 300].join(" UNION ALL "));
-    let write = nodes[1].enqueue(insert, ()).await.unwrap();
-    nodes[1].flush(None).await.unwrap();
-    let error = write.outcome().expect("flushed").unwrap_err();
-    assert_eq!((error.code(), error.index()), ("SQL_TOO_COMPLEX", None));
-    drop(paused);
-    close(nodes).await;
 }

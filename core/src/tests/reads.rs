@@ -13,7 +13,7 @@ const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
                        SELECT count(*) FROM n";
 
 fn running(node: &Node) -> usize {
-    node.core_for_test().consensus.database().readers().running()
+    node.backend.sql().pool.running()
 }
 
 async fn wait_for_running(node: &Node, reads: usize) {
@@ -77,9 +77,8 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
     close(nodes).await;
 }
 
-/// A read without concurrent reads starts before its read index arrives.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stale_speculative_read_is_discarded() {
+async fn a_linearizable_read_waits_for_the_replica() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
@@ -188,6 +187,7 @@ async fn the_session_index_covers_a_write_concurrent_with_its_read() {
     let writer = Node::open(Config::new(dir.path())).await.unwrap();
     writer.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let reader = Node::open(Config::new(dir.path())).await.unwrap();
+    reader.query("SELECT a FROM t", ()).await.unwrap();
     let reads = tokio::task::spawn_blocking(move || {
         let session = reader.session(Default::default()).unwrap();
         let (read, began) =
@@ -241,7 +241,7 @@ async fn a_forwarded_read_returns_an_index_that_covers_it() {
             let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
             sights.push((
                 rows.get(0).unwrap()[0].as_i64().unwrap() as usize,
-                follower.local_for_test().position(),
+                follower.backend.position(),
             ));
         }
         sights

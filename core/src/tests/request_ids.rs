@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use quorumlite_cluster::{ExternalId, GroupedWrite};
-use quorumlite_sqlite::{CommandResult, leases};
+use quorumlite_cluster::{Caller, ExternalId, Write};
+use quorumlite_sqlite::Origin;
+use quorumlite_system::CommandResult;
 
 use super::TEST_TIMEOUT;
-use crate::write_queue::GroupSender;
 use crate::{Config, Node, Statement};
 
 const INSERT: &str = "INSERT INTO t VALUES (1)";
@@ -20,13 +20,15 @@ async fn open(dir: &Path) -> Node {
 }
 
 async fn write(node: &Node, sql: &str, id: ExternalId) -> CommandResult {
-    let node = node.local_for_test();
-    node.write_within([Statement::from(sql)].into(), None, node.deadline(None).into(), Some(id))
-        .await
+    let (statements, caller) =
+        ([Statement::from(sql)].into(), Caller { id: Some(id), fence: None });
+    let write =
+        Write { statements, steps: Vec::new(), key: None, origin: Origin::Application, caller };
+    node.core_for_test().writes.execute("main", write, node.backend.deadline(None)).await
 }
 
-async fn resolve(node: &Node) -> Option<CommandResult> {
-    node.local_for_test().resolve(RESENT, node.backend.deadline(None)).await
+async fn resolve(node: &Node) -> CommandResult {
+    node.core_for_test().writes.resolve(RESENT, node.backend.deadline(None)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,11 +39,7 @@ async fn an_applied_write_keeps_its_result_after_a_restart() {
     node.close().await.unwrap();
 
     let node = open(dir.path()).await;
-    let caller = node.local_for_test().caller(Some(RESENT));
-    let group = [GroupedWrite { statement: INSERT.into(), key: None, caller }];
-    let mut repeats = node.core_for_test().send_group(&group, node.backend.deadline(None)).await;
-    repeats.push(write(&node, INSERT, RESENT).await);
-    repeats.push(resolve(&node).await.expect("the write was applied"));
+    let repeats = [write(&node, INSERT, RESENT).await, resolve(&node).await];
     for results in repeats.into_iter().map(Result::unwrap) {
         assert_eq!((results[0].index, results[0].last_insert_rowid), (index, 1));
     }
@@ -53,9 +51,9 @@ async fn an_applied_write_keeps_its_result_after_a_restart() {
 async fn a_write_is_not_applied_after_its_id_was_resolved() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path()).await;
-    assert!(resolve(&node).await.is_none());
+    let refusal = resolve(&node).await.unwrap_err();
     write(&node, INSERT, ID).await.unwrap_err();
-    assert!(resolve(&node).await.is_none());
+    assert_eq!(resolve(&node).await.unwrap_err().code(), refusal.code());
     assert!(node.query("SELECT a FROM t", ()).await.unwrap().is_empty());
     node.close().await.unwrap();
 }
@@ -64,8 +62,10 @@ async fn a_write_is_not_applied_after_its_id_was_resolved() {
 async fn resolving_reports_a_lock_that_the_application_lost() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path()).await;
-    let first = write(&node, &leases::guard("job", 3), ID).await.unwrap_err();
-    let resolved = resolve(&node).await.expect("the write reached the log").unwrap_err();
+    let lock = node.lock("job", Default::default()).await.unwrap();
+    lock.release().await.unwrap();
+    let first = write(&node, &lock.guard(), ID).await.unwrap_err();
+    let resolved = resolve(&node).await.unwrap_err();
     assert_eq!((resolved.code(), resolved.message()), ("LOCK_LOST", first.message()));
     node.close().await.unwrap();
 }

@@ -1,5 +1,5 @@
-//! Strict serializability depends on comparing results at commit, and on validating the read set of
-//! long reads. The checker must find a violation if either is disabled.
+//! Strict serializability depends on comparing results at commit. The checker must find a violation if
+//! that is disabled.
 
 #[path = "../../tests/support/serializable.rs"]
 #[allow(dead_code, clippy::disallowed_methods)]
@@ -26,16 +26,6 @@ async fn skipping_result_comparison_loses_an_update() {
         return;
     }
     is_found_by_the_checker(InjectedBug::SkipDigest, "SELECT n FROM counter").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn skipping_read_set_validation_loses_an_update() {
-    if ran_in_subprocess("tests::serializable::skipping_read_set_validation_loses_an_update") {
-        return;
-    }
-    let long = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100000) \
-                SELECT max(n) FROM c, counter";
-    is_found_by_the_checker(InjectedBug::SkipReadSetCheck, long).await;
 }
 
 async fn is_found_by_the_checker(bug: InjectedBug, read: &str) {

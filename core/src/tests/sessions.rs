@@ -1,7 +1,7 @@
 //! Features that SQLite tools rely on: scripts, PRAGMAs and declared types.
 
 use super::{TEST_TIMEOUT, at, close, cluster};
-use crate::{Config, Consistency, Node, Rows, SessionOptions, WriteOptions};
+use crate::{Config, Consistency, Node, Rows, WriteOptions};
 
 async fn single_node(dir: &str) -> Node {
     Node::open(Config::new(dir).timeout(TEST_TIMEOUT)).await.unwrap()
@@ -36,36 +36,6 @@ async fn script_reads_before_a_write_bypass_the_log() {
     let message = "line 2: integer overflow: the transactions before it are applied";
     assert_eq!(error.message(), message);
     node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn pragmas_report_the_storage_kind_but_no_path() {
-    let dir = tempfile::tempdir().unwrap();
-    let on_disk = dir.path().to_str().unwrap();
-    for (place, mode) in [(":memory:", "memory"), (on_disk, "wal")] {
-        let node = single_node(place).await;
-        let session = node.session(SessionOptions::default()).unwrap();
-        for (sql, answer) in [
-            ("PRAGMA journal_mode", vec![mode.into()]),
-            ("PRAGMA main.journal_mode;", vec![mode.into()]),
-            ("SELECT * FROM pragma_journal_mode", vec![mode.into()]),
-            ("SELECT journal_mode FROM pragma_journal_mode('main')", vec![mode.into()]),
-            ("PRAGMA database_list", vec![0.into(), "main".into(), "".into()]),
-            ("SELECT * FROM pragma_database_list", vec![0.into(), "main".into(), "".into()]),
-        ] {
-            let answers = [
-                node.query(sql, ()).await.expect(sql),
-                session.execute(sql, ()).await.expect(sql).rows().clone(),
-            ];
-            assert!(
-                answers.iter().all(|rows| *rows.values() == [answer.clone()]),
-                "{sql}: {answers:?}"
-            );
-        }
-        let set = session.execute("PRAGMA journal_mode = DELETE", ()).await.unwrap();
-        assert_eq!(*set.rows().values(), [vec![mode.into()]]);
-        node.close().await.unwrap();
-    }
 }
 
 /// Covers local and forwarded reads and writes, transactions and streams.

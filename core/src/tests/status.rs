@@ -22,7 +22,6 @@ async fn status_reports_a_stall_without_blocking() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let readers = node.core_for_test().consensus.database().readers().clone();
     let held = node.core_for_test().consensus.database().pause_apply();
     let mut writes = Vec::new();
     // Add one write per poll: simultaneous writes share an entry, so none would wait.
@@ -30,24 +29,15 @@ async fn status_reports_a_stall_without_blocking() {
         let node = node.clone();
         let write = async move { node.execute("INSERT INTO t VALUES (1)", ()).await.map(drop) };
         writes.push(tokio::spawn(write));
-        s.waiting_entries > 0 && s.waiting_proposals > 0
+        s.waiting_proposals > 0
     };
     eventually("writes that wait", &node, behind).await;
-    let mut places: Vec<_> = std::iter::from_fn(|| readers.try_permit()).collect();
-    let reading = node.clone();
-    let read = tokio::spawn(async move { reading.query("SELECT 1", ()).await.map(drop) });
-    let status = eventually("a read that waits", &node, |s| s.waiting_reads == 1).await;
-    assert_eq!(status.running_reads, places.len() as u64);
-    assert_eq!(status.not_serving, None);
-    places.clear();
+    assert_eq!(node.status().unwrap().not_serving, None);
     drop(held);
-    read.await.unwrap().unwrap();
     for write in writes {
         write.await.unwrap().unwrap();
     }
-    let idle = |s: &Status| {
-        [s.waiting_entries, s.waiting_proposals, s.waiting_reads, s.running_reads] == [0; 4]
-    };
+    let idle = |s: &Status| [s.waiting_entries, s.waiting_proposals] == [0; 2];
     eventually("nothing waits any more", &node, idle).await;
     node.close().await.unwrap();
 }

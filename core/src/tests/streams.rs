@@ -3,9 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::TEST_TIMEOUT;
-use crate::{
-    Callbacks, Config, Node, Rows, SessionOptions, Statement, Transaction, TransactionOptions,
-};
+use crate::{Config, Node, Rows, SessionOptions, Transaction, TransactionOptions};
 
 const ROWS: i64 = 30_000;
 
@@ -27,57 +25,45 @@ fn sum(rows: &Rows) -> i64 {
     rows.iter().filter_map(|row| row[0].as_i64()).sum()
 }
 
-fn running(node: &Node) -> usize {
-    node.core_for_test().consensus.database().readers().running()
-}
-
-async fn until_none_runs(node: &Node) {
-    let began = Instant::now();
-    while running(node) > 0 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "{} run", running(node));
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-}
-
-/// With none, some or all of the WAL checkpointed.
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_read_the_transactions_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(&dir).await;
-    let database = node.core_for_test().consensus.database().clone();
-    for moved in [None, Some(false), Some(true)] {
-        node.execute("UPDATE t SET v = 1", ()).await.unwrap();
-        if moved.is_some() {
-            assert!(database.checkpoint_truncate(TEST_TIMEOUT).unwrap());
-        }
-        if moved == Some(false) {
-            node.execute("UPDATE t SET v = 1 WHERE id % 7 = 0", ()).await.unwrap();
-        }
-        let transaction = reading(&node, TEST_TIMEOUT);
-        let early = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
-        let first = early.next_batch().await.unwrap().expect("rows");
-        for _ in 0..3 {
-            node.execute("UPDATE t SET v = v + 1", ()).await.unwrap();
-            database.checkpoint().unwrap();
-        }
-        let late = transaction.query_stream("SELECT v FROM t ORDER BY id DESC", ()).await.unwrap();
-        let mut sums = (sum(&first), 0);
-        loop {
-            let both = (early.next_batch().await.unwrap(), late.next_batch().await.unwrap());
-            let beside = transaction.query("SELECT sum(v) FROM t", ()).await.unwrap();
-            assert_eq!(sum(&beside), ROWS, "{moved:?}");
-            match both {
-                (None, None) => break,
-                (a, b) => {
-                    sums.0 += a.as_ref().map_or(0, sum);
-                    sums.1 += b.as_ref().map_or(0, sum);
-                }
-            }
-        }
-        assert_eq!(sums, (ROWS, ROWS), "{moved:?}");
-        transaction.commit().await.unwrap();
-        until_none_runs(&node).await;
+    let transaction = reading(&node, TEST_TIMEOUT);
+    let early = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
+    let first = early.next_batch().await.unwrap().expect("rows");
+    for _ in 0..3 {
+        node.execute("UPDATE t SET v = v + 1", ()).await.unwrap();
     }
+    let late = transaction.query_stream("SELECT v FROM t ORDER BY id DESC", ()).await.unwrap();
+    let mut sums = (sum(&first), 0);
+    loop {
+        let both = (early.next_batch().await.unwrap(), late.next_batch().await.unwrap());
+        let beside = transaction.query("SELECT sum(v) FROM t", ()).await.unwrap();
+        assert_eq!(sum(&beside), ROWS);
+        if both.0.is_none() && both.1.is_none() {
+            break;
+        }
+        sums.0 += both.0.as_ref().map_or(0, sum);
+        sums.1 += both.1.as_ref().map_or(0, sum);
+    }
+    assert_eq!(sums, (ROWS, ROWS));
+    transaction.commit().await.unwrap();
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_stream_of_a_session_does_not_see_its_later_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    let session = node.session(SessionOptions::default()).unwrap();
+    let stream = session.query_stream(&"SELECT v FROM t".into()).await.unwrap().unwrap();
+    session.execute("UPDATE t SET v = 2", ()).await.unwrap();
+    let mut total = 0;
+    while let Some(rows) = stream.next_batch().await.unwrap() {
+        total += sum(&rows);
+    }
+    assert_eq!(total, ROWS);
     node.close().await.unwrap();
 }
 
@@ -96,7 +82,6 @@ async fn a_stream_ends_with_its_transaction() {
         }
         let error = stream.next_rows(1).await.unwrap_err();
         assert_eq!(error.code(), "CONFIG_TRANSACTION_OVER", "{way}");
-        until_none_runs(&node).await;
     }
     // One that is read to its end has no error.
     let transaction = reading(&node, TEST_TIMEOUT);
@@ -120,23 +105,6 @@ async fn a_stream_ends_with_its_transaction() {
     node.close().await.unwrap();
 }
 
-/// The pages that the stream reads must not be written over before it has ended.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_released_only_after_its_streams() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = node(&dir).await;
-    let transaction = reading(&node, TEST_TIMEOUT);
-    let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
-    let database = node.core_for_test().consensus.database().clone();
-    assert!(!database.checkpoint_truncate(Duration::from_millis(1)).unwrap());
-    assert!(database.checkpoint_interrupting(Duration::from_millis(1)).unwrap());
-    let error = stream.next_rows(1).await.unwrap_err();
-    assert_eq!(error.code(), "CONFLICT_SNAPSHOT_GONE");
-    let error = transaction.query("SELECT 1", ()).await.unwrap_err();
-    assert_eq!(error.code(), "CONFLICT_SNAPSHOT_GONE");
-    node.close().await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_is_not_idle_while_its_stream_is_read() {
     let dir = tempfile::tempdir().unwrap();
@@ -150,8 +118,8 @@ async fn a_transaction_is_not_idle_while_its_stream_is_read() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1);
-    // Once reading stops, the stream times out, and then the transaction.
-    until_none_runs(&node).await;
+    // Once reading stops, it times out.
+    tokio::time::sleep(2 * idle).await;
     let error = loop {
         match stream.next_batch().await {
             // These rows were read ahead.
@@ -159,51 +127,10 @@ async fn a_transaction_is_not_idle_while_its_stream_is_read() {
             Err(error) => break error,
         }
     };
-    assert_eq!(error.code(), "BUSY_STREAM_IDLE");
+    assert_eq!(error.code(), "BUSY_TRANSACTION_TIME");
     assert_eq!(
         transaction.query("SELECT 1", ()).await.unwrap_err().code(),
         "BUSY_TRANSACTION_TIME"
     );
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_does_not_end_the_stream_of_a_session() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = node(&dir).await;
-    let database = node.core_for_test().consensus.database().clone();
-    let session = node.session(SessionOptions::default()).unwrap();
-    let read = Statement::from("SELECT v FROM t");
-    let stream = session.query_stream(&read).await.unwrap().unwrap();
-    session.execute("UPDATE t SET v = 2", ()).await.unwrap();
-    assert!(!database.checkpoint_interrupting(Duration::from_millis(1)).unwrap());
-    let mut total = 0;
-    while let Some(rows) = stream.next_batch().await.unwrap() {
-        total += sum(&rows);
-    }
-    assert_eq!(total, ROWS);
-    assert!(database.checkpoint_truncate(TEST_TIMEOUT).unwrap());
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_session_streams_statements_that_need_none_of_its_callbacks() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = node(&dir).await;
-    let session = node.session(SessionOptions::default()).unwrap();
-    let callbacks = Callbacks::default()
-        .function("seven", Some(0), true, |_| Ok(7_i64.into()))
-        .collation("reversed", |a, b| Ok(b.cmp(a)));
-    session.set_callbacks(callbacks.clone());
-    let streams = async |sql: &str| {
-        let statement = Statement::from(sql);
-        session.query_stream(&statement).await.map(|stream| stream.is_some())
-    };
-    assert!(streams("SELECT v FROM t").await.unwrap());
-    assert!(!streams("SELECT seven() FROM t").await.unwrap());
-    assert!(!streams("SELECT v FROM t ORDER BY v COLLATE reversed").await.unwrap());
-    assert_eq!(streams("SELECT eight()").await.unwrap_err().code(), "SQLITE_ERROR");
-    session.set_callbacks(callbacks.progress(std::num::NonZeroU32::MIN, || true));
-    assert!(!streams("SELECT v FROM t").await.unwrap());
     node.close().await.unwrap();
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::stream::{self, StreamExt};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_sqlite::{Limits, Verb, first_keyword, write_in_query};
+use quorumlite_sqlite::{Limits, Verb, first_keyword, mentions, write_in_query};
 
 use crate::backend::Backend;
 use crate::connection::{
@@ -106,14 +106,24 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
-    /// has no effect, and the transaction stays open.
+    /// has no effect, unless a trigger or a constraint of the schema says FAIL, and the
+    /// transaction stays open.
     pub async fn execute(
         &self,
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
-        self.call(|state, limits| state.run(statement, limits)).await
+        self.call(|state, limits| {
+            match mentions(&statement.sql, "fail")
+                || Verb::of(&statement.sql) == Verb::Change
+                    && state.connection()?.uses_vectors(&statement.sql, limits)
+            {
+                true => state.atomically(|state| state.run(statement, limits)),
+                false => state.run(statement, limits),
+            }
+        })
+        .await
     }
 
     /// Runs several writing statements atomically.

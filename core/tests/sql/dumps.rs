@@ -1,4 +1,4 @@
-//! Dumps that need plain SQLite.
+//! Dumps of other tools, as scripts and as files to load.
 //!
 //! The files in `dumps/` are `.dump` of sqlite3 3.53.4 and `iterdump` of Python 3.11. They were made
 //! from `source.sql`: all of it (`virtual`), or the part before its virtual tables (`plain`).
@@ -7,8 +7,7 @@ use std::io::Cursor;
 
 use quorumlite::{BackupFormat, BackupOptions, Config, LoadOptions, Node, WriteOptions};
 
-use crate::support::sessions::{connect, run};
-use crate::support::{eventually, integer};
+use crate::support::integer;
 
 const SOURCE: &str = include_str!("dumps/source.sql");
 const SHELL_PLAIN: &str = include_str!("dumps/shell_plain.sql");
@@ -51,8 +50,7 @@ async fn a_dump_adds_its_source_to_the_database() {
     for (dump, queries) in [
         (SHELL_VIRTUAL, VIRTUAL),
         (SHELL_PLAIN, &[][..]),
-        (include_str!("dumps/python_virtual.sql"), VIRTUAL),
-        (include_str!("dumps/python_plain.sql"), &[][..]),
+        (concat!("PRAGMA foreign_keys = OFF;", include_str!("dumps/python_plain.sql")), &[][..]),
     ] {
         let node = in_memory().await;
         node.execute("CREATE TABLE kept AS SELECT 5 AS a", ()).await.unwrap();
@@ -90,7 +88,7 @@ async fn our_own_dump_boots_a_node_and_runs_in_a_client() {
 
 /// Older shells emit this if the database ever had an AUTOINCREMENT table.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spooled_dump_may_clear_sequences_that_do_not_exist() {
+async fn a_long_dump_may_clear_sequences_that_do_not_exist() {
     let node = in_memory().await;
     let dump = format!(
         "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION; CREATE TABLE t(a); --{}\n\
@@ -102,53 +100,23 @@ async fn a_spooled_dump_may_clear_sequences_that_do_not_exist() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_commits_after_the_copy_is_kept() {
-    let node = &in_memory().await;
-    let before = node.execute("CREATE TABLE kept(a)", ()).await.unwrap().index;
-    let session = connect(node).await;
-    run(&session, "BEGIN IMMEDIATE").await;
-    run(&session, "INSERT INTO kept VALUES (1)").await;
-    // The load stores its chunks, and then waits for the write lock.
-    let commit = async {
-        let stored =
-            || async move { (node.status().unwrap().applied_index > before).then_some(()) };
-        eventually("the first chunk", stored).await;
-        run(&session, "COMMIT").await;
-    };
-    let (loaded, ()) =
-        tokio::join!(node.execute_script(SHELL_PLAIN, WriteOptions::default()), commit);
-    loaded.unwrap();
-    assert_matches_source(node, &[]).await;
-    assert_eq!(number(node, "SELECT count(*) FROM kept").await, 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_refused_dump_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
     node.execute("CREATE TABLE kept(a)", ()).await.unwrap();
-    let other = dir.path().join("other.db");
-    let declare = |module: &str| {
-        format!(
-            "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema \
-             VALUES('table','v','v',0,'CREATE VIRTUAL TABLE v USING {module}(a)')"
-        )
-    };
-    for (last, code) in [
-        (format!("ATTACH '{}' AS other", other.display()), "FORBIDDEN_STATEMENT"),
-        (format!("VACUUM INTO '{}'", other.display()), "FORBIDDEN_STATEMENT"),
-        ("PRAGMA temp_store_directory = ''".into(), "FORBIDDEN_STATEMENT"),
-        ("BEGIN".into(), "SQL_SCRIPT"),
-        ("INSERT INTO missing VALUES(1)".into(), "SQLITE_ERROR"),
-        ("CREATE TABLE _quorumlite_meta(a)".into(), "CONFIG_LOAD"),
-        (declare("unknown"), "SQLITE_ERROR"),
-        // Its shadow tables are missing.
-        (declare("fts5"), "SQLITE_ERROR"),
+    let end = "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema VALUES('table','v','v',0,'CREATE x'); COMMIT;";
+    for (end, code) in [
+        ("", "SQL_SCRIPT"),
+        ("INSERT INTO missing VALUES(1);", "SQLITE_ERROR"),
+        (end, "SQL_SCRIPT"),
     ] {
-        let result = node.execute_script(format!("{SHELL_PLAIN}{last}"), WriteOptions::default());
-        assert_eq!(result.await.expect_err(&last).code(), code, "{last}");
+        let result =
+            node.execute_script(SHELL_PLAIN.replace("COMMIT;", end), WriteOptions::default());
+        assert_eq!(result.await.expect_err(end).code(), code, "{end}");
     }
-    for end in ["", "ROLLBACK;"] {
+    let other = dir.path().join("other.db");
+    let attach = format!("COMMIT; VACUUM INTO '{}';", other.display());
+    for end in ["", "ROLLBACK;", &attach, "CREATE TABLE _quorumlite_meta(a); COMMIT;"] {
         let aborted = Cursor::new(SHELL_PLAIN.replace("COMMIT;", end));
         let error = node.load_from(aborted, LoadOptions::default()).await.unwrap_err();
         assert_eq!(error.code(), "CONFIG_LOAD", "{error}");
@@ -156,4 +124,69 @@ async fn a_refused_dump_changes_nothing() {
     assert_eq!(number(&node, "SELECT count(*) FROM sqlite_schema").await, 1);
     assert!(!other.exists());
     node.close().await.unwrap();
+}
+
+/// rqlite orders the tables by name.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_may_set_a_sequence_before_it_creates_the_table() {
+    let dump = r#"PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;
+        DELETE FROM "sqlite_sequence"; INSERT INTO "sqlite_sequence" VALUES('users',9);
+        CREATE TABLE users(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO "users" VALUES(3); COMMIT;"#;
+    let (scripted, loaded) = (in_memory().await, in_memory().await);
+    scripted.execute_script(dump, WriteOptions::default()).await.unwrap();
+    loaded.load_from(Cursor::new(dump), LoadOptions::default()).await.unwrap();
+    for node in [scripted, loaded] {
+        assert_eq!(
+            node.execute("INSERT INTO users DEFAULT VALUES", ()).await.unwrap().last_insert_rowid,
+            10
+        );
+        assert_eq!(number(&node, "SELECT count(*) FROM sqlite_schema").await, 2);
+    }
+}
+
+/// The backups of version 0.2 reserve bytes in each page.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_of_any_layout_replaces_the_database_under_open_connections() {
+    let (dir, node) = (tempfile::tempdir().unwrap(), in_memory().await);
+    node.execute("CREATE TABLE t AS SELECT 0 AS a", ()).await.unwrap();
+    node.create_feed("all", Default::default()).await.unwrap();
+    let session = node.session(Default::default()).unwrap();
+    for (case, (page_size, mut reserved, mode)) in
+        (1..).zip([(4096, 8, "delete"), (1024, 0, "wal"), (4096, 0, "wal")])
+    {
+        let file = dir.path().join(format!("{case}.db"));
+        let plain = rusqlite::Connection::open(&file).unwrap();
+        let (operation, bytes) =
+            (rusqlite::ffi::SQLITE_FCNTL_RESERVE_BYTES, (&raw mut reserved).cast::<i32>());
+        // SAFETY: the connection is open, and the operation takes an integer.
+        unsafe {
+            rusqlite::ffi::sqlite3_file_control(
+                plain.handle(),
+                c"main".as_ptr(),
+                operation,
+                bytes.cast(),
+            )
+        };
+        let fill = format!(
+            "CREATE TABLE t(a, b); INSERT INTO t(rowid, a, b) VALUES (7, {case}, zeroblob(20000))"
+        );
+        plain
+            .execute_batch(&format!(
+                "PRAGMA page_size = {page_size}; PRAGMA journal_mode = {mode}; {fill}"
+            ))
+            .unwrap();
+        session.execute("SELECT a FROM t", ()).await.unwrap();
+
+        node.load(&file, LoadOptions::default()).await.unwrap();
+        assert_eq!(
+            integer(session.execute("SELECT a FROM t WHERE rowid = 7", ()).await.unwrap().rows()),
+            case
+        );
+        node.execute("INSERT INTO t SELECT * FROM t", ()).await.unwrap();
+        assert_eq!(
+            node.query("PRAGMA integrity_check", ()).await.unwrap().values(),
+            [["ok".into()]]
+        );
+        assert!(!node.feeds().await.unwrap()[0].lost);
+    }
 }

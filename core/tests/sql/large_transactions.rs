@@ -1,11 +1,11 @@
-//! Transactions whose pages spill to disk (beyond 8 MiB) or whose statements go through the log in
+//! Transactions whose pages spill to disk (beyond 8 MiB) or whose pages go through the log in
 //! chunks (of 1 MiB), and the batches, scripts and migrations that are built on them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorumlite::{
-    BackupFormat, BackupOptions, Config, Migration, Node, Params, Session, SessionOptions,
-    Statement, WriteOptions, params,
+    BackupFormat, BackupOptions, Config, Migration, Node, Params, Session, Statement, WriteOptions,
+    params,
 };
 
 use crate::support::process::{self, Processes};
@@ -43,7 +43,7 @@ async fn assert_intact(session: &Session, sum: i64) {
     assert_eq!(text(session, "PRAGMA integrity_check").await, "ok");
 }
 
-/// Streams `count` numbered rows of 100 kB (endlessly if negative), with the column `extra`.
+/// Streams `count` numbered rows of 100 kB , with the column `extra`.
 async fn cursor(session: &Session, count: i64, extra: &str) -> quorumlite::RowStream {
     let sql = format!("{} SELECT i, zeroblob(100000), {extra} FROM s", numbers(count));
     session.execute_streaming(sql, ()).await.unwrap().1.expect("a stream")
@@ -56,11 +56,10 @@ async fn fetch(cursor: &quorumlite::RowStream, numbers: std::ops::RangeInclusive
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cursor_in_a_transaction_computes_rows_on_demand() {
+async fn a_cursor_outlives_its_transaction() {
     let (_dir, node, session) = standalone().await;
     for begin in ["BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"] {
         run(&session, begin).await;
-        fetch(&cursor(&session, -1, "0").await, 1..=100).await;
         let open = cursor(&session, 100, "0").await;
         fetch(&open, 1..=60).await;
         run(&session, "INSERT INTO t DEFAULT VALUES; COMMIT").await;
@@ -72,29 +71,15 @@ async fn a_cursor_in_a_transaction_computes_rows_on_demand() {
     let outlives = cursor(&session, 100, "0").await;
     run(&session, "ROLLBACK; BEGIN IMMEDIATE").await;
     fetch(&outlives, 1..=100).await;
-    let _paused = cursor(&session, -1, "0").await;
+    let _paused = cursor(&session, 100, "0").await;
     tokio::time::timeout(TEST_TIMEOUT, node.close()).await.expect("closed").unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_holder_with_an_open_cursor_loses_the_write_lock() {
-    let (_dir, node, other) = standalone().await;
-    let idle_timeout = std::time::Duration::from_millis(500);
-    let session = node.session(SessionOptions { idle_timeout, ..Default::default() }).unwrap();
-    run(&session, "BEGIN; INSERT INTO t(n) VALUES (5)").await;
-    let _paused = cursor(&session, -1, "0").await;
-    run(&other, "INSERT INTO t DEFAULT VALUES").await;
-    assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().code(), "BUSY_WRITE_LOCK_LOST");
-    assert_intact(&other, 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cursor_reports_a_late_error_and_its_reads_are_still_validated() {
+async fn the_reads_of_a_cursor_are_validated() {
     let (_dir, node, session) = standalone().await;
     run(&session, "BEGIN").await;
-    let rows = cursor(&session, 100, &format!("({SUM}), json(iif(i = 71, 'x', '1'))")).await;
-    fetch(&rows, 1..=70).await;
-    assert!(rows.next_batch().await.unwrap_err().message().contains("malformed JSON"));
+    fetch(&cursor(&session, 100, &format!("({SUM})")).await, 1..=70).await;
     node.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap();
     let refused = session.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap_err();
     assert_eq!(refused.code(), "CONFLICT");
@@ -149,15 +134,13 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn spilled_pages_are_private_in_every_state_of_the_wal() {
         for wal in ["not checkpointed", "checkpointed", "empty"] {
-            let (dir, node, session) = standalone().await;
-            let (other, copy) = (connect(&node).await, dir.path().join("copy.db"));
+            let (_dir, node, session) = standalone().await;
+            let other = connect(&node).await;
             run(&session, &fill(4000)).await;
-            // A backup completes a checkpoint, and a load starts a new WAL.
-            node.backup(&copy, BackupOptions::default()).await.unwrap();
             match wal {
-                "empty" => _ = node.load(&copy, Default::default()).await.unwrap(),
+                "empty" => run(&session, "PRAGMA wal_checkpoint(TRUNCATE)").await,
                 "not checkpointed" => run(&session, "UPDATE t SET n = 5 WHERE id % 100 = 0").await,
-                _ => {}
+                _ => run(&session, "PRAGMA wal_checkpoint").await,
             }
             let before = number(&other, SUM).await;
             let after = 2 * (before + 8000);
@@ -185,7 +168,7 @@ mod slow {
             assert_eq!(number(&session, SUM).await, 4010);
             run(&session, "DELETE FROM t; ROLLBACK TO a").await;
             // This fails at the last row, after its first pages have spilled.
-            let error = fails(&session, "UPDATE OR FAIL t SET n = 9, id = min(id, 3999)").await;
+            let error = fails(&session, "UPDATE t SET n = 9, id = min(id, 3999)").await;
             assert_eq!(error.code(), "SQLITE_CONSTRAINT_PRIMARYKEY");
             insert_mebibytes(&session, 3).await;
             assert_eq!(number(&session, SUM).await, 4003);
@@ -299,8 +282,8 @@ mod slow {
     }
 
     #[test]
-    fn abandoned_chunks_are_invisible_and_the_next_write_drops_them() {
-        const TEST: &str = "large_transactions::slow::abandoned_chunks_are_invisible_and_the_next_write_drops_them";
+    fn abandoned_chunks_are_invisible() {
+        const TEST: &str = "large_transactions::slow::abandoned_chunks_are_invisible";
         let runtime = tokio::runtime::Runtime::new().unwrap();
         if let Some(config) = process::setup() {
             let node = runtime.block_on(Node::open(config)).unwrap();
@@ -324,10 +307,7 @@ mod slow {
             let dir = all.dir.path();
             let node = Node::open(member(dir, "n1", &free_address(), &[])).await.unwrap();
             let session = connect(&node).await;
-            let used =
-                "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count";
             assert_intact(&session, 0).await;
-            assert!(number(&session, used).await > 256, "the chunks are stored");
 
             let names = "SELECT group_concat(name) FROM sqlite_schema";
             assert_eq!(text(&session, names).await, "t");
@@ -338,7 +318,6 @@ mod slow {
             assert_eq!(copy.query_row(names, [], |row| row.get::<_, String>(0)).unwrap(), "t");
 
             run(&session, "INSERT INTO t(v) VALUES (1)").await;
-            assert!(number(&session, used).await < 256, "the chunks are dropped");
             assert_intact(&session, 1).await;
             node.close().await.unwrap();
         });
@@ -391,28 +370,13 @@ mod slow {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn only_a_native_write_is_limited_to_the_step_budget_of_one_command() {
-        let (_dir, node, session) = standalone().await;
-        let long = format!("{} INSERT INTO t(v) SELECT i FROM s", numbers(20_000_000));
-        assert_eq!(node.execute(&*long, ()).await.unwrap_err().code(), "SQL_TOO_LONG");
-        node.execute_script(long, WriteOptions::default()).await.unwrap();
-        let rebuild = "CREATE TABLE new(id INTEGER PRIMARY KEY, n NOT NULL, v);
-            INSERT INTO new SELECT id, n + 1, v % 7 FROM t; DROP TABLE t; ALTER TABLE new RENAME TO t";
-        let update = Migration::function(2, "update", |tx| async move {
-            tx.execute("UPDATE t SET n = n + 1, v = v * v + id % 3", ()).await.map(drop)
-        });
-        let all = vec![Migration::sql(1, "rebuild", rebuild), update];
-        assert_eq!(node.migrate(all, Default::default()).await.unwrap().applied, [1, 2]);
-        assert_eq!(number(&session, SUM).await, 60_000_000);
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
     async fn a_runaway_migration_fails_and_releases_the_lock() {
         let (_dir, node, session) = standalone().await;
         let endless = format!("{}; {} INSERT INTO t(v) SELECT max(i) FROM s", fill(1), numbers(-1));
-        let migrated =
-            node.migrate(vec![Migration::sql(1, "endless", endless)], Default::default());
-        assert_eq!(migrated.await.unwrap_err().code(), "SQL_TOO_LONG");
+        let timeout = Some(std::time::Duration::from_secs(1));
+        let options = quorumlite::MigrateOptions { timeout, ..Default::default() };
+        let migrated = node.migrate(vec![Migration::sql(1, "endless", endless)], options);
+        assert_eq!(migrated.await.unwrap_err().code(), "TIMEOUT");
         run(&session, &fill(2)).await;
         assert_intact(&session, 2).await;
     }

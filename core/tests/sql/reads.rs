@@ -125,6 +125,8 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
 async fn a_read_on_the_calling_thread_polls_the_check_callback() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
+    node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
+    node.query("SELECT * FROM t", ()).await.unwrap();
     let asked = Arc::new(AtomicU32::new(0));
     let caller = std::thread::current().id();
     let cancel = Cancel::with_check({
@@ -202,8 +204,10 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
             tokio::spawn(async move { node.query_with(ENDLESS.into(), options).await })
         })
         .collect();
-    eventually("a line", || async { (node.status().unwrap().waiting_reads > 0).then_some(()) })
-        .await;
+    let is_refused = || async {
+        node.query_with("SELECT 1".into(), local(Duration::from_millis(50))).await.err()
+    };
+    eventually("a line", is_refused).await;
     let options = local(Duration::from_millis(200));
     let error = node.query_with("SELECT 1".into(), options).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_QUEUE"), "{error}");
@@ -378,9 +382,11 @@ async fn the_errors_of_a_stream() {
     let options =
         ReadOptions { idle_timeout: Some(Duration::from_millis(100)), ..local(TEST_TIMEOUT) };
     let stream = begin(NUMBERS, options).await.unwrap();
-    eventually("it ends", || async { (node.status().unwrap().running_reads == 0).then_some(()) })
-        .await;
-    let error = sum(&stream, 1000).await.unwrap_err();
+    let error = eventually("it ends", || async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        stream.next_batch().await.err()
+    })
+    .await;
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAM_IDLE"));
     // Later calls must also fail, so the result does not look complete. A loop over the `Stream` still ends.
     let mut stream = stream;

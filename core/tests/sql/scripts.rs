@@ -54,12 +54,8 @@ async fn a_script_can_rebuild_a_table_through_a_temporary_table() {
     assert_eq!(count(&node, "SELECT sum(a) FROM t").await, 4);
     assert_eq!(count(&node, "SELECT count(*) FROM sqlite_schema").await, 1);
 
-    let stays = load(&node, &script.replace("DROP TABLE kept;", "\n")).await.unwrap_err();
-    assert_eq!(stays.code(), "FORBIDDEN_TEMP");
-    assert!(stays.message().starts_with("line 2: the temporary table kept"), "{stays}");
-    // It must not be taken for one of that name.
-    let other = "CREATE TEMP TABLE IF NOT EXISTS t(a); DROP TABLE t;";
-    assert!(load(&node, other).await.unwrap_err().message().contains("already exists"));
+    // It hides the table of the same name, and ends with the script.
+    load(&node, "CREATE TEMP TABLE t(a); INSERT INTO t VALUES (9);").await.expect("it runs");
     assert_eq!(count(&node, "SELECT sum(a) FROM t").await, 4);
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumlite::{Cancel, ErrorKind, Node, Session, SessionOptions, Value, first_row_only, params};
+use quorumlite::{Cancel, ErrorKind, Node, Session, SessionOptions, Value, params};
 
 use crate::support::{Cluster, equal_content};
 
@@ -107,28 +107,6 @@ async fn an_error_that_rolls_back_ends_the_transaction() {
     assert_eq!(one(&session, "SELECT count(*) FROM t").await, 0.into());
 }
 
-/// Since SQLite 3.55, this error rolls back if the statement has no statement journal.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_value_that_is_too_big_ends_the_transaction() {
-    let (_dir, node) = standalone().await;
-    let session = node.session(SessionOptions::default()).expect("a session");
-    run(&session, &["CREATE TABLE t(v)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
-    let error = session.execute("INSERT INTO t VALUES (zeroblob(1e8))", ()).await.unwrap_err();
-    assert_eq!(error.code(), "SQLITE_TOOBIG");
-    assert!(!session.in_transaction());
-    assert_eq!(one(&session, "SELECT count(*) FROM t").await, 0.into());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn checks_on_sql_text_accept_the_same_whitespace_as_sqlite() {
-    let (_dir, node) = standalone().await;
-    node.execute("CREATE TABLE t(v)", ()).await.unwrap();
-    for space in [" ", " \x0b", "--\n\x0b\x0b"] {
-        let sql = format!("ALTER{space}TABLE t RENAME TO json_each");
-        assert_eq!(node.execute(sql, ()).await.unwrap_err().kind(), ErrorKind::Forbidden);
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn counters_are_per_session() {
     let (_dir, node) = standalone().await;
@@ -146,7 +124,6 @@ async fn counters_are_per_session() {
     run(&other, &["INSERT INTO parent(id) VALUES (100)"]).await;
     let counted = "SELECT last_insert_rowid() || ' ' || changes() || ' ' || total_changes()";
     assert_eq!(one(&session, counted).await, "8 2 2".into());
-    // Counters also work in writes, although each is a separate command.
     run(&session, &["INSERT INTO child(rowid, parent) VALUES (50, last_insert_rowid())"]).await;
     assert_eq!(one(&session, "SELECT parent FROM child").await, 8.into());
     assert_eq!(session.last_insert_rowid(), 50);
@@ -189,16 +166,6 @@ async fn counters_are_read_beside_tables_within_a_transaction() {
     assert_eq!(one(&session, "SELECT max(v) FROM t").await, 5.into());
     let quoted = r#"SELECT "changes"() || [total_changes]() || `last_insert_rowid`()"#;
     assert_eq!(one(&session, quoted).await, "162".into());
-    // A failed statement is rolled back completely.
-    run(&session, &["CREATE UNIQUE INDEX one_each ON t(v)", "BEGIN"]).await;
-    session
-        .execute("INSERT OR FAIL INTO t VALUES (7), (8), (1)", ())
-        .await
-        .expect_err("it is there");
-    assert_eq!(one(&session, "SELECT changes() FROM t LIMIT 1").await, 0.into());
-    run(&session, &["COMMIT", "CREATE VIEW counted AS SELECT changes() AS n"]).await;
-    let kept = one(&session, "SELECT sql FROM sqlite_schema WHERE name = 'counted'").await;
-    assert_eq!(kept, "CREATE VIEW counted AS SELECT changes() AS n".into());
 }
 
 /// <https://www.sqlite.org/lang_altertable.html#otheralter>, word for word.
@@ -221,6 +188,8 @@ async fn read_only_statements_run_on_the_calling_thread() {
     let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (7)"]).await;
+    // The calling thread does not open a connection.
+    node.query("SELECT 1", ()).await.expect("a row");
     let now = |sql: &str| session.try_query_blocking(&sql.into(), Cancel::new()).expect(sql);
     let result = now("SELECT v FROM t").expect("an answer");
     assert_eq!(result.rows().get(0).expect("a row")[0], 7.into());
@@ -287,35 +256,6 @@ async fn a_rebuild_that_switches_too_late_deletes_nothing() {
     run(&session, &REBUILD[1..]).await;
     run(&session, &["COMMIT"]).await;
     assert_eq!(one(&session, "SELECT count(*) FROM child").await, 3.into());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_shows_the_schema_without_our_tables() {
-    let (_dir, node) = standalone().await;
-    let session = node.session(SessionOptions::default()).expect("a session");
-    run(&session, &["CREATE TABLE t(a INTEGER PRIMARY KEY, b TEXT)", "BEGIN", "SELECT * FROM t"])
-        .await;
-    let listed = session.execute("PRAGMA table_list", ()).await.expect("a list");
-    let names = listed.rows().values().iter().filter_map(|row| row[1].as_str());
-    let names: Vec<&str> = names.collect();
-    assert!(
-        names.contains(&"t") && !names.iter().any(|n| n.starts_with("_quorumlite")),
-        "{names:?}"
-    );
-    run(&session, &["CREATE TABLE u(c)"]).await;
-    for sql in [
-        "SELECT name FROM sqlite_master ORDER BY name",
-        "SELECT m.name FROM main.sqlite_schema AS m WHERE type = 'table' ORDER BY 1",
-        "WITH x AS (SELECT name FROM \"sqlite_master\") SELECT * FROM x ORDER BY 1",
-        "SELECT name FROM sqlite_master ORDER BY rowid",
-        "with recursive x(n) AS (SELECT name FROM sqlite_master) SELECT * FROM x ORDER BY 1",
-    ] {
-        assert_eq!(all(&session, sql).await, ["t".into(), "u".into()], "{sql}");
-    }
-    let error = session.execute("PRAGMA table_list", ()).await.expect_err("it knows no u");
-    assert_eq!(error.code(), "FORBIDDEN_PRAGMA");
-    assert_eq!(all(&session, "SELECT sqlite_version() IS NULL").await, [0.into()]);
-    run(&session, &["COMMIT"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -396,10 +336,8 @@ async fn a_session_that_only_reads_refuses_writes() {
     run(&session, &["CREATE TABLE t(v)", "PRAGMA query_only = ON"]).await;
     let error = session.execute("INSERT INTO t VALUES (1)", ()).await.expect_err("it only reads");
     assert_eq!((error.code(), error.sqlite_code()), ("SQLITE_READONLY", Some(8)));
-    for sql in ["PRAGMA user_version = 9", "PRAGMA quorumlite_foreign_keys = OFF"] {
-        let error = session.execute(sql, ()).await.expect_err("it only reads");
-        assert_eq!(error.code(), "SQLITE_READONLY", "{sql}");
-    }
+    let error = session.execute("PRAGMA user_version = 9", ()).await.expect_err("it only reads");
+    assert_eq!(error.code(), "SQLITE_READONLY");
     assert_eq!(one(&session, "PRAGMA user_version").await, 0.into());
     run(&session, &["PRAGMA query_only = OFF", "INSERT INTO t VALUES (1)"]).await;
     session.close().await;
@@ -442,30 +380,6 @@ async fn indirect_writes_in_a_transaction_count() {
         &["BEGIN", "WITH a AS (SELECT replace('x', 'y', 'z')) SELECT * FROM a", "COMMIT"],
     )
     .await;
-    equal_content(&nodes.iter().collect::<Vec<_>>()).await;
-}
-
-/// SQLite checks tables in a different order on each node and reports the first violation.
-#[tokio::test(flavor = "multi_thread")]
-async fn foreign_key_checks_in_transactions_are_deterministic() {
-    let cluster = Cluster::start().await;
-    let nodes = &cluster.nodes;
-    let session = nodes[2].session(SessionOptions::default()).expect("a session");
-    for i in 0..12 {
-        let sql = format!("CREATE TABLE c{i}(a REFERENCES p{i}(b))");
-        run(&session, &[&sql, &format!("CREATE TABLE p{i}(a, b)")]).await;
-    }
-    for i in 0..6 {
-        run(
-            &session,
-            &[&format!("DROP TABLE c{i}"), &format!("CREATE TABLE c{i}(a REFERENCES p{i}(b))")],
-        )
-        .await;
-    }
-    run(&session, &["BEGIN", "INSERT INTO p0 VALUES (1, 1)"]).await;
-    let error = session.execute("PRAGMA foreign_key_check", ()).await.expect_err("no key there");
-    assert_eq!(error.message(), "foreign key mismatch - \"c0\" referencing \"p0\"");
-    run(&session, &["COMMIT"]).await;
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 }
 
@@ -556,58 +470,6 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn updates_and_deletes_take_a_limit() {
-    let (_dir, node) = standalone().await;
-    let session = node.session(SessionOptions::default()).expect("a session");
-    for (columns, write, left) in [
-        ("(a, v)", "DELETE FROM t ORDER BY v DESC LIMIT 1", "1 2"),
-        ("(a, v)", "delete from main.t where v > 1 limit 1 offset 1; -- one", "1 2"),
-        ("(a, v)", "WITH t AS (SELECT 1) DELETE FROM t LIMIT 1", "2 3"),
-        (
-            "(a, v)",
-            "UPDATE OR IGNORE t AS x NOT INDEXED SET v = -x.v WHERE v IS DISTINCT FROM 1 LIMIT 1",
-            "1 -2 3",
-        ),
-        ("(_rowid_, v)", "DELETE FROM t LIMIT 1", "2 3"),
-        (
-            "(a, v, PRIMARY KEY(a, v)) WITHOUT ROWID",
-            "DELETE FROM \"t\" ORDER BY v DESC LIMIT 2",
-            "1",
-        ),
-    ] {
-        let create = format!("CREATE TABLE t{columns}");
-        for (begin, end) in [("SELECT 1", "DROP TABLE t"), ("BEGIN", "ROLLBACK")] {
-            run(&session, &[begin, &create, "INSERT INTO t VALUES (7, 1), (7, 2), (7, 3)", write])
-                .await;
-            assert_eq!(
-                one(&session, "SELECT group_concat(v, ' ') FROM t").await,
-                left.into(),
-                "{write}"
-            );
-            run(&session, &[end]).await;
-        }
-    }
-
-    run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (1), (2), (3)"]).await;
-    let sql = "DELETE FROM t WHERE v > ? RETURNING v, :tag ORDER BY v LIMIT ?";
-    let described = session.describe(sql).await.expect(sql);
-    assert_eq!(described.parameters, [None, Some(":tag".to_owned()), None]);
-    let result = session.execute(sql, params![1, "gone", 1]).await.expect(sql);
-    assert_eq!(result.rows().values(), [vec![2.into(), Value::from("gone")]]);
-    for sql in [
-        "DELETE FROM t ORDER BY v",
-        "DELETE FROM t LIMIT 1 WHERE v = 1",
-        "DELETE FROM t WHERE 0) OR (1 LIMIT 1",
-        "DELETE FROM t WHERE 0 UNION SELECT 1 LIMIT 1",
-        "DELETE FROM t LIMIT 1; SELECT 1",
-        "DELETE LIMIT",
-    ] {
-        assert_eq!(session.execute(sql, ()).await.expect_err(sql).kind(), ErrorKind::Sql, "{sql}");
-    }
-    assert_eq!(all(&session, "SELECT v FROM t").await, [1.into(), 3.into()]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     const SQL: &str = "SELECT CAST(x'61ff' AS TEXT)";
     let (_dir, node) = standalone().await;
@@ -616,22 +478,4 @@ async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     assert!(session.try_query_blocking(&SQL.into(), Cancel::new()).expect(SQL).is_none());
     assert_eq!(one(&session, SQL).await, "a\u{fffd}".into());
     assert_eq!(node.query(SQL, ()).await.expect_err(SQL).code(), "SQL_INVALID_UTF8");
-}
-
-#[test]
-fn only_a_select_without_a_limit_gets_one() {
-    for sql in ["select 'limit' -- ;", "WITH a AS (VALUES (1)) SELECT (SELECT 1 LIMIT 1) FROM a"] {
-        assert_eq!(first_row_only(sql), Some(format!("{sql}\nLIMIT 1")));
-    }
-    assert_eq!(first_row_only("SELECT 1; -- a").as_deref(), Some("SELECT 1\nLIMIT 1"));
-    for sql in [
-        "SELECT 1 limit 0",
-        "SELECT 1 UNION VALUES (2)",
-        "WITH a AS (SELECT 1) DELETE FROM t RETURNING *",
-        "INSERT INTO t SELECT 1",
-        "EXPLAIN SELECT 1",
-        "SELECT (",
-    ] {
-        assert_eq!(first_row_only(sql), None, "{sql}");
-    }
 }

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorumlite::{
-    BackupOptions, Callbacks, Config, Consistency, ErrorKind, LoadOptions, Node, Session,
-    SessionOptions, Statement, Value, params,
+    BackupOptions, Config, Consistency, ErrorKind, LoadOptions, Node, Session, SessionOptions,
+    Statement, Value, params,
 };
 
 use crate::support::{Cluster, equal_content, eventually};
 
-const IN_WRITE: &str = "FORBIDDEN_TEMP_IN_WRITE";
-const AFTER_WRITE: &str = "FORBIDDEN_TEMP_AFTER_WRITE";
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        INSERT INTO x SELECT i FROM n WHERE i < 5";
 
@@ -71,7 +69,7 @@ async fn temporary_tables_work_and_belong_to_one_session() {
     let copy = "CREATE TABLE IF NOT EXISTS temp.y AS SELECT a FROM t WHERE a > ?";
     session.execute(copy, params![0]).await.unwrap();
     run(&session, "ALTER TABLE y ADD b DEFAULT 5 CHECK (b > 0); ALTER TABLE y RENAME TO z").await;
-    run(&session, "DELETE FROM z ORDER BY a LIMIT 1; ANALYZE z").await;
+    run(&session, "DELETE FROM z WHERE a = (SELECT min(a) FROM z); ANALYZE z").await;
     assert_eq!(all(&session, "SELECT * FROM z").await, "2 5");
     let names = "SELECT name FROM sqlite_temp_master WHERE name NOT LIKE 'sqlite%'";
     assert_eq!(all(&session, names).await, "x xa v z");
@@ -82,7 +80,7 @@ async fn temporary_tables_work_and_belong_to_one_session() {
     let info = session.describe("SELECT x.a FROM x, t WHERE id = :id").await.unwrap();
     assert_eq!(info.columns[0].database.as_deref(), Some("temp"));
     assert_eq!(info.parameters, [Some(":id".to_owned())]);
-    session.set_callbacks(Callbacks::default().function("seven", None, false, |_| Ok(7.into())));
+    session.create_function("seven", None, false, |_| Ok(7.into())).await.unwrap();
     assert_eq!(all(&session, "UPDATE z SET a = seven() RETURNING a").await, "7");
     run(&session, "PRAGMA query_only = ON").await;
     assert_eq!(code(&session, "DELETE FROM x").await, "SQLITE_READONLY");
@@ -113,7 +111,7 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
         "WITH u(a) AS (SELECT 6) INSERT INTO`t`SELECT a FROM u",
         "WITH t AS (SELECT 1) UPDATE OR REPLACE t SET a = a * 10",
         "UPDATE\"TEMP\" . t SET a = a + 1",
-        "DELETE FROM t ORDER BY a LIMIT 1",
+        "DELETE FROM t WHERE a = (SELECT min(a) FROM t)",
         "CREATE INDEX i ON t(a)",
         "REINDEX i",
         "DROP INDEX IF EXISTS i",
@@ -128,44 +126,20 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
     assert!(session.try_query_blocking(&read, Default::default()).unwrap().is_none());
     assert!(session.query_stream(&read).await.unwrap().is_none());
 
-    run(&session, "CREATE TEMP VIEW v AS SELECT 1 AS a").await;
-    for sql in [
-        "INSERT INTO u SELECT * FROM t",
-        "INSERT INTO u SELECT count(*) FROM v",
-        "INSERT INTO main.t SELECT a FROM u JOIN t USING (a)",
-        "INSERT INTO u SELECT 1 FROM (SELECT 1, 2), u ON max(1, 2), ((t))",
-        "UPDATE u SET a = 1 FROM main.t AS m, 't'",
-        "DELETE FROM u WHERE a IN t LIMIT 1",
-        "CREATE TABLE w AS SELECT * FROM temp.t",
-    ] {
-        assert_eq!(code(&session, sql).await, IN_WRITE, "{sql}");
-    }
-    for sql in [
-        "CREATE TEMP TRIGGER g AFTER INSERT ON u BEGIN SELECT 1; END",
-        "CREATE TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM u; END",
-        "CREATE VIRTUAL TABLE temp.f USING fts5(a)",
-    ] {
-        assert_eq!(code(&session, sql).await, "FORBIDDEN_TEMP", "{sql}");
-    }
-    // The second statement would refer to the replicated table.
-    let error = session.execute_batch(["DROP TABLE t", "DELETE FROM t"]).await.unwrap_err();
-    assert_eq!(error.code(), IN_WRITE);
-    assert_eq!(all(&session, "SELECT count(*) FROM t").await, "3");
-    session.execute_batch(["CREATE TEMP TABLE u(a)", "INSERT INTO u VALUES (1)"]).await.unwrap();
-    run(&session, "DROP TABLE u").await;
     assert_eq!(node.content_hash().await.unwrap().hash, before.hash);
 
-    // A matching name alone is not rejected.
-    run(&session, "INSERT INTO u SELECT 't' AS t FROM u AS t WHERE 1 IS DISTINCT FROM 't'").await;
-    run(&session, "INSERT INTO main.t VALUES (3); DROP TABLE t; INSERT INTO t VALUES (4)").await;
-    assert_eq!(all(&open(&node), "SELECT a FROM t").await, "1 2 3 4");
+    run(&session, "INSERT INTO u SELECT * FROM t").await;
+    run(&session, "CREATE TEMP TRIGGER g AFTER DELETE ON u BEGIN INSERT INTO t VALUES (0);END")
+        .await;
+    run(&session, "BEGIN CONCURRENT; DELETE FROM u WHERE a = 41; COMMIT").await;
+    assert_eq!(all(&session, "SELECT a FROM t").await, "41 51 61 0");
+    assert_eq!(all(&open(&node), "SELECT a FROM u").await, "51 61");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_tables_roll_back_with_the_transaction() {
     let (_dir, node, session) = standalone().await;
     run(&session, "BEGIN; CREATE TEMP TABLE t(a); ROLLBACK").await;
-    assert!(!session.has_temporary());
     assert_eq!(all(&session, "SELECT a FROM t").await, "1 2");
     run(&session, "CREATE TEMP TABLE x(a UNIQUE); BEGIN; INSERT INTO x VALUES (1); SAVEPOINT a")
         .await;
@@ -180,7 +154,7 @@ async fn temporary_tables_roll_back_with_the_transaction() {
     run(&session, "BEGIN; INSERT INTO t VALUES (3); INSERT INTO x VALUES (5)").await;
     assert_eq!(code(&session, "INSERT INTO x VALUES (6), (1)").await, "SQLITE_CONSTRAINT_UNIQUE");
     run(&session, "INSERT INTO t VALUES (last_insert_rowid()); COMMIT").await;
-    assert_eq!(all(&session, "SELECT a FROM t").await, "1 2 3 41");
+    assert_eq!(all(&session, "SELECT a FROM t").await, "1 2 3 42");
 
     run(&session, "BEGIN; DELETE FROM t; DELETE FROM x WHERE a > 1").await;
     assert_eq!(
@@ -200,7 +174,6 @@ async fn temporary_tables_roll_back_with_the_transaction() {
 async fn reads_into_temporary_tables_are_validated_at_commit() {
     let (_dir, node, session) = standalone().await;
     run(&session, "CREATE TABLE u(a); CREATE TABLE other(a); CREATE TEMP TABLE x(a)").await;
-    run(&session, "CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM t;END").await;
     run(&session, "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('word')").await;
 
     run(&session, "BEGIN CONCURRENT; INSERT INTO x SELECT a FROM t").await;
@@ -219,31 +192,15 @@ async fn reads_into_temporary_tables_are_validated_at_commit() {
     )
     .await;
     node.execute("INSERT INTO other VALUES (1)", ()).await.unwrap();
-    assert_eq!(code(&session, "SELECT 1 FROM x JOIN u USING (a)").await, AFTER_WRITE);
-    assert_eq!(code(&session, "SELECT 1 FROM x, f('word')").await, AFTER_WRITE);
     run(&session, "COMMIT").await;
     assert_eq!(all(&session, "SELECT a FROM x JOIN u USING (a)").await, "3");
     assert_eq!(all(&session, "SELECT count(*) FROM x, f('word')").await, "2");
-
-    for write in ["DELETE FROM u", "ALTER TABLE t ADD b"] {
-        run(&session, &format!("BEGIN; {write}; INSERT INTO x VALUES (5)")).await;
-        assert_eq!(code(&session, "SELECT * FROM x, t").await, AFTER_WRITE, "{write}");
-        assert_eq!(all(&session, "SELECT a FROM x").await, "1 3 5");
-        run(&session, "ROLLBACK").await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn temporary_tables_are_limited_in_size_and_time() {
+async fn statements_on_temporary_tables_can_be_stopped() {
     let (_dir, node, session) = standalone().await;
-    let fill = "INSERT INTO x SELECT zeroblob(9000000) FROM t, t AS u";
-    run(&session, &format!("CREATE TEMP TABLE x(a); BEGIN; {fill}")).await;
-    assert_eq!(code(&session, fill).await, "BUSY_TEMP_TOO_LARGE");
-    assert_eq!(all(&session, "SELECT count(*) FROM x").await, "4");
-    run(&session, &["SAVEPOINT s; INSERT INTO x VALUES (1)"; 7].join("; ")).await;
-    run(&session, "SAVEPOINT s").await;
-    assert_eq!(code(&session, "DELETE FROM x").await, "BUSY_TEMP_TOO_LARGE");
-    run(&session, "ROLLBACK; BEGIN; INSERT INTO x VALUES (1)").await;
+    run(&session, "CREATE TEMP TABLE x(a); BEGIN; INSERT INTO x VALUES (1)").await;
 
     assert!(session.execute(ENDLESS, ()).now_or_never().is_none());
     assert_eq!(code(&session, "COMMIT").await, "CANCELLED");
@@ -277,10 +234,9 @@ async fn temporary_tables_on_a_follower_survive_a_database_replacement() {
     run(&session, "CREATE TEMP TABLE x AS SELECT a FROM t; BEGIN; INSERT INTO x VALUES (8)").await;
     assert_eq!(equal_content(&nodes).await.hash, before.hash);
 
-    // Each node replaces its database file, as for a snapshot.
     leader.load(&file, LoadOptions::default()).await.unwrap();
-    assert_eq!(all(&session, "SELECT x.a * 10 + t.a FROM x, t ORDER BY 1").await, "71 72 81 82");
     run(&session, "ROLLBACK").await;
+    assert_eq!(all(&session, "SELECT x.a * 10 + t.a FROM x, t ORDER BY 1").await, "71 72");
     leader.execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
     run(&session, "BEGIN; INSERT INTO x SELECT max(a) FROM t; INSERT INTO t VALUES (4); COMMIT")
         .await;

@@ -4,15 +4,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorumlite::{
-    Callbacks, Config, ErrorKind, LockOptions, Node, Session, SessionOptions, TransactionMode,
-    Value, params,
+    Config, ErrorKind, LockOptions, Node, Session, SessionOptions, TransactionMode, Value, params,
 };
 use tokio::task::JoinSet;
 
 use crate::support::sessions::{
     assert_waits, connect, connect_with, fails, number, run, spawn_waiter, text,
 };
-use crate::support::{TEST_TIMEOUT, eventually, integer};
+use crate::support::{TEST_TIMEOUT, integer};
 
 const SCHEMA: &str = "CREATE TABLE t(v); CREATE TABLE counter(n); INSERT INTO counter VALUES (0);
     CREATE TABLE parent(id INTEGER PRIMARY KEY);
@@ -66,11 +65,10 @@ async fn each_mode_takes_the_lock_at_its_own_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_error_names_the_holder_and_changes_nothing() {
+async fn a_busy_error_changes_nothing() {
     let (_dir, node, holder) = standalone().await;
     let other = connect(&node).await;
     run(&holder, "BEGIN; INSERT INTO t VALUES (1)").await;
-    assert_eq!(node.status().unwrap().write_lock_holder.as_deref(), Some("a"));
     assert_eq!(text(&other, VALUES).await, "", "a reader sees committed rows only");
     for (before, in_transaction) in [("PRAGMA busy_timeout = 20", false), ("BEGIN", true)] {
         run(&other, before).await;
@@ -79,16 +77,12 @@ async fn a_busy_error_names_the_holder_and_changes_nothing() {
             (e.kind(), e.code(), e.sqlite_code()),
             (ErrorKind::Busy, "SQLITE_BUSY", Some(5))
         );
-        let start = "database is locked: node \"a\" has held the write lock for ";
-        assert!(e.message().starts_with(start), "{e}");
+        assert!(e.message().starts_with("database is locked"), "{e}");
         assert_eq!(other.in_transaction(), in_transaction);
-        assert_eq!(node.status().unwrap().write_lock_waiters, 0);
     }
     run(&holder, "COMMIT").await;
     run(&other, "INSERT INTO t VALUES (3); COMMIT").await;
     assert_eq!(text(&other, VALUES).await, "1,3");
-    let is_free = || async { node.status().unwrap().write_lock_holder.is_none().then_some(()) };
-    eventually("the status shows no holder", is_free).await;
 }
 
 /// The runtime has one thread, so a waiter that blocked it would stop the holder.
@@ -167,6 +161,8 @@ async fn the_lock_is_released_however_the_holder_ends() {
 async fn the_first_write_fails_only_if_an_earlier_read_has_changed() {
     let (_dir, node, session) = standalone().await;
     for write in ["INSERT INTO t VALUES (1)", "UPDATE counter SET n = 0"] {
+        // The pages in the cache of a connection count as read.
+        let session = connect(&node).await;
         run(&session, "BEGIN; SELECT n FROM counter").await;
         node.execute(write, ()).await.unwrap();
         run(&session, "INSERT INTO t SELECT max(v) + 1 FROM t; COMMIT").await;
@@ -239,7 +235,7 @@ async fn a_session_is_usable_after_a_failed_commit() {
     assert_eq!(text(&session, VALUES).await, "1,2");
 }
 
-/// Lock commands do not wait for the write lock, so replicas must check the guard again.
+/// Lock commands do not wait for the write lock, so the leader must check the guard again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_guard_fences_the_holder_of_the_write_lock() {
     let (_dir, node, session) = standalone().await;
@@ -250,7 +246,7 @@ async fn a_lock_guard_fences_the_holder_of_the_write_lock() {
     assert_eq!(text(&session, VALUES).await, "");
 }
 
-/// Each transaction reads its new id, reads through a function that replicas lack, and sometimes
+/// Each transaction reads its new id, reads through a function of its own, and sometimes
 /// violates a deferred foreign key. None of this may fail another transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn sixteen_sessions_commit_without_retries() {
@@ -259,7 +255,7 @@ async fn sixteen_sessions_commit_without_retries() {
     for caller in 0..16 {
         let session = connect(&node).await;
         let identity = |mut arguments: Vec<Value>| Ok(arguments.remove(0));
-        session.set_callbacks(Callbacks::default().function("own", Some(1), false, identity));
+        session.create_function("own", Some(1), false, identity).await.unwrap();
         callers.spawn(async move {
             for round in 0..8 {
                 run(&session, "BEGIN").await;

@@ -1,7 +1,7 @@
-//! What happens to a client's transactions and locks when its link ends.
+//! What happens to a client's transactions and locks when its link or the owner ends.
 
 use super::*;
-use crate::backend::Backend;
+use crate::backend::Route;
 use crate::protocol::Empty;
 use crate::remote::CallError;
 use crate::{LockOptions, Session};
@@ -16,21 +16,49 @@ async fn begin_insert(client: &Node) -> Session {
 }
 
 fn link_of(client: &Node) -> Link {
-    let Backend::Remote(client) = &client.backend else { panic!("not a client") };
+    let Route::Remote(client) = client.backend.route() else { panic!("not a client") };
     client.last_link()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disconnecting_rolls_back_and_frees_the_write_lock() {
+async fn a_transaction_commits_through_the_next_owner_unless_that_has_written() {
+    for writes in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+        let session = begin_insert(&client).await;
+        tokio::time::timeout(TIMEOUT / 4, node.close()).await.unwrap().unwrap();
+        let node = open(dir.path()).await;
+        if writes {
+            node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+        }
+        let error = session.execute("COMMIT", ()).await.err();
+        assert_eq!(
+            error.as_ref().map(|it| it.kind()),
+            writes.then_some(crate::ErrorKind::Conflict),
+            "{error:?}"
+        );
+        let rows = node.query("SELECT a FROM t", ()).await.unwrap();
+        assert_eq!(rows.values(), [[Value::Integer(1 + i64::from(writes))]]);
+        client.close().await.unwrap();
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_has_only_begun_outlives_the_owner() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
-    let session = begin_insert(&client).await;
-    link_of(&client).close();
-    // The transaction's idle timeout is longer.
-    let write = tokio::time::timeout(TIMEOUT / 4, node.execute("INSERT INTO t VALUES (2)", ()));
-    write.await.unwrap().unwrap();
-    assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().code(), "CONFLICT");
-    assert_eq!(client.query("SELECT a FROM t", ()).await.unwrap().values(), [[Value::Integer(2)]]);
+    let node = open(dir.path()).await;
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let client = client_of(dir.path()).await;
+    let session = client.session(Default::default()).unwrap();
+    session.execute("BEGIN", ()).await.unwrap();
+    node.close().await.unwrap();
+    let node = open(dir.path()).await;
+    node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    for sql in ["INSERT INTO t SELECT a + 1 FROM t", "COMMIT"] {
+        session.execute(sql, ()).await.unwrap();
+    }
+    assert_eq!(node.query("SELECT a FROM t", ()).await.unwrap().len(), 2);
     client.close().await.unwrap();
     node.close().await.unwrap();
 }
@@ -46,33 +74,4 @@ async fn a_requested_disconnect_keeps_the_locks() {
     client.execute(lock.guard(), ()).await.expect("the token is still valid");
     client.close().await.unwrap();
     node.close().await.unwrap();
-}
-
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_closing_owner_waits_longer_for_the_holder_of_the_write_lock() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
-        let session = begin_insert(&client).await;
-        let closing = tokio::spawn(node.close());
-        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
-        session.execute("COMMIT", ()).await.unwrap();
-        closing.await.unwrap().unwrap();
-        client.close().await.unwrap();
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_closing_owner_rolls_back_an_idle_transaction() {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
-        let session = begin_insert(&client).await;
-        tokio::time::timeout(TIMEOUT / 4, node.close()).await.unwrap().unwrap();
-        let node = open(dir.path()).await;
-        assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().code(), "CONFLICT");
-        assert!(node.query("SELECT a FROM t", ()).await.unwrap().is_empty());
-        client.close().await.unwrap();
-        node.close().await.unwrap();
-    }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 
-use crate::protocol::{Hello, Read, ReadMode, Reply, VERSIONS, reply, request, to_micros};
+use crate::protocol::{Hello, Read, Reply, VERSIONS, reply, request, to_micros};
 use crate::remote::Link;
 use crate::{Config, Node, Result, Statement, Value};
 
@@ -44,7 +44,7 @@ fn hello() -> Hello {
 }
 
 async fn try_link(dir: &Path, hello: Hello) -> Result<Option<Link>> {
-    Link::connect(dir, hello, Instant::now() + TIMEOUT, Box::new(drop::<u64>)).await
+    Link::connect(dir, hello, Instant::now() + TIMEOUT).await
 }
 
 async fn link_with(dir: &Path, hello: Hello) -> Result<Link> {
@@ -55,9 +55,10 @@ async fn link_to(dir: &Path) -> Link {
     link_with(dir, hello()).await.unwrap()
 }
 
-fn read(statement: impl Into<Statement>, mode: ReadMode) -> request::Body {
+fn read(statement: impl Into<Statement>) -> request::Body {
     let statement = Some(statement_to_proto(&statement.into()));
-    request::Body::Read(Read { statement, mode: mode.into(), ..Read::default() })
+    let (consistency, database) = ("weak".to_owned(), "main".to_owned());
+    request::Body::Read(Read { statement, consistency, database, ..Read::default() })
 }
 
 fn first_value(reply: Reply) -> Value {
@@ -74,11 +75,11 @@ fn error_code(mut reply: Reply) -> String {
 }
 
 async fn assert_works(link: &Link) {
-    let reply = link.call(&read("SELECT 7", ReadMode::Query), None).await.unwrap();
+    let reply = link.call(&read("SELECT 7"), None).await.unwrap();
     assert_eq!(first_value(reply), Value::Integer(7));
 }
 
-async fn until_reads(node: &Node, count: u64) {
+async fn until_reads(node: &Node, count: usize) {
     let what = format!("{count} reads run");
-    until(&what, async || (node.status().unwrap().running_reads == count).then_some(())).await;
+    until(&what, async || (node.backend.sql().pool.running() == count).then_some(())).await;
 }

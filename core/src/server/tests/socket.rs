@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
 
 use super::*;
-use crate::backend::Backend;
+use crate::backend::Route;
 use crate::protocol::{
     FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, PREAMBLE, Request, SOCKET, Welcome, frame,
     write_all,
@@ -107,7 +107,7 @@ async fn clients_do_not_keep_a_node_open_and_outlive_single_handles() {
     let (first, node) = (open(dir.path()).await, open(dir.path()).await);
     let (mut busy, _) = Raw::greet(dir.path(), hello()).await;
     first.close().await.unwrap();
-    busy.send(1, read(ENDLESS, ReadMode::Query)).await;
+    busy.send(1, read(ENDLESS)).await;
     until_reads(&node, 1).await;
     let _silent = Raw::connect(dir.path()).await;
     tokio::time::timeout(TIMEOUT, node.close()).await.unwrap().unwrap();
@@ -131,11 +131,10 @@ async fn versions_are_negotiated_and_unknown_calls_fail() {
         Raw::greet(dir.path(), Hello { max_version: newest + 1, ..hello() }).await;
     assert_eq!(welcome.version, newest);
     // Each family without a call, and an unknown family.
-    for tag in (9..=14u8).chain([99]) {
+    for tag in (8..=11u8).chain([99]) {
         raw.write(&[0, 0, 0, 5, 8, 1, (tag << 3) | 0x82, tag >> 4, 0]).await;
         let code = error_code(raw.reply().await.unwrap());
-        // A session's missing options may be reported first.
-        assert!(code == "CONFIG_ATTACH" || tag == 11, "{tag}: {code}");
+        assert_eq!(code, "CONFIG_ATTACH", "{tag}");
     }
     node.close().await.unwrap();
 }
@@ -152,15 +151,9 @@ async fn malformed_input_disconnects_only_its_client() {
     }
     let too_long = (MAX_REQUEST_BYTES as u32 + 1).to_be_bytes();
     for garbage in [&too_long[..], &[0, 0, 0, 3, 0xff, 0xff, 0xff]] {
-        for is_direct in [false, cfg!(unix)] {
-            let (mut main, Welcome { client, .. }) = Raw::greet(dir.path(), hello()).await;
-            if is_direct {
-                Raw::greet(dir.path(), Hello { client, ..hello() }).await.0.write(garbage).await;
-            } else {
-                main.write(garbage).await;
-            }
-            assert_eq!(main.reply().await, None);
-        }
+        let (mut raw, _) = Raw::greet(dir.path(), hello()).await;
+        raw.write(garbage).await;
+        assert_eq!(raw.reply().await, None);
     }
     assert_works(&link).await;
     node.close().await.unwrap();
@@ -188,11 +181,11 @@ async fn a_client_that_does_not_read_pauses_only_itself() {
     let (mut raw, _) = Raw::greet(dir.path(), hello()).await;
     // This clears the readiness that the handshake left.
     raw.0.try_read(&mut [0]).unwrap_err();
-    raw.send(1, read("SELECT zeroblob(8000000)", ReadMode::Query)).await;
+    raw.send(1, read("SELECT zeroblob(8000000)")).await;
     raw.0.ready(tokio::io::Interest::READABLE).await.unwrap();
     // The owner is already waiting for one more request.
-    raw.send(2, read("SELECT 2", ReadMode::Query)).await;
-    raw.send(3, read(ENDLESS, ReadMode::Query)).await;
+    raw.send(2, read("SELECT 2")).await;
+    raw.send(3, read(ENDLESS)).await;
     assert_works(&link_to(dir.path()).await).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     until_reads(&node, 0).await;
@@ -204,35 +197,13 @@ async fn a_client_that_does_not_read_pauses_only_itself() {
     node.close().await.unwrap();
 }
 
-#[cfg(unix)]
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cancellation_may_overtake_its_direct_call() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = open(dir.path()).await;
-    let (mut main, Welcome { client, .. }) = Raw::greet(dir.path(), hello()).await;
-    main.send(0, request::Body::Cancel(1)).await;
-    main.send(2, read(ENDLESS, ReadMode::TryBlocking)).await;
-    assert_eq!(main.reply().await.unwrap().body, None, "the main connection never blocks");
-    let (mut direct, _) = Raw::greet(dir.path(), Hello { client, ..hello() }).await;
-    direct.send(1, read(ENDLESS, ReadMode::TryBlocking)).await;
-    assert_eq!(error_code(direct.reply().await.unwrap()), "CANCELLED");
-
-    // The end of the main connection cancels direct calls.
-    direct.send(3, read(ENDLESS, ReadMode::TryBlocking)).await;
-    until_reads(&node, 1).await;
-    drop(main);
-    until_reads(&node, 0).await;
-    assert_eq!(direct.reply().await, None);
-    node.close().await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_handshake_releases_no_lock() {
     let dir = tempfile::tempdir().unwrap();
     let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
     let lock = client.lock("job", Default::default()).await.unwrap();
-    let Backend::Remote(remote) = &client.backend else { panic!("not a client") };
-    let hello = Hello { claims: remote.write_state().claims(), ..hello() };
+    let Route::Remote(remote) = client.backend.route() else { panic!("not a client") };
+    let hello = Hello { claims: remote.claims(), ..hello() };
     drop(Raw::greet(dir.path(), hello.clone()).await);
     tokio::time::sleep(Duration::from_millis(200)).await;
     node.execute(lock.guard(), ()).await.expect("the token is still valid");

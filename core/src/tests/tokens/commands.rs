@@ -1,14 +1,12 @@
 //! What the commands of a `write` token can do.
 
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::codec;
 use quorumlite_cluster::proto;
-use quorumlite_cluster::proto::Method;
-use quorumlite_sqlite::{feeds, leases, tokens};
+use quorumlite_system::proto::{Device, OutboxPosition};
 use quorumlite_transport::{Security, Token};
 use tempfile::TempDir;
 
-use super::{Caller, code, command};
+use super::{Caller, command, with_id, with_receipt};
 use crate::tests::{SECRET, member};
 use crate::{FeedOptions, Node, Rights, Statement};
 
@@ -43,19 +41,6 @@ async fn only_rows_can_change() {
         node.execute(sql, ()).await.unwrap();
         assert_eq!(device.execute(command(&[sql.into()])).await, "FORBIDDEN_RIGHTS", "{sql}");
     }
-    let lock = leases::Claim { name: "l".into(), holder: 1, ttl_us: 1, node_id: "n1".into() };
-    let pseudo_pragmas = [
-        lock.take(),
-        lock.renew(),
-        lock.release(),
-        tokens::issue("own", &[0; 32], Rights::Write, None),
-        tokens::revoke("till"),
-        feeds::create("g", &FeedOptions::default(), "").unwrap(),
-        feeds::drop("f"),
-        feeds::resume("f", ""),
-        feeds::acknowledge("f", 0, None),
-        feeds::acknowledge_once("f", 0, 0),
-    ];
     let texts = [
         "CREATE TABLE x(a)",
         "/* INSERT */ ;create table x AS SELECT 1",
@@ -78,23 +63,17 @@ async fn only_rows_can_change() {
         "ANALYZE",
         "ANALYZE t",
         "REINDEX",
-        "COMMIT",
-        "RELEASE quorumlite_command",
         "ATTACH ':memory:' AS x",
         "PRAGMA user_version = 1",
         "PRAGMA main.\"application_id\"(1)",
-        "PRAGMA writable_schema = ON",
-        "PRAGMA ignore_check_constraints = ON",
-        "PRAGMA quorumlite_foreign_keys = OFF",
-        "PRAGMA auto_vacuum = FULL",
-        "PRAGMA secure_delete = ON",
+        "INSERT INTO quorumlite_conditions(name, token) VALUES ('l', 1)",
         "PRAGMA incremental_vacuum",
         "PRAGMA optimize",
     ];
-    for statement in texts.map(Statement::from).into_iter().chain(pseudo_pragmas) {
+    for statement in texts.map(Statement::from) {
         let batch = [INSERT.into(), statement.clone()];
         let transaction =
-            proto::Command { steps: vec![proto::Step::default(); 2], ..command(&batch) };
+            proto::Write { steps: vec![proto::Step::default(); 2], ..command(&batch) };
         for command in [command(&batch[1..]), command(&batch), transaction] {
             assert_eq!(device.execute(command).await, "FORBIDDEN_RIGHTS", "{}", statement.sql);
         }
@@ -102,13 +81,17 @@ async fn only_rows_can_change() {
     // No one may run these.
     for sql in [
         "VACUUM",
-        "DELETE FROM _quorumlite_meta",
-        "DELETE FROM _quorumlite_recent",
+        "COMMIT",
+        "PRAGMA writable_schema = ON",
+        "PRAGMA ignore_check_constraints = ON",
+        "PRAGMA auto_vacuum = FULL",
+        "PRAGMA secure_delete = ON",
+        "PRAGMA foreign_keys = OFF",
+        "DELETE FROM sqlite_dbpage",
         "DELETE FROM sqlite_schema",
         "DELETE FROM sqlite_stat1",
         "SELECT * FROM pragma_optimize",
-        "/* quorumlite */ RELEASE quorumlite_command",
-        "\u{a0}/* quorumlite */ RELEASE quorumlite_command",
+        "RELEASE quorumlite_request",
     ] {
         assert_ne!(device.execute(command(&[sql.into()])).await, "ok", "{sql}");
     }
@@ -118,38 +101,23 @@ async fn only_rows_can_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fields_for_members_and_implausible_ones_are_refused() {
+async fn implausible_fields_are_refused() {
     let (_dir, node, token) = start().await;
     let (device, insert) = (Caller::new(&node, &token), || command(&[INSERT.into()]));
-    let with_step = |step| proto::Command { steps: vec![step], ..insert() };
-    let chunk = proto::Locked { chunk: vec![0].into(), ..Default::default() };
-    for refused in [
-        proto::Command { locked: Some(proto::Locked::default()), ..insert() },
-        proto::Command { locked: Some(chunk), ..insert() },
-        proto::Command { statements: vec![proto::Statement::default(); 400_000], ..insert() },
-        with_step(proto::Step { repeats: vec![0].into(), ..Default::default() }),
-        with_step(proto::Step { functions: vec!["f".into()], ..Default::default() }),
-    ] {
-        assert_eq!(device.execute(refused).await, "FORBIDDEN_RIGHTS");
-    }
+    let huge = proto::Write { statements: vec![proto::Statement::default(); 400_000], ..insert() };
+    assert_eq!(device.execute(huge).await, "FORBIDDEN_RIGHTS");
+    let step = proto::Step { timestamp_us: i64::MIN, ..Default::default() };
     for malformed in [
-        proto::Command { sequence: u64::MAX, ..insert() },
-        proto::Command { acked_below: u64::MAX, ..insert() },
-        with_step(proto::Step { timestamp_us: i64::MIN, ..Default::default() }),
+        with_id(insert(), |id| id.sequence = u64::MAX),
+        with_id(insert(), |id| id.acked_below = u64::MAX),
+        with_receipt(insert(), |receipt| receipt.key = vec![1]),
+        proto::Write { steps: vec![step], ..insert() },
     ] {
         assert_eq!(device.execute(malformed).await, "MALFORMED_MESSAGE");
     }
-    let outbox = Some(proto::OutboxPosition { device: 0, sequence: 1, ..Default::default() });
-    let of_a_member = proto::Command { outbox, ..insert() };
+    let outbox = Some(OutboxPosition { device: 0, sequence: 1, ..Default::default() });
+    let of_a_member = with_receipt(insert(), |receipt| receipt.outbox = outbox);
     assert_eq!(device.execute(of_a_member).await, "OUTBOX_MAYBE_APPLIED");
-    let lease = Some(proto::Lease::default());
-    let group = codec::encode(&proto::GroupRequest {
-        commands: vec![insert()],
-        timeout_ms: 30_000,
-        lease,
-        read_lease: 0,
-    });
-    assert_eq!(code(device.call(Method::ExecuteGroup as u32, group).await), "FORBIDDEN_RIGHTS");
     assert_eq!(rows(&node).await, 0);
     node.close().await.unwrap();
 }
@@ -158,12 +126,10 @@ async fn fields_for_members_and_implausible_ones_are_refused() {
 async fn request_ids_and_keys_belong_to_one_device_and_survive_a_renewal() {
     let (_dir, node, token) = start().await;
     let second = node.issue_token("second", Rights::Write, None).await.unwrap();
-    let key = Some(proto::Key { name: vec![2; 16], request: vec![3; 16] });
+    let keyed = || with_receipt(command(&[INSERT.into()]), |receipt| receipt.key = vec![2; 32]);
     let resent = command(&[INSERT.into()]);
     let send = async |caller: Caller| {
-        for command in
-            [resent.clone(), proto::Command { key: key.clone(), ..command(&[INSERT.into()]) }]
-        {
+        for command in [resent.clone(), keyed()] {
             assert_eq!(caller.execute(command).await, "ok");
         }
         rows(&node).await
@@ -180,9 +146,9 @@ async fn request_ids_and_keys_belong_to_one_device_and_survive_a_renewal() {
 async fn a_member_that_missed_a_revocation_cannot_pass_on_a_write() {
     let (_dir, node, token) = start().await;
     let Token { credential, device_id: id, .. } = token.parse().unwrap();
-    let device =
-        Some(proto::Device { id, key_hash: credential.key_hash().into(), name: credential.name });
-    let relayed = || proto::Command { device: device.clone(), ..command(&[INSERT.into()]) };
+    let device = Some(Device { id, key_hash: credential.key_hash().into(), name: credential.name });
+    let relayed =
+        || with_receipt(command(&[INSERT.into()]), |receipt| receipt.device = device.clone());
     let relay = Caller::with(&node, &Security::Secret(SECRET.into(), Vec::new()));
     assert_eq!(relay.execute(relayed()).await, "ok");
     node.revoke_token("till").await.unwrap();

@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_cluster::consensus::codec;
-use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
+use quorumlite_cluster::{group_from_proto, proto};
+use quorumlite_system::proto::{Receipt, RequestId};
 use quorumlite_transport::{Build, CallError, Client, ClusterId, Lane, Local, Security, Tls};
 
 use super::TEST_TIMEOUT;
@@ -62,10 +63,9 @@ impl Caller {
     }
 
     /// Returns the error code, or "ok".
-    async fn execute(&self, command: proto::Command) -> String {
-        let request =
-            proto::ExecuteRequest { command: Some(command), timeout_ms: 30_000, read_lease: 0 };
-        code(self.call(Method::Execute as u32, codec::encode(&request)).await)
+    async fn execute(&self, write: proto::Write) -> String {
+        let answer = self.call(Method::Execute as u32, request(vec![write])).await;
+        code(answer.and_then(|body| group_from_proto(codec::decode(body, "results")?)?.remove(0)))
     }
 
     fn is_connected(&self) -> bool {
@@ -73,15 +73,36 @@ impl Caller {
     }
 }
 
-/// A command with a new request ID.
-fn command(statements: &[Statement]) -> proto::Command {
+/// A write with a new request ID.
+fn command(statements: &[Statement]) -> proto::Write {
     static SEQUENCE: AtomicU64 = AtomicU64::new(1);
-    proto::Command {
-        client: vec![1; 16],
-        sequence: SEQUENCE.fetch_add(1, Ordering::Relaxed),
+    let sequence = SEQUENCE.fetch_add(1, Ordering::Relaxed);
+    let id = Some(RequestId { client_high: 1, client_low: 1, sequence, acked_below: 0 });
+    proto::Write {
+        receipt: Some(Receipt { id, ..Default::default() }),
         statements: statements.iter().map(codec::statement_to_proto).collect(),
         ..Default::default()
     }
+}
+
+fn with_receipt(mut write: proto::Write, change: impl FnOnce(&mut Receipt)) -> proto::Write {
+    change(write.receipt.get_or_insert_default());
+    write
+}
+
+fn with_id(write: proto::Write, change: impl FnOnce(&mut RequestId)) -> proto::Write {
+    with_receipt(write, |receipt| change(receipt.id.get_or_insert_default()))
+}
+
+fn request(writes: Vec<proto::Write>) -> Bytes {
+    let (database, timeout_ms) = ("main".to_owned(), 30_000);
+    codec::encode(&proto::ExecuteRequest {
+        writes,
+        database,
+        timeout_ms,
+        run_ms: timeout_ms,
+        read_lease: 0,
+    })
 }
 
 fn code<T>(result: Result<T>) -> String {

@@ -9,7 +9,7 @@ use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_transport::{Lane, Token};
 
-use super::{Caller, code, command};
+use super::{Caller, code, command, request, with_id};
 use crate::Rights;
 use crate::tests::{TEST_TIMEOUT, close, cluster, member};
 
@@ -17,14 +17,15 @@ use crate::tests::{TEST_TIMEOUT, close, cluster, member};
 fn required(method: Method) -> Option<Rights> {
     use Method::*;
     match method {
-        Follow | PinImage | FetchPages | ReadIndex | Acknowledge => Some(Rights::Read),
-        FetchDatabase => Some(Rights::Read),
-        CommitPages | LeaseDatabases => None,
-        Execute | ExecuteGroup => Some(Rights::Write),
-        Append | Vote | Transfer | Ping | Digests | ReplicaHash | RequestPages | Hold => None,
+        Follow | PinImage | FetchPages | FetchDatabase | ReadIndex | Acknowledge => {
+            Some(Rights::Read)
+        }
+        Execute => Some(Rights::Write),
+        // A device sends only the command that resolves a request ID.
+        Command | CommitPages | LeaseDatabases => None,
+        Append | Vote | Transfer | Ping | RequestPages | ReadLease => None,
         SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages => None,
-        Query | CancelQuery | LogBarrier | Load | VoidCommand | ResetClock => None,
-        ReserveWrites | RenewLease | ReleaseLease | AnnounceHolder | ReadLease => None,
+        Query | CancelQuery | LogBarrier | ResetClock => None,
         Join | JoinVia | RemoveMember | TransferLeadership | ListMembers => None,
         Promote | Demote | KeepVoters => None,
     }
@@ -35,11 +36,7 @@ async fn body(method: Option<Method>, writer: &Caller) -> Bytes {
     let (write, timeout_ms) = (command(&["INSERT INTO t VALUES (1)".into()]), 30_000);
     match method {
         Some(Method::ReadIndex) => codec::encode(&proto::BarrierRequest { timeout_ms }),
-        Some(Method::Execute | Method::ExecuteGroup) => codec::encode(&proto::ExecuteRequest {
-            command: Some(write),
-            timeout_ms,
-            read_lease: 0,
-        }),
+        Some(Method::Execute) => request(vec![write]),
         Some(Method::Acknowledge) => {
             codec::encode(&proto::AcknowledgeRequest { index: 1, read_lease: 0, timeout_ms })
         }
@@ -112,7 +109,7 @@ async fn every_request_type_against_every_kind_of_token() {
         }
     }
     // The follower still reaches the real `n1`.
-    assert_eq!(follower.execute("DELETE FROM t", ()).await.unwrap().rows_affected, 4);
+    assert_eq!(follower.execute("DELETE FROM t", ()).await.unwrap().rows_affected, 2);
     other.close().await.unwrap();
     close(nodes).await;
 }
@@ -131,17 +128,15 @@ async fn a_token_has_few_connections_and_client_ids() {
     let node = member(dir.path(), "n1", &free_address(), &[]).await;
     let token = node.issue_token("till", Rights::Write, None).await.unwrap();
     let callers = [(); 9].map(|()| Caller::new(&node, &token));
-    let from =
-        |client| proto::Command { client: vec![client; 16], ..command(&["SELECT 1".into()]) };
+    let from = |client| with_id(command(&["SELECT 1".into()]), |id| id.client_low = client);
     for caller in &callers {
         assert_eq!(caller.execute(from(0)).await, "ok");
     }
     disconnected(&callers[0]).await;
     assert!(callers[1..].iter().all(Caller::is_connected));
 
-    let flood =
-        proto::GroupRequest { commands: (0..=128).map(from).collect(), ..Default::default() };
-    let answer = callers[1].call(Method::ExecuteGroup as u32, codec::encode(&flood)).await;
+    let flood = request((0..=128).map(from).collect());
+    let answer = callers[1].call(Method::Execute as u32, flood).await;
     assert_eq!(code(answer), "TOO_MANY_CONNECTIONS");
     assert_eq!(callers[1].execute(from(0)).await, "ok");
     node.close().await.unwrap();

@@ -43,9 +43,8 @@ fn assert_one_chunked_transaction(chunks: &[Commit]) {
     }
 }
 
-/// rqlite 10.2.7 delivered 10 of 25 inserts that shared a log entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_that_share_a_log_entry_are_separate_commits_with_their_index_and_time() {
+async fn writes_that_share_a_commit_are_one_record_with_its_index_and_time() {
     let node = open_in_memory().await;
     node.execute(TABLE, ()).await.unwrap();
     let mut consumer = Consumer::create(&node, false).await;
@@ -53,15 +52,15 @@ async fn writes_that_share_a_log_entry_are_separate_commits_with_their_index_and
         "INSERT INTO t(v) VALUES (round(unixepoch('subsec') * 1000)) RETURNING CAST(v AS INT)";
     let mut results = try_join_all((0..250).map(|_| node.execute(sql, ()))).await.unwrap();
     results.sort_by_key(|result| result.last_insert_rowid);
-    assert!(results.windows(2).any(|pair| pair[0].index == pair[1].index));
 
     let commits = consumer.drain().await;
-    assert_eq!(commits.len(), results.len());
+    assert!(commits.len() < results.len());
     assert_inserts_all_rows(&commits, &node).await;
-    for (commit, result) in commits.iter().zip(&results) {
+    let of_each_row = commits.iter().flat_map(|commit| commit.changes.iter().map(move |_| commit));
+    for (commit, result) in of_each_row.zip(&results) {
         assert_eq!((commit.index, commit.last, commit.snapshot), (result.index, true, false));
         let millis = commit.time.duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
-        assert!(millis.abs_diff(integer(&result.rows)) <= 1);
+        assert!(u128::from(millis.abs_diff(integer(&result.rows))) < TEST_TIMEOUT.as_millis());
     }
 }
 
@@ -79,7 +78,7 @@ async fn a_snapshot_during_writes_has_no_gap_or_overlap() {
     assert_inserts_all_rows(&commits, &node).await;
     let (snapshot, rest) = commits.split_at(commits.iter().position(|c| !c.snapshot).unwrap());
     assert_one_chunked_transaction(snapshot);
-    assert!(rest.len() >= 50 && rest.iter().all(|commit| !commit.snapshot));
+    assert!(changes(rest).count() >= 50 && rest.iter().all(|commit| !commit.snapshot));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +113,7 @@ async fn a_rebuilt_table_is_reset_under_its_final_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_load_keeps_earlier_commits_and_resets_every_table() {
+async fn a_load_keeps_earlier_commits_and_reports_the_difference() {
     let cluster = Cluster::start().await;
     let (nodes, file) = (&cluster.nodes, cluster.dir.path().join("new.db"));
     let content = "CREATE TABLE t(w); CREATE TABLE u(x); INSERT INTO t VALUES ('loaded')";
@@ -130,7 +129,7 @@ async fn a_load_keeps_earlier_commits_and_resets_every_table() {
         commits.iter().map(|c| c.changes.iter().map(describe).collect()).collect();
     let [before, load, after] = &lines[..] else { panic!("{lines:?}") };
     assert_eq!(*before, ["insert t 1(k=1, v='old')"]);
-    for event in ["schema dropped", "schema t", "schema u", "reset t", "reset u"] {
+    for event in ["schema dropped", "schema t", "schema u", "reset t"] {
         assert!(load.iter().any(|line| line == event), "{event} is not in {load:?}");
     }
     assert_eq!(*after, ["delete t 1(w='loaded')"]);

@@ -1,9 +1,11 @@
 //! Replays the feed of generated workloads into plain SQLite. A seed fixes the statements, but not
 //! the order of concurrent writers or the values of `random()`.
 
+use std::collections::BTreeMap;
+
 use fastrand::Rng;
 use futures_util::future::join_all;
-use quorumlite::{ChangeOp, Consistency, ErrorKind, Node, Result};
+use quorumlite::{Change, ChangeOp, Commit, Consistency, ErrorKind, Node, Result};
 
 use super::mirror::{Mirror, content_queries};
 use super::{Consumer, generator, open_in_memory};
@@ -45,6 +47,42 @@ async fn transact(node: &Node, random: &mut Rng) -> Result<()> {
     session.execute("COMMIT", ()).await.map(drop)
 }
 
+/// As a consumer does, this reads a table again after its reset. Nobody may write meanwhile.
+async fn apply(mirror: &Mirror, commits: &[Commit], node: &Node) {
+    let mut resets = BTreeMap::new();
+    let run = |change: Change| {
+        mirror.apply(&Commit { changes: vec![change], ..commits[0].clone() }).unwrap()
+    };
+    for change in commits.iter().flat_map(|commit| &commit.changes) {
+        if change.op == ChangeOp::Reset {
+            let sql = Some(format!("DELETE FROM {}", change.table));
+            run(Change { op: ChangeOp::Schema, sql, ..change.clone() });
+            resets.insert(change.table.clone(), change.clone());
+        } else if change.op == ChangeOp::Schema || !resets.contains_key(&change.table) {
+            run(change.clone());
+        }
+    }
+    for (table, reset) in resets {
+        let read = async |id: &str| {
+            query(node, &format!("SELECT {id}, * FROM {table}"), Consistency::Linearizable).await
+        };
+        let rows = match read("rowid").await {
+            Ok(rows) => rows,
+            Err(_) => read("NULL").await.unwrap(),
+        };
+        for row in rows.values() {
+            let (columns, after) = (rows.columns()[1..].into(), Some(row[1..].to_vec()));
+            run(Change {
+                op: ChangeOp::Insert,
+                columns,
+                after,
+                new_rowid: row[0].as_i64(),
+                ..reset.clone()
+            });
+        }
+    }
+}
+
 async fn write_round(nodes: &[&Node], random: &mut Rng) {
     join_all(nodes.iter().cycle().take(WRITERS).map(|node| write(node, random.fork()))).await;
 }
@@ -56,14 +94,16 @@ async fn replay(nodes: &[&Node], seed: u64, rounds: usize) {
     write_round(nodes, &mut random).await;
     let mut consumer = Consumer::create(nodes[nodes.len() - 1], true).await;
     let mut unseen = vec![ChangeOp::Insert, ChangeOp::Update, ChangeOp::Delete, ChangeOp::Schema];
-    nodes[0].execute("PRAGMA auto_vacuum = FULL", ()).await.unwrap();
+    let session = connect(nodes[0]).await;
+    session.execute("PRAGMA auto_vacuum = FULL", ()).await.unwrap();
     for round in 0..rounds {
         write_round(nodes, &mut random).await;
         if round % 4 == 3 {
-            nodes[0].execute("VACUUM", ()).await.unwrap();
+            session.execute("VACUUM", ()).await.unwrap();
         }
-        for commit in consumer.drain().await {
-            mirror.apply(&commit).unwrap();
+        let commits = consumer.drain().await;
+        apply(&mirror, &commits, nodes[0]).await;
+        for commit in commits {
             unseen.retain(|op| commit.snapshot || commit.changes.iter().all(|c| c.op != *op));
         }
         for sql in content_queries(&generator::TABLES) {

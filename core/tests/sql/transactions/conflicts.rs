@@ -150,6 +150,6 @@ async fn a_statement_that_would_fail_for_another_column_is_a_conflict() {
     write(&transaction, "INSERT INTO user VALUES ('ann2', NULL)").await;
     let update = "UPDATE user SET name = 'zoe', email = 'new@example.org'";
     node.execute(update, ()).await.unwrap();
-    assert!(conflict(transaction.commit().await).contains("fail with a different error"));
+    assert!(conflict(transaction.commit().await).contains("user.email"));
     node.close().await.unwrap();
 }

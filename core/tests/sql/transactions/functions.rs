@@ -1,26 +1,24 @@
-//! Writes that call user-defined functions. The results are replicated through the log.
+//! Writes that call user-defined functions. Only their session has those.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-
-use quorumlite::{BackupOptions, Callbacks, Session};
+use quorumlite::{BackupOptions, Session};
 
 use super::*;
 
 fn twice(arguments: Vec<Value>) -> Result<Value> {
     match arguments[0].as_i64() {
-        Some(13) => Err(Callbacks::failure("unlucky")),
+        Some(13) => Err(quorumlite::Error::config("UNLUCKY", "unlucky")),
         number => Ok(number.map_or(Value::Null, |n| Value::Integer(2 * n))),
     }
 }
 
-fn calling(node: &Node) -> Session {
+async fn calling(node: &Node) -> Session {
     let session = node.session(Default::default()).unwrap();
-    let callbacks = Callbacks::default()
-        .function("Twice", Some(1), true, twice)
-        .function("first", None, true, |mut arguments| Ok(arguments.remove(0)))
-        .function("impure", Some(1), false, twice);
-    session.set_callbacks(callbacks);
+    session.create_function("Twice", Some(1), true, twice).await.unwrap();
+    session
+        .create_function("first", None, true, |mut arguments| Ok(arguments.remove(0)))
+        .await
+        .unwrap();
+    session.create_function("impure", Some(1), false, twice).await.unwrap();
     session
 }
 
@@ -36,17 +34,12 @@ async fn text(node: &Node, sql: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_without_the_function_apply_its_recorded_results() {
+async fn nodes_without_the_function_get_its_results() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let (here, away) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[away].close().await.unwrap();
-    // The function is falsely declared deterministic.
-    let calls = Arc::new(AtomicI64::new(100));
-    let lying = cluster.nodes[here].session(Default::default()).unwrap();
-    let next = move |_| Ok(Value::Integer(calls.fetch_add(1, Ordering::Relaxed)));
-    lying.set_callbacks(Callbacks::default().function("next", Some(1), true, next.clone()));
-    let session = calling(&cluster.nodes[here]);
+    let session = calling(&cluster.nodes[here]).await;
     run(&session, &[
         "CREATE TABLE t(a, b DEFAULT (twice(21)))",
         "CREATE TABLE told(a)",
@@ -60,16 +53,13 @@ async fn nodes_without_the_function_apply_its_recorded_results() {
         "COMMIT",
     ])
     .await;
-    run(&lying, &["INSERT INTO told SELECT next(column1) FROM (VALUES (1), (2), (1))"]).await;
-    lying.set_callbacks(Callbacks::default().function("next", None, false, next));
-    run(&lying, &["INSERT INTO told SELECT next() FROM t"]).await;
 
     cluster.nodes[away] = cluster.open(away).await.unwrap();
     let node = &cluster.nodes[away];
     assert_eq!(text(node, "SELECT group_concat(a || ':' || c) FROM t").await, "1:42,8:42");
-    assert_eq!(text(node, "SELECT group_concat(a) FROM told").await, "2,8,100,101,100,102,103");
+    assert_eq!(text(node, "SELECT group_concat(a) FROM told").await, "2,8");
     assert_eq!(text(node, "SELECT group_concat(a) FROM copy").await, "2,16");
-    let checked = calling(node).execute("PRAGMA integrity_check", ()).await.unwrap();
+    let checked = calling(node).await.execute("PRAGMA integrity_check", ()).await.unwrap();
     assert_eq!(checked.rows().values(), [[Value::from("ok")]]);
     // As in SQLite, a table with an index on a function cannot be written without that function.
     let error = node.execute("UPDATE t SET a = 5", ()).await.unwrap_err();
@@ -79,26 +69,25 @@ async fn nodes_without_the_function_apply_its_recorded_results() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
+async fn an_optimistic_write_calls_the_function_again_at_its_commit() {
     let (_dir, node) =
         standalone(&["CREATE TABLE t(k, v)", "INSERT INTO t VALUES (1, 1), (2, 2)"]).await;
-    let session = calling(&node);
+    let session = calling(&node).await;
     run(&session, &["BEGIN CONCURRENT", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 3 WHERE k = 1", ()).await.unwrap();
-    let detail = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
-    assert!(detail.contains("call a user-defined function with different arguments"), "{detail}");
+    run(&session, &["COMMIT"]).await;
 
     run(&session, &["BEGIN CONCURRENT", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 5 WHERE k = 2", ()).await.unwrap();
     run(&session, &["COMMIT"]).await;
-    assert_eq!(text(&node, "SELECT group_concat(v) FROM t").await, "6,5");
+    assert_eq!(text(&node, "SELECT group_concat(v) FROM t").await, "12,5");
 
     // Outside a transaction, concurrent writes do not conflict.
     let doubling = (0..4).map(|_| {
-        let session = calling(&node);
-        tokio::spawn(
-            async move { run(&session, &["UPDATE t SET v = twice(v) WHERE k = 2"; 3]).await },
-        )
+        let node = node.clone();
+        tokio::spawn(async move {
+            run(&calling(&node).await, &["UPDATE t SET v = twice(v) WHERE k = 2"; 3]).await
+        })
     });
     for task in doubling.collect::<Vec<_>>() {
         task.await.unwrap();
@@ -117,18 +106,13 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
          INSERT INTO boxes SELECT new.a, 0, count(*) FROM docs('4'); END",
     ])
     .await;
-    let session = calling(&node);
+    let session = calling(&node).await;
     run(&session, &["BEGIN", "INSERT INTO t VALUES (twice(1)), (twice(2))"]).await;
     for (sql, code) in [
-        ("INSERT OR FAIL INTO t VALUES (twice(3)), (twice(1))", "SQLITE_CONSTRAINT_UNIQUE"),
+        ("INSERT INTO t VALUES (twice(3)), (twice(1))", "SQLITE_CONSTRAINT_UNIQUE"),
         ("INSERT INTO t VALUES (twice(4)), (twice(13))", "SQLITE_ERROR"),
         ("INSERT INTO t VALUES (twice(4, 5))", "SQLITE_ERROR"),
         ("CREATE INDEX i ON t(impure(a))", "SQLITE_ERROR"),
-        ("CREATE TABLE u(a CHECK (twice(a) > 0))", "FORBIDDEN_CALLBACK"),
-        ("CREATE TABLE u(a, b AS (\"twice\" (a)))", "FORBIDDEN_CALLBACK"),
-        ("ALTER TABLE t ADD COLUMN b AS (twice(a))", "FORBIDDEN_CALLBACK"),
-        ("ALTER TABLE t ADD COLUMN b AS (nobodys(a))", "SQLITE_ERROR"),
-        ("ALTER TABLE t ADD COLUMN b CHECK (twice(a))", "FORBIDDEN_CALLBACK"),
     ] {
         assert_eq!(session.execute(sql, ()).await.unwrap_err().code(), code, "{sql}");
     }
@@ -148,48 +132,19 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_writer_keeps_no_function_state() {
-    let (_dir, node) = standalone(&[
-        "CREATE TABLE t(a)",
-        "CREATE TABLE u(a, b)",
-        "CREATE VIEW doubled AS SELECT twice(a) AS b FROM t",
-        "CREATE TRIGGER swallows INSTEAD OF INSERT ON doubled BEGIN SELECT 1; END",
-    ])
-    .await;
-    let session = calling(&node);
-    for (sql, then) in [
-        ("INSERT INTO t VALUES (twice(1))", "INSERT INTO t VALUES (twice(1))"),
-        ("INSERT INTO doubled VALUES (1)", "INSERT INTO doubled VALUES (1)"),
-    ] {
-        run(&session, &[sql]).await;
-        let error = node.execute(then, ()).await.unwrap_err();
-        assert_eq!(error.message(), "no such function: twice", "{then}");
-    }
-
-    // Error text can be forged. Trusting it would make the writer lose a built-in function.
-    let session = node.session(Default::default()).unwrap();
-    session.set_callbacks(Callbacks::default().function("upper", Some(1), true, twice));
-    let misleading = "INSERT INTO t SELECT 1 FROM \"no such function: upper\"";
-    assert!(session.execute(misleading, ()).await.is_err());
-    let result = node.execute("INSERT INTO t VALUES (upper('a')) RETURNING a", ()).await.unwrap();
-    assert_eq!(result.rows.values(), [[Value::from("A")]]);
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
     let (dir, node) =
         standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (3), (1), (2)"]).await;
     let beside = tempfile::tempdir().unwrap();
-    run(&calling(&node), &["CREATE INDEX doubled ON t(twice(first(a)))"]).await;
+    run(&calling(&node).await, &["CREATE INDEX doubled ON t(twice(first(a)))"]).await;
     let file = beside.path().join("copy.db");
-    node.backup(&file, BackupOptions { vacuum: true, ..Default::default() }).await.unwrap();
+    node.backup(&file, BackupOptions::default()).await.unwrap();
     node.execute("DROP TABLE t", ()).await.unwrap();
     node.load(&file, Default::default()).await.unwrap();
     node.close().await.unwrap();
 
     let node = Node::open(Config::new(dir.path())).await.unwrap();
-    let session = calling(&node);
+    let session = calling(&node).await;
     run(&session, &["DELETE FROM t WHERE a = 1"]).await;
     let found = "SELECT a FROM t INDEXED BY doubled WHERE twice(first(a)) < 6";
     assert_eq!(session.execute(found, ()).await.unwrap().rows().values(), [[Value::Integer(2)]]);
@@ -199,10 +154,8 @@ async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_that_another_function_has_filled_stops_no_node() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1), (2)"]).await;
-    let (old, new) = (calling(&node), node.session(Default::default()).unwrap());
-    new.set_callbacks(
-        Callbacks::default().function("twice", Some(1), true, |_| Ok("other".into())),
-    );
+    let (old, new) = (calling(&node).await, node.session(Default::default()).unwrap());
+    new.create_function("twice", Some(1), true, |_| Ok("other".into())).await.unwrap();
     run(
         &old,
         &["CREATE INDEX doubled ON t(twice(a))", "BEGIN CONCURRENT", "DELETE FROM t WHERE a = 1"],

@@ -8,25 +8,6 @@ const COUNT: &str =
     "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT ?) SELECT max(i) FROM c";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn known_key_lookups_run_inline() {
-    let (_dir, node) =
-        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 0)"])
-            .await;
-    let transaction = begin(&node);
-    let add = "UPDATE t SET v = v + 1 WHERE k = 1";
-    for _ in 0..2 {
-        write(&transaction, add).await;
-    }
-    for _ in 0..50 {
-        let added = tokio::task::unconstrained(transaction.execute(add, ())).now_or_never();
-        assert_eq!(added.unwrap().unwrap().rows_affected(), 1);
-    }
-    transaction.commit().await.unwrap();
-    assert_eq!(integer(&node.query("SELECT v FROM t", ()).await.unwrap()), 52);
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_usually_fast_statement_that_turns_slow_blocks_no_task() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
@@ -57,22 +38,5 @@ async fn a_slow_instruction_blocks_no_task() {
         let long = node.query(sql, params![format!("%{}b", "a".repeat(length)), row]);
         assert!(tokio::task::unconstrained(long).now_or_never().is_none());
     }
-    node.close().await.unwrap();
-}
-
-/// A statement is analyzed for inline execution on its second use.
-#[tokio::test(flavor = "multi_thread")]
-async fn analyzing_a_write_preserves_its_changes() {
-    let (_dir, node) =
-        standalone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
-    let transaction = begin(&node);
-    for _ in 0..4 {
-        write(&transaction, "UPDATE t SET v = v + 1").await;
-        assert_eq!(
-            integer(&transaction.query("SELECT changes() FROM t LIMIT 1", ()).await.unwrap()),
-            3
-        );
-    }
-    transaction.commit().await.unwrap();
     node.close().await.unwrap();
 }

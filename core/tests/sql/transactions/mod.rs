@@ -83,7 +83,7 @@ async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
     let transaction = begin(&node);
     assert_eq!(read(&transaction, "SELECT count(*) FROM t").await, 0);
     assert_eq!(transaction.commit().await.unwrap(), before);
-    assert_eq!(begin(&node).commit().await.unwrap(), 0);
+    assert_eq!(begin(&node).commit().await.unwrap(), before);
     assert!(node.status().unwrap().last_log_index <= before);
     node.close().await.unwrap();
 }

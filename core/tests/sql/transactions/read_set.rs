@@ -1,13 +1,9 @@
-//! Replicas cannot repeat a read that calls a user-defined function. The transaction's own node
-//! repeats it at commit if its tables were written.
+//! The leader cannot repeat a read that calls a user-defined function. The transaction takes the write
+//! lock at its commit, and repeats it itself.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-
-use quorumlite::{Callbacks, Session};
+use quorumlite::Session;
 
 use super::*;
-use crate::support::sessions::{connect, run};
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE parent(id INTEGER PRIMARY KEY)",
@@ -27,7 +23,7 @@ const SCHEMA: &[&str] = &[
 async fn begin_with(node: &Node, statements: &str) -> Session {
     let session = node.session(Default::default()).unwrap();
     let own = |mut arguments: Vec<Value>| Ok(arguments.remove(0));
-    session.set_callbacks(Callbacks::default().function("own", Some(1), false, own));
+    session.create_function("own", Some(1), false, own).await.unwrap();
     for sql in
         format!("BEGIN CONCURRENT; {statements}; INSERT INTO other VALUES ('ours')").split(';')
     {
@@ -38,7 +34,6 @@ async fn begin_with(node: &Node, statements: &str) -> Session {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_with_a_function_conflicts_only_if_its_value_changed() {
-    let long = format!("UPDATE t SET v = 2 /*{}*/", " ".repeat(20_000));
     for (ours, theirs, commits) in [
         ("SELECT own(v) FROM t", "INSERT INTO other VALUES (1)", true),
         ("SELECT own(v) FROM t", "INSERT INTO other SELECT v FROM t", true),
@@ -55,7 +50,6 @@ async fn a_read_with_a_function_conflicts_only_if_its_value_changed() {
         ),
         ("SELECT own(v) FROM t", "UPDATE t SET p = NULL", true),
         ("SELECT own(v) FROM t WHERE k = 1", "INSERT INTO t VALUES (2, 2, 1)", true),
-        ("SELECT own(v) FROM t", &long, false),
         ("SELECT own(v) FROM t", "INSERT INTO fires VALUES (1)", false),
         ("SELECT own(v) FROM t", "DELETE FROM parent", false),
         ("SELECT own(k) FROM keyed", "DELETE FROM keyed", false),
@@ -88,23 +82,4 @@ async fn a_concurrent_load_invalidates_every_table() {
     node.load(&file, Default::default()).await.unwrap();
     assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().kind(), ErrorKind::Conflict);
     node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_read_is_repeated_only_if_its_tables_were_written() {
-    let (_dir, node) = standalone(SCHEMA).await;
-    for (theirs, expected) in
-        [("INSERT INTO copy SELECT v FROM t", 1), ("UPDATE t SET p = NULL", 2)]
-    {
-        let (session, calls) = (connect(&node).await, Arc::new(AtomicU32::new(0)));
-        let counter = calls.clone();
-        session.set_callbacks(Callbacks::default().function("own", Some(1), false, move |_| {
-            counter.fetch_add(1, Ordering::SeqCst);
-            Ok(Value::Null)
-        }));
-        run(&session, "BEGIN CONCURRENT; SELECT own(v) FROM t; INSERT INTO other VALUES (1)").await;
-        node.execute(theirs, ()).await.unwrap();
-        run(&session, "COMMIT").await;
-        assert_eq!(calls.load(Ordering::SeqCst), expected, "{theirs}");
-    }
 }
