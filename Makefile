@@ -35,10 +35,6 @@ export PYO3_BUILD_EXTENSION_MODULE := 1
 unexport PYTHONDONTWRITEBYTECODE
 # Maven's runs are too short to gain from the optimizing JIT compiler.
 export MAVEN_OPTS += -XX:TieredStopAtLevel=1
-# ARM must round as x86 does (COMPAT.md, "rounding").
-ifneq ($(filter aarch64 arm64,$(shell uname -m)),)
-export CFLAGS += -ffp-contract=off
-endif
 
 MAKEFLAGS += --no-print-directory
 .DELETE_ON_ERROR:
@@ -70,8 +66,8 @@ SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-
 	instructions example-test guides-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,android-test)) \
-	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
-	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \
+	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
+	python-release-test $(call with,NODE,node-release-test node-deployment-test) \
 	rust-doc check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
@@ -79,9 +75,6 @@ test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after 
 
 test-full: $(STAMPS)/venv ## Run make test and then the slow stages
 	@MAKE=$(MAKE) .ci/stages $(STAGES) $(SLOW_STAGES)
-
-test-client: $(STAMPS)/venv
-	@MAKE=$(MAKE) .ci/stages client-test $(call with,SWIFT,swift-client-test) client-suites
 
 lint: rust-lint check-cycles bindings-lint docs-links $(call with,NODE,console-check) ## Check formatting, lints, types, links and generated files
 
@@ -166,9 +159,9 @@ upgrade-fixtures: rust-build cargo-nextest ## Write this version's compatibility
 check-cycles: $(STAMPS)/venv
 	$(BIN)/python core/lint/import_cycles.py
 
-# No optional features, and no pre-update hook.
+# No optional features.
 check-minimal:
-	LIBSQLITE3_FLAGS= cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
+	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
 
 # A user's project does not have our lock file.
 check-unlocked:
@@ -251,13 +244,9 @@ python-release-test: python-release
 python-leak-test: python-release
 	$(BIN)/python bindings-python/tests/leaks.py 10000 100000
 
-python-suites: python-release ## Run the test suites of Python drivers and ORMs
-	$(PIP) aiosqlite dbapi-compliance dirty-equals httpx hypothesis sqlite-utils==4.4
-	$(BIN)/python bindings-python/suites/run.py $(SUITES)
-
-pages-suites: python-build ## Compare Django's and sqlite-utils' tests with and without run --pages (SUITES='django --all')
+python-suites: python-release ## Compare the tests of Django, SQLAlchemy and sqlite-utils with SQLite (SUITES='django --all')
 	$(PIP) hypothesis sqlite-utils==4.4
-	$(BIN)/python bindings-python/suites/pages.py $(SUITES)
+	$(BIN)/python bindings-python/suites/run.py $(SUITES)
 
 FREE_THREADED_PYTHON ?= python3.14t
 python-free-threaded: export PYO3_PYTHON := $(CURDIR)/.venv-free-threaded/bin/python
@@ -373,26 +362,11 @@ swift-leak-test:
 	$(MAKE) swift-test SWIFT_TEST_FLAGS='--filter LeakTests' \
 		SWIFT_TEST_ENV='MALLOC_ARENA_MAX=1 QUORUMLITE_LEAK_OPENS=10000 QUORUMLITE_LEAK_CALLS=100000'
 
-# ---- The same tests through the socket of a node (docs/testing.md)
+# ---- A client process
 
-client-test client-suites: export QUORUMLITE_TEST_CLIENT := 1
-# The other Node.js suites need test files that npm does not have.
-CLIENT_NODE_SUITES ?= drizzle-kit concurrency
-
-client-test: bindings-build
+# Its SQL runs locally. What differs is that writes, locks and feeds go through the socket, which is all in the core.
+client-test: export QUORUMLITE_TEST_CLIENT := 1
+client-test: python-build
 	$(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
-	$(if $(HAVE_NODE),cd bindings-node && QUORUMLITE_SKIP_SLOW=1 node --test test/conformance.test.mjs)
-	$(if $(HAVE_KOTLIN),$(SUREFIRE) '-Dtest=ConformanceTest#standalone')
-
-swift-client-test:
-	$(MAKE) swift-test SWIFT_TEST_ENV=QUORUMLITE_TEST_CLIENT=1 SWIFT_TEST_FLAGS='--filter ConformanceTests'
-
-client-suites: $(call with,NODE,node-release)
-	$(MAKE) python-suites SUITES='follower alchemy alchemy-aio'
-	$(BIN)/python bindings-python/suites/run.py --other-storage cpython compliance aiosqlite alembic django
-	$(PYTEST) tests/test_conformance.py
-	$(if $(HAVE_NODE),cd bindings-node && node --test --test-concurrency=1 \
-		$(patsubst %,test/%.test.mjs,conformance compat sqlite kysely drizzle))
-	$(if $(HAVE_NODE),node bindings-node/suites/run.mjs $(CLIENT_NODE_SUITES))
 
 include apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk docs/targets.mk packaging/targets.mk

@@ -7,11 +7,11 @@ both see the same machine load. `sqlite3` runs in WAL mode with `synchronous=FUL
 import argparse
 import contextlib
 import datetime
+import importlib
 import multiprocessing
 import random
 import sqlite3
 import statistics
-import sys
 import tempfile
 import time
 from array import array
@@ -20,7 +20,7 @@ from concurrent.futures import ProcessPoolExecutor
 ROWS = 100
 CREATED = datetime.datetime(2026, 1, 2, 3, 4, 5)
 # The highest acceptable multiple of sqlite3's CPU time.
-TARGETS = {"read": 1.1, "transaction": 1.6, "search": 1.2}
+TARGETS = {"read": 1.1, "transaction": 1.5, "search": 1.2}
 SCHEMA = f"""
     PRAGMA journal_mode = WAL;
     CREATE TABLE account(id INTEGER PRIMARY KEY, name TEXT, balance INTEGER, created DATETIME);
@@ -30,10 +30,14 @@ SCHEMA = f"""
 """
 
 
+def driver(replicated):
+    return importlib.import_module("quorumlite.dbapi2") if replicated else sqlite3
+
+
 # In each ORM, a read gets an account by its key. A transaction also updates it and adds a payment.
 
 
-def with_sqlalchemy(path, _options):
+def with_sqlalchemy(path, replicated, _options):
     from sqlalchemy import create_engine
     from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
@@ -51,7 +55,7 @@ def with_sqlalchemy(path, _options):
         account_id: Mapped[int]
         amount: Mapped[int]
 
-    engine = create_engine(f"sqlite:///{path}")
+    engine = create_engine(f"{'sqlite+quorumlite' if replicated else 'sqlite'}:///{path}")
 
     def read(key):
         with Session(engine) as session:
@@ -67,13 +71,14 @@ def with_sqlalchemy(path, _options):
     return {"read": read, "transaction": transaction}
 
 
-def with_django(path, _options):
+def with_django(path, replicated, _options):
     import django
     from django.conf import settings
     from django.db import models
     from django.db.transaction import atomic
 
-    database = {"ENGINE": "django.db.backends.sqlite3", "NAME": path}
+    engine = "quorumlite.django" if replicated else "django.db.backends.sqlite3"
+    database = {"ENGINE": engine, "NAME": path}
     settings.configure(DATABASES={"default": database}, USE_TZ=False)
     django.setup()
 
@@ -103,11 +108,10 @@ def with_django(path, _options):
     return {"read": lambda key: Account.objects.get(id=key).created, "transaction": transaction}
 
 
-def with_peewee(path, _options):
-    # peewee would prefer it to sqlite3.
-    sys.modules["pysqlite3"] = None
+def with_peewee(path, replicated, _options):
     import peewee
 
+    peewee.sqlite3 = driver(replicated)
     db = peewee.SqliteDatabase(path)
 
     class Account(db.Model):
@@ -130,18 +134,20 @@ def with_peewee(path, _options):
     return {"read": lambda key: Account.get_by_id(key).created, "transaction": transaction}
 
 
-def with_vectors(path, options):
-    import sqlite_vec
+def with_vectors(path, replicated, options):
+    """Quorumlite's sqlite-vec is part of the native API."""
+    if replicated:
+        import quorumlite
 
-    db = sqlite3.connect(path)
-    if not hasattr(db, "enable_load_extension"):
-        # The same driver, built with support for extensions.
-        import pysqlite3
+        db = quorumlite.open(path).session()
+    else:
+        import sqlite_vec
 
-        db.close()
-        db = pysqlite3.connect(path)
-    db.enable_load_extension(True)
-    sqlite_vec.load(db)
+        has_extensions = hasattr(sqlite3.Connection, "enable_load_extension")
+        module = sqlite3 if has_extensions else importlib.import_module("pysqlite3")
+        db = module.connect(path, isolation_level=None)
+        db.enable_load_extension(True)
+        sqlite_vec.load(db)
     generator = random.Random(0)
 
     def vector():
@@ -149,12 +155,13 @@ def with_vectors(path, options):
 
     db.execute(f"CREATE VIRTUAL TABLE item USING vec0(embedding float[{options.dimensions}])")
     for start in range(0, options.vectors, 1000):
-        rows = [(vector(),) for _ in range(min(1000, options.vectors - start))]
-        with db:
-            db.executemany("INSERT INTO item(embedding) VALUES (?)", rows)
+        db.execute("BEGIN")
+        for _ in range(min(1000, options.vectors - start)):
+            db.execute("INSERT INTO item(embedding) VALUES (?)", [vector()])
+        db.execute("COMMIT")
     queries = [vector() for _ in range(ROWS)]
     nearest = "SELECT rowid FROM item WHERE embedding MATCH ? AND k = 10"
-    return {"search": lambda key: set(db.execute(nearest, [queries[key]]))}
+    return {"search": lambda key: {row[0] for row in db.execute(nearest, [queries[key]])}}
 
 
 LIBRARIES = {
@@ -169,13 +176,9 @@ operations = {}
 
 def prepare(library, path, replicated, options):
     """Create the database in a worker, and return the names of the operations."""
-    if replicated:
-        import quorumlite
-
-        quorumlite.install(path)
-    with contextlib.closing(sqlite3.connect(path)) as db:
+    with contextlib.closing(driver(replicated).connect(path)) as db:
         db.executescript(SCHEMA)
-    operations.update(LIBRARIES[library](path, options))
+    operations.update(LIBRARIES[library](path, replicated, options))
     return list(operations)
 
 

@@ -25,7 +25,7 @@ bench-build: $(BENCH_SHIM)
 
 # Compares with SQLite and hiqlite, and with the programs that RQLITED and DQLITE_DEMO name. See BENCH_FLAGS=--help.
 bench: bench-build ## Compare with SQLite, hiqlite, rqlite and dqlite (BENCH_FLAGS=--help)
-	$(if $(HIQLITE),LIBSQLITE3_FLAGS= cargo build --release $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml)
+	$(if $(HIQLITE),cargo build --release $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml)
 	$(BENCH_ENV) $(BENCH) --dir $(TARGET)/benchmarks --json $(BENCH_RESULTS) \
 		$(if $(HIQLITE),--hiqlite $(TARGET)/release/hiqlite-subject) $(BENCH_FLAGS)
 	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
@@ -47,9 +47,6 @@ bench-http: $(BENCH_SHIM) ## Compare the HTTP API with rqlite's
 	$(if $(PROGRAM),mkdir -p $(TARGET),cargo build $(CARGO_FLAGS) --release -p quorumlite-cli)
 	$(BENCH_ENV) PYTHONPATH=conformance $(PYTHON) benchmarks/http_api.py --dir $(TARGET) \
 		--quorumlite $(or $(PROGRAM),$(TARGET)/release/quorumlite) --rqlite $(RQLITED) $(BENCH_FLAGS)
-
-bench-apply: cargo-nextest
-	cargo nextest run $(CARGO_FLAGS) --release --profile long --no-capture -p quorumlite-sqlite apply_cost
 
 # Compares the JDBC driver and Kotlin's API with sqlite-jdbc. LIBRARY names a libquorumlite_uniffi that is built already.
 bench-jvm: drivers-build ## Compare the JDBC driver and the Kotlin API with sqlite-jdbc
@@ -76,9 +73,22 @@ bench-transactions: python-release $(TARGET)/slow_disk.so ## Compare transaction
 	$(PIP) psycopg2-binary
 	$(BIN)/python benchmarks/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
 
-bench-pages: python-release ## Compare run --pages with sqlite3, the old engine and PostgreSQL
+bench-pages: python-release ## Compare quorumlite run with sqlite3 and PostgreSQL
 	$(PIP) psycopg2-binary
 	$(BIN)/python benchmarks/transactions/page_engine.py $(BENCH_FLAGS)
+
+# The last commit that replicated statements.
+OLD_ENGINE := $(TARGET)/old-engine
+$(OLD_ENGINE)/site: | $(STAMPS)/venv
+	rm -rf $(@D)/tree && mkdir -p $(@D)/tree
+	git archive 181730f1 | tar -xm -C $(@D)/tree
+	CARGO_TARGET_DIR=$(@D)/target $(PIP) --no-deps --target $@ $(@D)/tree/bindings-python
+
+# OLD_BUILD and NEW_BUILD name folders from `pip install --target`. A build without one is compiled.
+bench-engines: $(if $(NEW_BUILD),,python-release) $(if $(OLD_BUILD),,$(OLD_ENGINE)/site) ## Compare with the engine that replicated statements (BENCH_FLAGS=--help)
+	$(PIP) django peewee sqlalchemy
+	$(BIN)/python benchmarks/engines.py --dir $(TARGET) --old $(or $(OLD_BUILD),$(OLD_ENGINE)/site) \
+		$(if $(NEW_BUILD),--new $(NEW_BUILD)) $(BENCH_FLAGS)
 
 # The README's chart shows the delay of 2 ms.
 bench-network: python-release ## Compare web requests with sqlite3 and PostgreSQL across a network

@@ -9,7 +9,7 @@ from machine import Machine, kill
 from project import ROOT, PackagingError
 
 HTTP = "127.0.0.1:7001"
-CREATE = "CREATE TABLE t AS SELECT vec_length('[1, 2, 3]')"
+CREATE = "CREATE TABLE t AS SELECT '[1, 2, 3]' AS v, uuid7()"  # Plain SQLite lacks that function.
 
 IMPORT_ALL = """\
 const { exports: entries } = require("quorumlite/package.json");
@@ -41,10 +41,10 @@ def console(machine, tool):
         raise PackagingError(f"{tool} serves the console of another commit")
 
 
-def redirect(machine, tool, application):
-    """Checks that `quorumlite run` redirects an application that executes CREATE on app.db."""
+def replicate(machine, tool, application):
+    """Checks that `quorumlite run` replicates an application that executes CREATE on app.db."""
     machine.run(f"XDG_CACHE_HOME=$PWD/cache {tool} run --database app.db -- {application}")
-    pages.prints(machine, f"{tool} shell app.db.quorumlite 'SELECT * FROM t'", "3\n")
+    pages.prints(machine, f"{tool} shell app.db.quorumlite 'SELECT vec_length(v) FROM t'", "3\n")
 
 
 def python(dist):
@@ -52,7 +52,7 @@ def python(dist):
         machine.run("python3 -m venv v && v/bin/pip install --no-index -f dist/python quorumlite")
         program = f'import sqlite3\nsqlite3.connect("app.db").execute("{CREATE}")'
         (machine.home / "app.py").write_text(program)
-        redirect(machine, "v/bin/quorumlite", "v/bin/python app.py")
+        replicate(machine, "v/bin/quorumlite", "v/bin/python app.py")
         console(machine, "v/bin/quorumlite")
     return "quorumlite run, sqlite-vec and the console work"
 
@@ -60,12 +60,12 @@ def python(dist):
 def node(dist):
     with Machine(dist) as machine, npm_registry.serve(dist / "npm") as url:
         others = "better-sqlite3@12 drizzle-orm@0.45 kysely@0.28"
-        machine.run(f"echo {{}} >package.json && npm install --ignore-scripts {others}")
+        machine.run(f"echo {{}} >package.json && npm install {others}")
         machine.run(f"npm install --ignore-scripts --registry {url} quorumlite")
         (machine.home / "all.cjs").write_text(IMPORT_ALL)
         machine.run("node all.cjs")
         program = f'require("better-sqlite3")("app.db").exec("{CREATE}");'
         (machine.home / "app.cjs").write_text(program)
-        redirect(machine, "node_modules/.bin/quorumlite", "node app.cjs")
+        replicate(machine, "node_modules/.bin/quorumlite", "node app.cjs")
         console(machine, "node_modules/.bin/quorumlite")
     return "all entry points load; quorumlite run, sqlite-vec and the console work"

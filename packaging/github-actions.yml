@@ -20,9 +20,6 @@ defaults:
 env:
   # Reproducible builds need this exact compiler.
   RUST: "1.95.0"
-  # All processors must round alike (COMPAT.md, "rounding"). Microsoft's compiler does not contract.
-  CFLAGS_aarch64_apple_darwin: -ffp-contract=off
-  CFLAGS_aarch64_unknown_linux_gnu: -ffp-contract=off
   MACOSX_DEPLOYMENT_TARGET: "11.0"
 
 jobs:
@@ -112,22 +109,14 @@ jobs:
 
   android:
     runs-on: ubuntu-24.04
-    outputs:
-      fingerprint: ${{ steps.server.outputs.fingerprint }}
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rust-src && rustup default "$RUST"
-      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu qemu-user
       - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
         env:
           MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
       - run: make mobile-check
       - run: make android-package
-      - id: server
-        run: |
-          cc packaging/mobile/fingerprint.c -o target/fingerprint
-          fingerprint=$(target/fingerprint target/debug/libquorumlite_uniffi.so)
-          echo "fingerprint=$fingerprint" >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@v4
         with: { name: android, path: target/android }
 
@@ -153,17 +142,13 @@ jobs:
           api-level: ${{ matrix.api }}
           target: ${{ matrix.image }}
           arch: x86_64
-          script: >-
-            gradle -p examples/android connectedCheck
-            -Pandroid.testInstrumentationRunnerArguments.fingerprint=${{ needs.android.outputs.fingerprint }}
+          script: gradle -p examples/android connectedCheck
 
   ios:
-    needs: [android, everything-from-linux]
+    needs: everything-from-linux
     runs-on: macos-15
     env:
       SIMULATOR: platform=iOS Simulator,name=iPhone 16
-      # xcodebuild passes this to the tests, without the prefix.
-      TEST_RUNNER_SERVER_FINGERPRINT: ${{ needs.android.outputs.fingerprint }}
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6

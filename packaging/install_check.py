@@ -161,11 +161,11 @@ def python_under_wine(dist):
         count = "v/Scripts/quorumlite.exe shell data/n1 'SELECT count(*) FROM t'"
         pages.prints(machine, f"{WINE} {count}", "1\n")
         (machine.home / "visit.py").write_text(VISIT)
-        run = f"{WINE} v/Scripts/quorumlite.exe run --pages --database app.db --"
+        run = f"{WINE} v/Scripts/quorumlite.exe run --database app.db --"
         for visits in (1, 2):
             printed = machine.run(f"{run} v/Scripts/python.exe visit.py")
             if f"{visits} visits, replicated" not in printed:
-                raise PackagingError(f"run --pages has printed {printed}")
+                raise PackagingError(f"quorumlite run has printed {printed}")
         return machine.run(f"{python} -m pytest -q {files}", seconds=3600).splitlines()[-1]
 
 

@@ -65,13 +65,6 @@ def require(condition, problem):
         raise PackagingError(problem)
 
 
-def fingerprint(library, processor="x86_64", flags=()):
-    probe = BUILD / "fingerprint"
-    run(f"{processor}-linux-gnu-gcc", SOURCES / "fingerprint.c", "-o", probe, *flags)
-    emulator = ["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu"] if processor == "aarch64" else []
-    return run(*emulator, probe, library, capture=True).strip()
-
-
 def check_alignment(library):
     segments = run("readelf", "--wide", "--segments", library, capture=True)
     alignments = [int(found, 16) for found in re.findall(r"(?m)^ +LOAD .* (\w+)$", segments)]
@@ -85,10 +78,7 @@ def check_android_library(library, processor):
     listing = SOURCES / "android-imports.txt"
     unknown = sorted(imports - set(re.sub("#.*", "", listing.read_text()).split()))
     require(imports and not unknown, f"{library} imports {unknown}: see {listing}")
-    found = fingerprint(library, processor, ["-DBIONIC", "-rdynamic", "-Wl,--no-as-needed", "-lm"])
-    expected = fingerprint(HOST_LIBRARY)
-    require(found == expected, f"{library} has the fingerprint {found}, but servers {expected}")
-    say(f"{processor}: 16 KB pages, {len(imports)} known imports, the fingerprint {found}")
+    say(f"{processor}: 16 KB pages, {len(imports)} known imports")
 
 
 def check_ios_library(library):

@@ -40,9 +40,9 @@ def build(triple, profile, tools):
     sources = toolchain.std_sources()
     folders = {ROOT: "quorumlite", TARGET: "target", toolchain.CARGO_HOME: "cargo", sources: "std"}
     env |= {
-        # Both are part of the fingerprint, which must equal that of the servers.
-        "TARGET_CFLAGS": f"-ffp-contract=off -ffile-prefix-map={toolchain.CARGO_HOME}=/cargo",
-        "LIBSQLITE3_FLAGS": "-DSQLITE_ENABLE_PREUPDATE_HOOK -USQLITE_TEMP_STORE",
+        "TARGET_CFLAGS": f"-ffile-prefix-map={toolchain.CARGO_HOME}=/cargo",
+        # On Android, large sorts would otherwise stay in memory.
+        "LIBSQLITE3_FLAGS": "-USQLITE_TEMP_STORE",
         "IPHONEOS_DEPLOYMENT_TARGET": OLDEST_IOS,
         "SOURCE_DATE_EPOCH": 0,
         "CARGO_TARGET_DIR": BUILD,

@@ -29,7 +29,7 @@ install-test: $(PACKAGING)/stamp ## Install the packages as a new user would and
 TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
 test-windows: ## Run the core's tests under Wine
 	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
-		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport sqlite pages cluster,-p quorumlite-$(c)) $(TESTS)
+		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport pages vfs changes sqlite system cluster,-p quorumlite-$(c)) $(TESTS)
 
 release-check: ## Check that the documents, packages and versions agree
 	$(PYTHON) packaging/release_check.py --dist dist
@@ -43,7 +43,7 @@ release-version: ## Copy the version in Cargo.toml to every file that repeats it
 android-package: $(PACKAGING)/stamp kotlin-build ## Build the Android library
 	$(PACKAGING)/bin/python packaging/android_package.py
 
-# Needs gcc-aarch64-linux-gnu and qemu-user. PARTS chooses among arm64-v8a, x86_64, ios and classes.
+# PARTS chooses among arm64-v8a, x86_64, ios and classes.
 mobile-check: $(PACKAGING)/stamp kotlin-build ## Check the mobile builds without the NDK or Xcode
 	$(PACKAGING)/bin/python packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
 

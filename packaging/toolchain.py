@@ -55,8 +55,7 @@ def settings(target):
         env["LIBNODE_PATH"] = str(libraries)
         env["CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER"] = str(ROOT / "packaging/wine.sh")
     env["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(rustflags)
-    # All processors must round alike (COMPAT.md, "rounding").
-    cflags = ["-ffp-contract=off", f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
+    cflags = [f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
     if target.is_musl:
         # For sqlite-vec, as in .cargo/config.toml, which this variable overrides.
         cflags += [f"-Du_int{bits}_t=uint{bits}_t" for bits in (8, 16, 64)]

@@ -74,16 +74,10 @@ def check_proxies_ignore(standby, client):
 
 
 def shrink(machines, client):
-    """Leaves no standby that could take over, but the majority that `eject` needs."""
-    kept, (voter, other) = faults.settle(machines)
-    voter.stop()
-    serve = voter.inside(["quorumlite", "serve", DIRECTORY])
-    voter.service = spawn(voter.name, serve, voter.environment | voter.variables)
-    other.wait_until_it_can_stop()
-    other.stop()
-    kept.stop()
-    kept.shell(f"quorumlite eject {DATABASE}")
-    voter.stop()
+    """Stops the standbys first, so that none takes over."""
+    kept, standbys = faults.settle(machines)
+    for machine in *standbys, kept:
+        machine.stop()
     kept.start_on_sqlite()
     client.server = kept.address, 8123
     client.confirm()

@@ -1,4 +1,4 @@
-"""Runs server applications on SQLite and under `quorumlite run --pages`. See apps/README.md."""
+"""Runs server applications on SQLite and under `quorumlite run`. See apps/README.md."""
 
 import argparse
 import itertools
@@ -155,11 +155,6 @@ class Run:
             self.wait_for(f"{active.name} to be a standby", lambda: "standby" in active.state())
         self.check_keys()
         self.check_databases(names)
-        for machine in self.machines:
-            lines = machine.log.read_text(errors="replace").splitlines()
-            plain = [line for line in lines if "has not been redirected" in line]
-            plain += [line for line in lines if "is not redirected" in line]
-            check(not plain, f"a database is not replicated\n{plain}")
         return f"writes: {len(keys)}, databases: {len(names)}, back after {pause:.1f} s"
 
 

@@ -27,7 +27,7 @@ class Machine:
         self.env = application.env | application.configure(folder, application.port)
         self.command = shlex.split(application.command)
         if quorumlite:
-            flags = ["--pages", "--instances", "one", "--health", self.health]
+            flags = ["--instances", "one", "--health", self.health]
             flags += [f"--database={path}" for path in application.databases]
             flags += ["--before", application.before] if application.before else []
             self.command = [*quorumlite, "run", *flags, "--", *self.command]

@@ -117,9 +117,11 @@ class Run:
         database, *copies = deployment.copies()
         yield "no write was lost or doubled", checks.exactly_once(database, requests, rows)
         yield "the nodes and the replica match", checks.same_content(database, *copies)
+        files = [machine.directory / resources.DATABASE for machine in self.machines]
+        yield "plain SQLite reads the same in the live files", checks.same_content(database, *files)
         yield "the webhook's receiver matches", checks.webhook(database, deployment.receiver.mirror)
-        used = self.machines[0].metric("database_used_bytes")
-        yield "internal tables are small", checks.internal_tables(database, used, requests)
+        system = self.machines[0].directory / resources.SYSTEM_DATABASE
+        yield "the system database is small", checks.system_database(system, requests)
 
         before_mistake = time.time()
         time.sleep(1)

@@ -3,6 +3,7 @@
 import contextlib
 import math
 import sqlite3
+import struct
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from statistics import median
@@ -10,7 +11,14 @@ from statistics import median
 from modes import content
 
 # docs/consistency.md: after any other error, a write has no effect.
-MAYBE_APPLIED = {"TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT", "disconnected", "no response"}
+COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"
+MAYBE_APPLIED = {
+    "TIMEOUT_MAYBE_APPLIED",
+    "PEER_TIMEOUT",
+    COMMIT_UNKNOWN,
+    "disconnected",
+    "no response",
+}
 COLUMNS = {
     "shop_account": ("id", "balance", "note"),
     "shop_payment": ("id", "reference", "account_id", "amount"),
@@ -74,9 +82,17 @@ class Mirror:
             self.position = commit["index"]
             # The migration's RESET is ignored: reading the table again would hide earlier losses.
             for event in commit["events"]:
-                if event["op"] in ("INSERT", "UPDATE"):
-                    table, row = event["table"], event["after"]
-                    self.rows[table, row["id"]] = tuple(row[name] for name in COLUMNS[table])
+                if event["op"] in ("INSERT", "UPDATE", "DELETE"):
+                    self.apply(event["table"], event.get("before"), event.get("after"))
+
+    def apply(self, table, before, after):
+        before, after = (row and tuple(row[it] for it in COLUMNS[table]) for row in (before, after))
+        if before and self.rows.pop((table, before[0]), before) != before:
+            self.violations.append(f"a change of row {before[0]} of {table} is missing")
+        if after:
+            if (table, after[0]) in self.rows:
+                self.violations.append(f"row {after[0]} of {table} was inserted twice")
+            self.rows[table, after[0]] = after
 
 
 def query(path, sql):
@@ -122,7 +138,7 @@ def same_content(path, *copies):
     expected = content(path), query(path, schema)
     for copy in copies:
         if (content(copy), query(copy, schema)) != expected:
-            yield f"{copy.name} differs from {path.name}"
+            yield f"{copy} differs from {path.name}"
 
 
 def webhook(path, mirror):
@@ -137,16 +153,14 @@ def webhook(path, mirror):
         yield f"row {row} of {table} differs"
 
 
-def internal_tables(path, used_bytes, requests):
-    """A copy lacks Quorumlite's own tables. Of those, only the idempotency keys may grow."""
-    ((copied,),) = query(
-        path,
-        "SELECT (page_count - freelist_count) * page_size"
-        " FROM pragma_page_count, pragma_freelist_count, pragma_page_size",
-    )
+def system_database(path, requests):
+    """Only its idempotency keys may grow. The node has locked it, so this reads the header."""
+    with path.open("rb") as file:
+        page_size, pages, free_pages = struct.unpack(">16xH10xI4xI", file.read(40))
+    used = (pages - free_pages) * page_size
     keys = {request.writes for request in requests if request.client == "http write"}
-    if used_bytes - copied > 4 * 2**20 + 300 * len(keys):
-        yield f"they have {used_bytes - copied:,.0f} bytes, with {len(keys)} idempotency keys"
+    if not 0 < used <= 4 * 2**20 + 300 * len(keys):
+        yield f"{path} uses {used:,} bytes, with {len(keys)} idempotency keys"
 
 
 def trends(samples):

@@ -5,18 +5,21 @@ A fault calls `allow(machines, clients, codes)`, where `clients` is "django", "h
 and all nodes are ready. Any other failed request fails the run.
 """
 
+import contextlib
 import errno
 import mmap
 import os
 import random
 import secrets
 import signal
+import sqlite3
 import time
 
 import quorumlite
 from device_rig import ip
 from modes import CheckError, check, kill
 
+from .checks import COMMIT_UNKNOWN, query
 from .machines import wait_for
 from .resources import DATABASE
 
@@ -30,7 +33,7 @@ NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PE
 def allow_conflicts(run, victim):
     """docs/guides/django.md: open transactions may fail with their node, or with the leader."""
     leads = victim.status()["state"] == "leader"
-    run.allow(run.machines if leads else [victim], "django write", ["CONFLICT"])
+    run.allow(run.machines if leads else [victim], "django write", ["SQLITE_IOERR"])
 
 
 def deploy(run, victim):
@@ -66,6 +69,7 @@ def kill_owner(run, victim):
     # docs/processes.md
     run.allow([victim], "http", CONNECTION)
     run.allow([victim], "django", ["disconnected"])
+    run.allow([victim], "django write", [COMMIT_UNKNOWN])
     allow_conflicts(run, victim)
     kill_process(victim, victim.status()["owner_pid"])
 
@@ -122,7 +126,8 @@ def restart(machine):
 
 def partition(run, victim):
     """Drops the packets between one machine and the others. It still reaches everything else."""
-    run.allow([victim], "", NO_MAJORITY)
+    run.allow([victim], "http", NO_MAJORITY)
+    run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])
     # A commit that waits for a majority makes the other writers of its node wait.
     run.allow([victim], "write", ["SQLITE_BUSY"])
     allow_conflicts(run, victim)
@@ -142,6 +147,7 @@ def full_disk(run, victim):
     """Takes all free space of one machine, and any that the node frees, until it has paused."""
     # docs/runbooks/full-disk.md
     run.allow([victim], "", ["SQLITE_FULL", "TIMEOUT"])
+    run.allow([victim], "django", ["SQLITE_IOERR"])  # A driver's form of TIMEOUT.
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 
@@ -163,20 +169,24 @@ def full_disk(run, victim):
 
 def flipped_bit(run, victim):
     """Flips a bit of one value in the database file, and reads that row until it is repaired."""
-    # docs/runbooks/damaged-files.md and docs/runbooks/damaged-replica.md
-    run.allow([victim], "", ["SQLITE_IOERR_DATA", "REPLICA_DAMAGED"])
-    reference = f"old-{random.randint(1, run.deployment.rows):09}"
-    repairs = victim.metric("repairs_total")
+    # docs/runbooks/damaged-replica.md
+    run.allow([victim], "", ["SQLITE_IOERR_DATA", "CORRUPTION_PAGES"])
+    number = random.randint(1, run.deployment.rows)
+    reference, path = f"old-{number:09}", victim.directory / DATABASE
     victim.api("POST", "/snapshot")  # A later checkpoint must not overwrite the page.
-    path = victim.directory / DATABASE
     with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as data:
+        check(data.find(reference.encode()) >= 0, f"{path} does not have {reference}")
         # The value is in the table, in the index, and possibly in free pages.
         while (offset := data.find(reference.encode())) >= 0:
             data[offset] ^= 1
 
     def repaired():
+        """Whether plain SQLite, which verifies nothing, finds the value in both places."""
         run.load.django_read(victim, reference)
-        return victim.metric("repairs_total") > repairs
+        in_table = f"SELECT reference FROM shop_payment WHERE id = {number}"
+        in_index = f"SELECT id FROM shop_payment WHERE reference = '{reference}'"
+        with contextlib.suppress(sqlite3.OperationalError):
+            return query(path, in_table) + query(path, in_index) == [(reference,), (number,)]
 
     wait_for("the repair", repaired, victim.options["check_interval"] + 120)
 

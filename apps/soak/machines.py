@@ -4,7 +4,6 @@ import base64
 import http.client
 import json
 import os
-import re
 import secrets
 import subprocess
 import sys
@@ -152,10 +151,6 @@ class Machine:
 
     def status(self):
         return self.api("GET", "/api/status")["status"]
-
-    def metric(self, name):
-        text = self.api("GET", "/metrics").decode()
-        return float(re.search(rf"^quorumlite_{name}{{.*}} (.+)$", text, re.MULTILINE)[1])
 
     def wait_until_ready(self):
         wait_for(

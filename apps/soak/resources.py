@@ -4,7 +4,8 @@ import os
 import shutil
 from pathlib import Path
 
-DATABASE = "state/quorumlite.replica"
+DATABASE = "main.db"
+SYSTEM_DATABASE = "state/quorumlite.system"
 
 
 def of_process(name, pid):

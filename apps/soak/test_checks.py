@@ -103,6 +103,16 @@ def test_a_leak(measurement):
     assert list(checks.flat([{key: 60}] * 19 + [{}]))
 
 
-def test_growing_internal_tables(database):
-    assert not list(checks.internal_tables(database(), 1_000_000, [PAID]))
-    assert list(checks.internal_tables(database(), 5_000_000, [PAID]))
+def test_a_change_that_does_not_continue_the_row():
+    first, second, third = ({"id": 1, "balance": n, "note": ""} for n in (1, 2, 3))
+    for before, violations in (first, 0), (second, 1), (None, 1):
+        mirror = Mirror()
+        mirror.apply("shop_account", None, first)
+        mirror.apply("shop_account", before, third)
+        assert len(mirror.violations) == violations
+
+
+def test_a_growing_system_database(database):
+    fill = "CREATE TABLE t AS SELECT zeroblob(5000000);"
+    assert list(checks.system_database(database(fill), [PAID]))
+    assert not list(checks.system_database(database(f"{fill} DROP TABLE t"), [PAID]))

@@ -1,4 +1,4 @@
-"""Compares `run --pages` with sqlite3, the old engine and PostgreSQL (`make bench-pages`).
+"""Compares `quorumlite run` with sqlite3 and PostgreSQL (`make bench-pages`).
 
 Each figure is printed with PASS or FAIL. The exit status is 1 if any of them fails. Linux only.
 """
@@ -21,8 +21,8 @@ from unittest.mock import patch
 import large
 import postgres
 import throughput
-from clients import Client, Postgres, Sqlite, start_nodes
-from workloads import ACCOUNTS, WORKLOADS, Parent, TpcB, expect, scalar
+from clients import Client, Postgres, Sqlite
+from workloads import ACCOUNTS, Parent, TpcB, expect, scalar
 
 # The systems take turns, and each figure is the median of the rounds.
 ROUNDS = 3
@@ -38,7 +38,7 @@ class Machine:
         folder.mkdir(exist_ok=True)
         self.stack, self.folder = stack, folder
         variables = {f"QUORUMLITE_{name.upper()}": value for name, value in options.items()}
-        command = [*TOOL, "run", "--pages", "--database", f"{folder}/", *flags, "--"]
+        command = [*TOOL, "run", "--database", f"{folder}/", *flags, "--"]
         self.process = subprocess.Popen(
             [*command, sys.executable, "-c", WAIT],
             env=os.environ | variables,
@@ -112,21 +112,6 @@ def commit_rate(start, writers, threads, workload, options):
         rates, errors = throughput.measure(clients, writers, threads, workload, options.seconds)
     expect("failed transactions", dict(errors), {})
     return sum(rates)
-
-
-def commit(_stack, _folder, options):
-    def compare(nodes, threads, workload):
-        return alternate(
-            lambda start: commit_rate(start, 1, threads, workload, options),
-            lambda stack, folder: [it.client() for it in start_machines(stack, folder, nodes)],
-            lambda stack, folder: start_nodes(stack, folder, nodes),
-        )
-
-    for nodes, threads in ((1, 1), (1, 16), (3, 1), (3, 16)):
-        for name, workload in WORKLOADS.items():
-            ours, theirs = compare(nodes, threads, workload)
-            text = f"{ours:.0f}/s, {ours / theirs:.2f} x the old engine (at least 1)"
-            yield ours >= theirs, f"{name}, {nodes} nodes, {threads} threads: {text}"
 
 
 def processes(_stack, _folder, options):
@@ -226,7 +211,7 @@ def many(stack, folder, options):
 
 
 def main():
-    figures = {it.__name__: it for it in (read, commit, deferred, processes, bulk, heap, many)}
+    figures = {it.__name__: it for it in (read, deferred, processes, bulk, heap, many)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--figures", nargs="+", choices=figures, default=list(figures))
     parser.add_argument("--seconds", type=float, default=2, help="of each round (2)")

@@ -28,12 +28,8 @@ export function buildNative({ debug = false } = {}) {
   ];
   if (!debug) args.push("--release");
   if (IS_CHECKOUT) args.push("--locked");
-  const env = { ...process.env };
-  // ARM computes as x86 does (COMPAT.md, "rounding").
-  if (process.arch === "arm64") env.CFLAGS = `${env.CFLAGS ?? ""} -ffp-contract=off`;
   const cargo = spawnSync("cargo", args, {
     cwd: workspace,
-    env,
     stdio: ["ignore", "pipe", "inherit"],
     maxBuffer: 1 << 28,
     encoding: "utf8",

@@ -8,10 +8,6 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
 
-# ARM computes as x86 does (COMPAT.md, "rounding").
-case $(uname -m) in
-    aarch64 | arm64) export CFLAGS="${CFLAGS-} -ffp-contract=off" ;;
-esac
 cargo build "$@" --release -p quorumlite-uniffi
 
 library=$target/release/libquorumlite_uniffi.a

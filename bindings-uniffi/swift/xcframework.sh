@@ -18,9 +18,6 @@ xcodebuild -version >/dev/null 2>&1 || {
     exit 1
 }
 
-# ARM computes as x86 does (COMPAT.md, "rounding").
-export CFLAGS="${CFLAGS-} -ffp-contract=off"
-
 triples=(
     aarch64-apple-ios                            # devices
     aarch64-apple-ios-sim x86_64-apple-ios       # the simulator, on either kind of Mac

@@ -33,7 +33,6 @@ tests:
       - { series: 'quorumlite_disk_free_bytes{job="quorumlite"}', values: 199x200 }
       - { series: 'quorumlite_database_used_bytes{job="quorumlite"}', values: 100x200 }
       - { series: 'quorumlite_damaged{job="quorumlite", node="n1"}', values: 1x200 }
-      - { series: 'quorumlite_diverged{job="quorumlite", node="n2"}', values: 1x200 }
       - { series: 'quorumlite_options_differ{job="quorumlite"}', values: 1x200 }
       - { series: 'quorumlite_peer_clock_offset_seconds{job="quorumlite"}', values: -2x200 }
     promql_expr_test:
@@ -48,7 +47,7 @@ tests:
           - { labels: '{alertname="QuorumliteSlowMember"}', value: 1 }
           - { labels: '{alertname="QuorumliteBackupsFail"}', value: 2 }
           - { labels: '{alertname="QuorumliteDiskAlmostFull"}', value: 1 }
-          - { labels: '{alertname="QuorumliteDamagedReplica"}', value: 2 }
+          - { labels: '{alertname="QuorumliteDamagedReplica"}', value: 1 }
           - { labels: '{alertname="QuorumliteOptionsDiffer"}', value: 1 }
           - { labels: '{alertname="QuorumliteWrongClock"}', value: 1 }
 

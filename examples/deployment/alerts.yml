@@ -74,7 +74,7 @@ groups:
           runbook: docs/runbooks/full-disk.md
 
       - alert: QuorumliteDamagedReplica
-        expr: quorumlite_damaged == 1 or quorumlite_diverged == 1
+        expr: quorumlite_damaged == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.node }} reports a damaged replica."

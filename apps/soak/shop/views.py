@@ -1,4 +1,5 @@
 import json
+import sqlite3
 import sys
 import traceback
 
@@ -25,10 +26,22 @@ def count(request, reference):
     return JsonResponse({"count": Payment.objects.filter(reference=reference).count()})
 
 
+def code_of(error):
+    """The cases under "Errors" in docs/existing-applications.md. The reason is in the log."""
+    number = getattr(error, "sqlite_errorcode", None)
+    if number is None:
+        return getattr(error, "code", type(error).__name__)
+    if number == 25610:
+        return "SQLITE_IOERR_COMMIT_UNKNOWN"
+    if number & 0xFF == sqlite3.SQLITE_IOERR and number != sqlite3.SQLITE_IOERR_DATA:
+        return "SQLITE_IOERR"
+    return error.sqlite_errorname
+
+
 def handler500(request):
     error = sys.exc_info()[1]
     error = error.__cause__ or error
-    code = getattr(error, "code", type(error).__name__)
+    code = code_of(error)
     message = "".join(traceback.format_exception_only(error))
     return JsonResponse({"code": code, "error": message}, status=500)
 

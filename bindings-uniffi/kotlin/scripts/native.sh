@@ -14,8 +14,6 @@ command -v cargo >/dev/null || {
 
 triple=$(rustc -vV | sed -n 's/^host: //p')
 
-# ARM computes as x86 does (COMPAT.md, "rounding").
-case $triple in aarch64-*) export CFLAGS="${CFLAGS-} -ffp-contract=off" ;; esac
 # For musl, Rust makes no shared library otherwise.
 case $triple in *-musl) export RUSTFLAGS="${RUSTFLAGS-} -C target-feature=-crt-static" ;; esac
 
