@@ -461,7 +461,7 @@ impl Connection {
             self.hooks.busy_timeout.set(millis.ok().map(|it| Duration::from_millis(it.into())));
         }
         // SAFETY: as in `new`.
-        unsafe { self.hooks.install(self.sqlite.handle()) };
+        unsafe { self.hooks.install_busy(self.sqlite.handle()) };
         compiled
     }
 

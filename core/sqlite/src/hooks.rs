@@ -51,9 +51,19 @@ impl Hooks {
         unsafe {
             ffi::sqlite3_set_authorizer(db, Some(authorize), data);
             ffi::sqlite3_progress_handler(db, PROGRESS_INSTRUCTIONS, Some(progress), data);
-            ffi::sqlite3_busy_handler(db, Some(busy), data);
+            self.install_busy(db);
             ffi::sqlite3_update_hook(db, Some(updated), data);
         }
+    }
+
+    /// Unlike [`Hooks::install`], this does not make SQLite compile the statements again.
+    ///
+    /// # Safety
+    /// As [`Hooks::install`].
+    pub(crate) unsafe fn install_busy(&self, db: *mut sqlite3) {
+        let data = std::ptr::from_ref(self).cast_mut().cast();
+        // SAFETY: see above.
+        unsafe { ffi::sqlite3_busy_handler(db, Some(busy), data) };
     }
 
     /// Runs `work` until `deadline` or `cancel`.
