@@ -2,18 +2,15 @@
 
 /** The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well. */
 export const ErrorCode = {
-  /**
-   * Six or more columns share a name, so SQLite would rename them at random; or two do in an
-   * associative HTTP result.
-   */
+  /** Two columns of an associative HTTP result have the same name. */
   SQL_DUPLICATE_COLUMNS: "SQL_DUPLICATE_COLUMNS",
   /** The text, or every item of the batch, has no statement. */
   SQL_EMPTY: "SQL_EMPTY",
   /** The text has more than one statement. */
   SQL_MULTIPLE_STATEMENTS: "SQL_MULTIPLE_STATEMENTS",
   /**
-   * A script is not text or uses savepoints, or a script or HTTP request ends inside a
-   * transaction.
+   * A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends inside
+   * a transaction.
    */
   SQL_SCRIPT: "SQL_SCRIPT",
   /** The statement contains a NUL character, at which SQLite would stop reading. */
@@ -29,8 +26,8 @@ export const ErrorCode = {
    */
   SQLITE_FULL: "SQLITE_FULL",
   /**
-   * The statement builds more than 256 MiB of values or expands deeply nested views; or, on an
-   * in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
+   * A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
+   * deeply nested views.
    */
   SQL_TOO_MUCH_MEMORY: "SQL_TOO_MUCH_MEMORY",
   /** Two data directories with one `node_id` are joining at the same time. */
@@ -50,10 +47,7 @@ export const ErrorCode = {
    * another device's token, or comes from a very old backup.
    */
   OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
-  /**
-   * A write in the outbox reached the log before the previous one had an outcome, or was voided
-   * and has none yet.
-   */
+  /** A write in the outbox reached the log before the previous one had an outcome. */
   OUTBOX_ORDER: "OUTBOX_ORDER",
   /**
    * A transaction lost the write lock in a failover, or built on a commit that then failed.
@@ -96,7 +90,10 @@ export const ErrorCode = {
   NODE_UNREACHABLE: "NODE_UNREACHABLE",
   /** This node stopped after a local error. */
   NODE_STOPPED: "NODE_STOPPED",
-  /** This replica is quarantined until it has repaired itself. */
+  /**
+   * This node's system database is damaged, and the node is quarantined until it has repaired
+   * itself.
+   */
   REPLICA_DAMAGED: "REPLICA_DAMAGED",
   /** This node stopped during the write, which may still be applied; the message says why. */
   STOPPED_MAYBE_APPLIED: "STOPPED_MAYBE_APPLIED",
@@ -231,9 +228,9 @@ export const ErrorCode = {
    * written.
    */
   BUSY_RESULT_TOO_LARGE: "BUSY_RESULT_TOO_LARGE",
-  /** One statement with its parameters exceeds 16 MiB. */
+  /** A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements. */
   BUSY_COMMAND_TOO_LARGE: "BUSY_COMMAND_TOO_LARGE",
-  /** A read timed out waiting to start; a node runs four reads per core, and at least 16. */
+  /** A read timed out waiting to start; a process runs four reads per core, and at least 16. */
   BUSY_READ_QUEUE: "BUSY_READ_QUEUE",
   /**
    * The process that owns the node has 512 clients, or one client has 10,000 locks, or 100,000
@@ -245,10 +242,7 @@ export const ErrorCode = {
    * returned are correct but incomplete.
    */
   BUSY_STREAM_IDLE: "BUSY_STREAM_IDLE",
-  /**
-   * A transaction timed out waiting to start; a node runs 16 per core, and at least 64, and all
-   * were executing statements.
-   */
+  /** A transaction or stream timed out waiting to start; a process runs 256 at once. */
   BUSY_TRANSACTIONS: "BUSY_TRANSACTIONS",
   /**
    * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
@@ -257,13 +251,12 @@ export const ErrorCode = {
   BUSY_TRANSACTION_TIME: "BUSY_TRANSACTION_TIME",
   /**
    * "database is locked": the write lock did not become free in time, and nothing was applied.
-   * The message names the node that holds it, or says that this node is too far behind.
+   * `status().write_lock_holder` names the node that holds it.
    */
   SQLITE_BUSY: "SQLITE_BUSY",
   /**
    * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
-   * while others waited, or its process was suspended while they waited, or a part of it could
-   * not be replicated. Nothing was applied.
+   * while others waited. Nothing was applied.
    */
   BUSY_WRITE_LOCK_LOST: "BUSY_WRITE_LOCK_LOST",
   /**
@@ -282,10 +275,7 @@ export const ErrorCode = {
    * minutes; nothing was written.
    */
   BUSY_KEYS: "BUSY_KEYS",
-  /**
-   * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-   * owner exited during a client's backup or upload.
-   */
+  /** The system database changed while a snapshot transfer or a backup was copying it. */
   BUSY_IMAGE: "BUSY_IMAGE",
   /** A write or a forwarded result exceeds the maximum message size. */
   MESSAGE_TOO_LARGE: "MESSAGE_TOO_LARGE",
@@ -307,10 +297,7 @@ export const ErrorCode = {
   CONFIG_FEED_UNKNOWN: "CONFIG_FEED_UNKNOWN",
   /** The feed exceeded its size limit, and its changes were discarded. */
   CONFIG_FEED_LOST: "CONFIG_FEED_LOST",
-  /**
-   * This build lacks a cargo feature that the call or the database needs, or a member of the
-   * cluster is too old.
-   */
+  /** This build lacks a cargo feature that the call needs. */
   CONFIG_FEATURE: "CONFIG_FEATURE",
   /** A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day. */
   CONFIG_LOCK: "CONFIG_LOCK",
@@ -331,7 +318,7 @@ export const ErrorCode = {
   DATA_DIRECTORY: "DATA_DIRECTORY",
   /** The data directory is on a file system that is mounted read-only. */
   CONFIG_READ_ONLY: "CONFIG_READ_ONLY",
-  /** Another SQLite library, in this process or another one, has the database file open. */
+  /** Another SQLite library, in this process or another one, has the system database open. */
   CONFIG_DATABASE_IN_USE: "CONFIG_DATABASE_IN_USE",
   /**
    * The process that owns the node runs a version that does not support this client or this
@@ -358,7 +345,7 @@ export const ErrorCode = {
    * `tracing` subscriber.
    */
   CONFIG_LOGGING: "CONFIG_LOGGING",
-  /** A driver named a callback kind or an administrative command that the core does not have. */
+  /** A driver named an administrative command that the core does not have. */
   CONFIG_DRIVER: "CONFIG_DRIVER",
   /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
   CONFIG_URL: "CONFIG_URL",
@@ -460,15 +447,14 @@ export const ErrorCode = {
   CONFIG_BACKUP_LEADER: "CONFIG_BACKUP_LEADER",
   /**
    * The store has no backup, none for that index or time, or backups of several clusters or of
-   * a drill; or `restore` is combined with `boot`, `join` or the learner role; or the archived
-   * log needs another release.
+   * a drill; or `restore` is combined with `boot`, `join` or the learner role.
    */
   CONFIG_RESTORE: "CONFIG_RESTORE",
   /** A backup was encrypted with another key, or with none. */
   CONFIG_BACKUP_KEY: "CONFIG_BACKUP_KEY",
   /**
-   * The SQLite file given to `load` or `boot` is unreadable, is damaged, or contains something
-   * that cannot be replicated.
+   * The SQLite file given to `load` or `boot` is unreadable, is damaged, or has another text
+   * encoding than the database.
    */
   CONFIG_LOAD: "CONFIG_LOAD",
   /** `import_file` is not a readable SQLite database, or was written during the import. */
@@ -571,16 +557,18 @@ export const ErrorCode = {
   FORBIDDEN_WRITE_IN_QUERY: "FORBIDDEN_WRITE_IN_QUERY",
   /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
   FORBIDDEN_TRANSACTION_CONTROL: "FORBIDDEN_TRANSACTION_CONTROL",
-  /** ATTACH and DETACH are not supported. */
-  FORBIDDEN_ATTACH: "FORBIDDEN_ATTACH",
-  /** The PRAGMA would change a fixed setting. */
-  FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
   /**
-   * The statement creates a temporary table or view outside a session, or a temporary trigger
-   * or virtual table.
+   * ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
+   * INTO.
    */
+  FORBIDDEN_ATTACH: "FORBIDDEN_ATTACH",
+  /** The PRAGMA would change a shared connection, or is not allowed from the network. */
+  FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
+  /** The statement uses a temporary object outside a session. */
   FORBIDDEN_TEMP: "FORBIDDEN_TEMP",
-  /** The statement cannot be replicated, or is not allowed in this call. */
+  /** SQL called `load_extension()`. */
+  FORBIDDEN_FUNCTION: "FORBIDDEN_FUNCTION",
+  /** SQL from the network used `sqlite_dbpage`, a lock's guard or a feed's acknowledgement. */
   FORBIDDEN_STATEMENT: "FORBIDDEN_STATEMENT",
   /** The contacted node runs an older version, which does not know the request. */
   UNKNOWN_METHOD: "UNKNOWN_METHOD",
@@ -612,8 +600,8 @@ export const ErrorCode = {
   /** The node was removed from the cluster while it was joining. */
   FORBIDDEN_REMOVED: "FORBIDDEN_REMOVED",
   /**
-   * The nodes run incompatible builds, which could compute different rows, so they do not
-   * replicate; reads at `none` and `session` still work.
+   * A node does not support the cluster's feature version, so it does not replicate; reads at
+   * `none` and `session` still work.
    */
   FORBIDDEN_VERSION: "FORBIDDEN_VERSION",
   /**

@@ -9,15 +9,14 @@ class ErrorCode:
     """The values of an error's ``code``. SQLite's own ``SQLITE_...`` codes occur as well."""
 
     SQL_DUPLICATE_COLUMNS: Final = "SQL_DUPLICATE_COLUMNS"
-    """Six or more columns share a name, so SQLite would rename them at random; or two do in an
-    associative HTTP result."""
+    """Two columns of an associative HTTP result have the same name."""
     SQL_EMPTY: Final = "SQL_EMPTY"
     """The text, or every item of the batch, has no statement."""
     SQL_MULTIPLE_STATEMENTS: Final = "SQL_MULTIPLE_STATEMENTS"
     """The text has more than one statement."""
     SQL_SCRIPT: Final = "SQL_SCRIPT"
-    """A script is not text or uses savepoints, or a script or HTTP request ends inside a
-    transaction."""
+    """A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends
+    inside a transaction."""
     SQL_NUL: Final = "SQL_NUL"
     """The statement contains a NUL character, at which SQLite would stop reading."""
     SQL_PARAMETERS: Final = "SQL_PARAMETERS"
@@ -29,8 +28,8 @@ class ErrorCode:
     table has no AUTOINCREMENT rowids left. The kind is ``Unavailable`` if this node lacks space
     to open or for a temporary file, or the leader is waiting for space."""
     SQL_TOO_MUCH_MEMORY: Final = "SQL_TOO_MUCH_MEMORY"
-    """The statement builds more than 256 MiB of values or expands deeply nested views; or, on
-    an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process)."""
+    """A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
+    deeply nested views."""
     MEMBER_REPLACED: Final = "MEMBER_REPLACED"
     """Two data directories with one ``node_id`` are joining at the same time."""
     CONFLICT: Final = "CONFLICT"
@@ -44,8 +43,7 @@ class ErrorCode:
     """The cluster no longer knows whether it applied this write in the outbox: it was added
     under another device's token, or comes from a very old backup."""
     OUTBOX_ORDER: Final = "OUTBOX_ORDER"
-    """A write in the outbox reached the log before the previous one had an outcome, or was
-    voided and has none yet."""
+    """A write in the outbox reached the log before the previous one had an outcome."""
     COMMIT_CONFLICT: Final = "COMMIT_CONFLICT"
     """A transaction lost the write lock in a failover, or built on a commit that then failed.
     Nothing was applied."""
@@ -81,7 +79,8 @@ class ErrorCode:
     NODE_STOPPED: Final = "NODE_STOPPED"
     """This node stopped after a local error."""
     REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"
-    """This replica is quarantined until it has repaired itself."""
+    """This node's system database is damaged, and the node is quarantined until it has repaired
+    itself."""
     STOPPED_MAYBE_APPLIED: Final = "STOPPED_MAYBE_APPLIED"
     """This node stopped during the write, which may still be applied; the message says why."""
     OUTBOX_STORAGE: Final = "OUTBOX_STORAGE"
@@ -189,9 +188,10 @@ class ErrorCode:
     """A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing was
     written."""
     BUSY_COMMAND_TOO_LARGE: Final = "BUSY_COMMAND_TOO_LARGE"
-    """One statement with its parameters exceeds 16 MiB."""
+    """A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements."""
     BUSY_READ_QUEUE: Final = "BUSY_READ_QUEUE"
-    """A read timed out waiting to start; a node runs four reads per core, and at least 16."""
+    """A read timed out waiting to start; a process runs four reads per core, and at least
+    16."""
     BUSY_ATTACHED: Final = "BUSY_ATTACHED"
     """The process that owns the node has 512 clients, or one client has 10,000 locks, or
     100,000 running calls or open objects."""
@@ -199,19 +199,16 @@ class ErrorCode:
     """A stream was not read within its ``idle_timeout`` (5 minutes by default); rows already
     returned are correct but incomplete."""
     BUSY_TRANSACTIONS: Final = "BUSY_TRANSACTIONS"
-    """A transaction timed out waiting to start; a node runs 16 per core, and at least 64, and
-    all were executing statements."""
+    """A transaction or stream timed out waiting to start; a process runs 256 at once."""
     BUSY_TRANSACTION_TIME: Final = "BUSY_TRANSACTION_TIME"
     """A transaction exceeded its ``idle_timeout`` (5 s) or ``total_timeout`` (60 s) and lost
     its snapshot."""
     SQLITE_BUSY: Final = "SQLITE_BUSY"
     """"database is locked": the write lock did not become free in time, and nothing was
-    applied. The message names the node that holds it, or says that this node is too far
-    behind."""
+    applied. ``status().write_lock_holder`` names the node that holds it."""
     BUSY_WRITE_LOCK_LOST: Final = "BUSY_WRITE_LOCK_LOST"
     """A transaction lost the write lock: it exceeded its ``total_timeout``, or its
-    ``idle_timeout`` while others waited, or its process was suspended while they waited, or a
-    part of it could not be replicated. Nothing was applied."""
+    ``idle_timeout`` while others waited. Nothing was applied."""
     BUSY_QUEUE: Final = "BUSY_QUEUE"
     """The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     not queued."""
@@ -223,8 +220,7 @@ class ErrorCode:
     """The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     10 minutes; nothing was written."""
     BUSY_IMAGE: Final = "BUSY_IMAGE"
-    """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-    owner exited during a client's backup or upload."""
+    """The system database changed while a snapshot transfer or a backup was copying it."""
     MESSAGE_TOO_LARGE: Final = "MESSAGE_TOO_LARGE"
     """A write or a forwarded result exceeds the maximum message size."""
     TOO_MANY_CONNECTIONS: Final = "TOO_MANY_CONNECTIONS"
@@ -242,8 +238,7 @@ class ErrorCode:
     CONFIG_FEED_LOST: Final = "CONFIG_FEED_LOST"
     """The feed exceeded its size limit, and its changes were discarded."""
     CONFIG_FEATURE: Final = "CONFIG_FEATURE"
-    """This build lacks a cargo feature that the call or the database needs, or a member of the
-    cluster is too old."""
+    """This build lacks a cargo feature that the call needs."""
     CONFIG_LOCK: Final = "CONFIG_LOCK"
     """A lock's name is not 1 to 255 bytes long, or its ``ttl`` is not between 0.1 s and one
     day."""
@@ -263,7 +258,7 @@ class ErrorCode:
     CONFIG_READ_ONLY: Final = "CONFIG_READ_ONLY"
     """The data directory is on a file system that is mounted read-only."""
     CONFIG_DATABASE_IN_USE: Final = "CONFIG_DATABASE_IN_USE"
-    """Another SQLite library, in this process or another one, has the database file open."""
+    """Another SQLite library, in this process or another one, has the system database open."""
     CONFIG_ATTACH: Final = "CONFIG_ATTACH"
     """The process that owns the node runs a version that does not support this client or this
     call."""
@@ -281,8 +276,7 @@ class ErrorCode:
     """The log level is unknown, or the Rust program that loads the library already has a
     ``tracing`` subscriber."""
     CONFIG_DRIVER: Final = "CONFIG_DRIVER"
-    """A driver named a callback kind or an administrative command that the core does not
-    have."""
+    """A driver named an administrative command that the core does not have."""
     CONFIG_URL: Final = "CONFIG_URL"
     """A ``quorumlite:`` URL has a host, a fragment or an invalid option."""
     CONFIG_NEEDS_JOIN: Final = "CONFIG_NEEDS_JOIN"
@@ -367,13 +361,12 @@ class ErrorCode:
     so nothing is backed up."""
     CONFIG_RESTORE: Final = "CONFIG_RESTORE"
     """The store has no backup, none for that index or time, or backups of several clusters or
-    of a drill; or ``restore`` is combined with ``boot``, ``join`` or the learner role; or the
-    archived log needs another release."""
+    of a drill; or ``restore`` is combined with ``boot``, ``join`` or the learner role."""
     CONFIG_BACKUP_KEY: Final = "CONFIG_BACKUP_KEY"
     """A backup was encrypted with another key, or with none."""
     CONFIG_LOAD: Final = "CONFIG_LOAD"
-    """The SQLite file given to ``load`` or ``boot`` is unreadable, is damaged, or contains
-    something that cannot be replicated."""
+    """The SQLite file given to ``load`` or ``boot`` is unreadable, is damaged, or has another
+    text encoding than the database."""
     CONFIG_IMPORT: Final = "CONFIG_IMPORT"
     """``import_file`` is not a readable SQLite database, or was written during the import."""
     CONFIG_IMPORT_DIFFERS: Final = "CONFIG_IMPORT_DIFFERS"
@@ -450,14 +443,17 @@ class ErrorCode:
     FORBIDDEN_TRANSACTION_CONTROL: Final = "FORBIDDEN_TRANSACTION_CONTROL"
     """BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call."""
     FORBIDDEN_ATTACH: Final = "FORBIDDEN_ATTACH"
-    """ATTACH and DETACH are not supported."""
+    """ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
+    INTO."""
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
-    """The PRAGMA would change a fixed setting."""
+    """The PRAGMA would change a shared connection, or is not allowed from the network."""
     FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
-    """The statement creates a temporary table or view outside a session, or a temporary trigger
-    or virtual table."""
+    """The statement uses a temporary object outside a session."""
+    FORBIDDEN_FUNCTION: Final = "FORBIDDEN_FUNCTION"
+    """SQL called ``load_extension()``."""
     FORBIDDEN_STATEMENT: Final = "FORBIDDEN_STATEMENT"
-    """The statement cannot be replicated, or is not allowed in this call."""
+    """SQL from the network used ``sqlite_dbpage``, a lock's guard or a feed's
+    acknowledgement."""
     UNKNOWN_METHOD: Final = "UNKNOWN_METHOD"
     """The contacted node runs an older version, which does not know the request."""
     FORBIDDEN_TOKEN: Final = "FORBIDDEN_TOKEN"
@@ -482,8 +478,8 @@ class ErrorCode:
     FORBIDDEN_REMOVED: Final = "FORBIDDEN_REMOVED"
     """The node was removed from the cluster while it was joining."""
     FORBIDDEN_VERSION: Final = "FORBIDDEN_VERSION"
-    """The nodes run incompatible builds, which could compute different rows, so they do not
-    replicate; reads at ``none`` and ``session`` still work."""
+    """A node does not support the cluster's feature version, so it does not replicate; reads at
+    ``none`` and ``session`` still work."""
     FORBIDDEN_OTHER_NODE: Final = "FORBIDDEN_OTHER_NODE"
     """A member's address now belongs to a node of another cluster, or the member lost its
     directory and bootstrapped a new cluster."""

@@ -3,15 +3,14 @@
 
 /// The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well.
 public enum ErrorCode {
-    /// Six or more columns share a name, so SQLite would rename them at random; or two do in an
-    /// associative HTTP result.
+    /// Two columns of an associative HTTP result have the same name.
     public static let `sqlDuplicateColumns` = "SQL_DUPLICATE_COLUMNS"
     /// The text, or every item of the batch, has no statement.
     public static let `sqlEmpty` = "SQL_EMPTY"
     /// The text has more than one statement.
     public static let `sqlMultipleStatements` = "SQL_MULTIPLE_STATEMENTS"
-    /// A script is not text or uses savepoints, or a script or HTTP request ends inside a
-    /// transaction.
+    /// A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends
+    /// inside a transaction.
     public static let `sqlScript` = "SQL_SCRIPT"
     /// The statement contains a NUL character, at which SQLite would stop reading.
     public static let `sqlNul` = "SQL_NUL"
@@ -23,8 +22,8 @@ public enum ErrorCode {
     /// table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
     /// space to open or for a temporary file, or the leader is waiting for space.
     public static let `sqliteFull` = "SQLITE_FULL"
-    /// The statement builds more than 256 MiB of values or expands deeply nested views; or, on
-    /// an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
+    /// A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
+    /// deeply nested views.
     public static let `sqlTooMuchMemory` = "SQL_TOO_MUCH_MEMORY"
     /// Two data directories with one `node_id` are joining at the same time.
     public static let `memberReplaced` = "MEMBER_REPLACED"
@@ -38,8 +37,7 @@ public enum ErrorCode {
     /// The cluster no longer knows whether it applied this write in the outbox: it was added
     /// under another device's token, or comes from a very old backup.
     public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
-    /// A write in the outbox reached the log before the previous one had an outcome, or was
-    /// voided and has none yet.
+    /// A write in the outbox reached the log before the previous one had an outcome.
     public static let `outboxOrder` = "OUTBOX_ORDER"
     /// A transaction lost the write lock in a failover, or built on a commit that then failed.
     /// Nothing was applied.
@@ -75,7 +73,8 @@ public enum ErrorCode {
     public static let `nodeUnreachable` = "NODE_UNREACHABLE"
     /// This node stopped after a local error.
     public static let `nodeStopped` = "NODE_STOPPED"
-    /// This replica is quarantined until it has repaired itself.
+    /// This node's system database is damaged, and the node is quarantined until it has
+    /// repaired itself.
     public static let `replicaDamaged` = "REPLICA_DAMAGED"
     /// This node stopped during the write, which may still be applied; the message says why.
     public static let `stoppedMaybeApplied` = "STOPPED_MAYBE_APPLIED"
@@ -182,9 +181,9 @@ public enum ErrorCode {
     /// A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing
     /// was written.
     public static let `busyResultTooLarge` = "BUSY_RESULT_TOO_LARGE"
-    /// One statement with its parameters exceeds 16 MiB.
+    /// A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements.
     public static let `busyCommandTooLarge` = "BUSY_COMMAND_TOO_LARGE"
-    /// A read timed out waiting to start; a node runs four reads per core, and at least 16.
+    /// A read timed out waiting to start; a process runs four reads per core, and at least 16.
     public static let `busyReadQueue` = "BUSY_READ_QUEUE"
     /// The process that owns the node has 512 clients, or one client has 10,000 locks, or
     /// 100,000 running calls or open objects.
@@ -192,19 +191,16 @@ public enum ErrorCode {
     /// A stream was not read within its `idle_timeout` (5 minutes by default); rows already
     /// returned are correct but incomplete.
     public static let `busyStreamIdle` = "BUSY_STREAM_IDLE"
-    /// A transaction timed out waiting to start; a node runs 16 per core, and at least 64, and
-    /// all were executing statements.
+    /// A transaction or stream timed out waiting to start; a process runs 256 at once.
     public static let `busyTransactions` = "BUSY_TRANSACTIONS"
     /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
     /// snapshot.
     public static let `busyTransactionTime` = "BUSY_TRANSACTION_TIME"
     /// "database is locked": the write lock did not become free in time, and nothing was
-    /// applied. The message names the node that holds it, or says that this node is too far
-    /// behind.
+    /// applied. `status().write_lock_holder` names the node that holds it.
     public static let `sqliteBusy` = "SQLITE_BUSY"
     /// A transaction lost the write lock: it exceeded its `total_timeout`, or its
-    /// `idle_timeout` while others waited, or its process was suspended while they waited, or a
-    /// part of it could not be replicated. Nothing was applied.
+    /// `idle_timeout` while others waited. Nothing was applied.
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
     /// The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     /// not queued.
@@ -216,8 +212,7 @@ public enum ErrorCode {
     /// The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     /// 10 minutes; nothing was written.
     public static let `busyKeys` = "BUSY_KEYS"
-    /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-    /// owner exited during a client's backup or upload.
+    /// The system database changed while a snapshot transfer or a backup was copying it.
     public static let `busyImage` = "BUSY_IMAGE"
     /// A write or a forwarded result exceeds the maximum message size.
     public static let `messageTooLarge` = "MESSAGE_TOO_LARGE"
@@ -235,8 +230,7 @@ public enum ErrorCode {
     public static let `configFeedUnknown` = "CONFIG_FEED_UNKNOWN"
     /// The feed exceeded its size limit, and its changes were discarded.
     public static let `configFeedLost` = "CONFIG_FEED_LOST"
-    /// This build lacks a cargo feature that the call or the database needs, or a member of the
-    /// cluster is too old.
+    /// This build lacks a cargo feature that the call needs.
     public static let `configFeature` = "CONFIG_FEATURE"
     /// A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day.
     public static let `configLock` = "CONFIG_LOCK"
@@ -255,7 +249,7 @@ public enum ErrorCode {
     public static let `dataDirectory` = "DATA_DIRECTORY"
     /// The data directory is on a file system that is mounted read-only.
     public static let `configReadOnly` = "CONFIG_READ_ONLY"
-    /// Another SQLite library, in this process or another one, has the database file open.
+    /// Another SQLite library, in this process or another one, has the system database open.
     public static let `configDatabaseInUse` = "CONFIG_DATABASE_IN_USE"
     /// The process that owns the node runs a version that does not support this client or this
     /// call.
@@ -273,7 +267,7 @@ public enum ErrorCode {
     /// The log level is unknown, or the Rust program that loads the library already has a
     /// `tracing` subscriber.
     public static let `configLogging` = "CONFIG_LOGGING"
-    /// A driver named a callback kind or an administrative command that the core does not have.
+    /// A driver named an administrative command that the core does not have.
     public static let `configDriver` = "CONFIG_DRIVER"
     /// A `quorumlite:` URL has a host, a fragment or an invalid option.
     public static let `configUrl` = "CONFIG_URL"
@@ -355,13 +349,12 @@ public enum ErrorCode {
     /// nothing is backed up.
     public static let `configBackupLeader` = "CONFIG_BACKUP_LEADER"
     /// The store has no backup, none for that index or time, or backups of several clusters or
-    /// of a drill; or `restore` is combined with `boot`, `join` or the learner role; or the
-    /// archived log needs another release.
+    /// of a drill; or `restore` is combined with `boot`, `join` or the learner role.
     public static let `configRestore` = "CONFIG_RESTORE"
     /// A backup was encrypted with another key, or with none.
     public static let `configBackupKey` = "CONFIG_BACKUP_KEY"
-    /// The SQLite file given to `load` or `boot` is unreadable, is damaged, or contains
-    /// something that cannot be replicated.
+    /// The SQLite file given to `load` or `boot` is unreadable, is damaged, or has another text
+    /// encoding than the database.
     public static let `configLoad` = "CONFIG_LOAD"
     /// `import_file` is not a readable SQLite database, or was written during the import.
     public static let `configImport` = "CONFIG_IMPORT"
@@ -436,14 +429,16 @@ public enum ErrorCode {
     public static let `forbiddenWriteInQuery` = "FORBIDDEN_WRITE_IN_QUERY"
     /// BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call.
     public static let `forbiddenTransactionControl` = "FORBIDDEN_TRANSACTION_CONTROL"
-    /// ATTACH and DETACH are not supported.
+    /// ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
+    /// INTO.
     public static let `forbiddenAttach` = "FORBIDDEN_ATTACH"
-    /// The PRAGMA would change a fixed setting.
+    /// The PRAGMA would change a shared connection, or is not allowed from the network.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
-    /// The statement creates a temporary table or view outside a session, or a temporary
-    /// trigger or virtual table.
+    /// The statement uses a temporary object outside a session.
     public static let `forbiddenTemp` = "FORBIDDEN_TEMP"
-    /// The statement cannot be replicated, or is not allowed in this call.
+    /// SQL called `load_extension()`.
+    public static let `forbiddenFunction` = "FORBIDDEN_FUNCTION"
+    /// SQL from the network used `sqlite_dbpage`, a lock's guard or a feed's acknowledgement.
     public static let `forbiddenStatement` = "FORBIDDEN_STATEMENT"
     /// The contacted node runs an older version, which does not know the request.
     public static let `unknownMethod` = "UNKNOWN_METHOD"
@@ -468,8 +463,8 @@ public enum ErrorCode {
     public static let `instanceReplaced` = "INSTANCE_REPLACED"
     /// The node was removed from the cluster while it was joining.
     public static let `forbiddenRemoved` = "FORBIDDEN_REMOVED"
-    /// The nodes run incompatible builds, which could compute different rows, so they do not
-    /// replicate; reads at `none` and `session` still work.
+    /// A node does not support the cluster's feature version, so it does not replicate; reads
+    /// at `none` and `session` still work.
     public static let `forbiddenVersion` = "FORBIDDEN_VERSION"
     /// A member's address now belongs to a node of another cluster, or the member lost its
     /// directory and bootstrapped a new cluster.

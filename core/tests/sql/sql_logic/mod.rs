@@ -153,7 +153,7 @@ fn every_exception_has_its_reason_in_compat_md() {
     let compat = std::fs::read_to_string(compat).expect("COMPAT.md");
     let anchors = compat.to_lowercase().replace(' ', "-");
     for ((file, case), section) in Outcome::load().exceptions {
-        let found = anchors.lines().any(|line| line.strip_prefix("###-") == Some(section.as_str()));
+        let found = anchors.lines().any(|line| line.strip_prefix("##-") == Some(section.as_str()));
         assert!(found, "{file} {case}: COMPAT.md has no section {section:?}");
     }
 }

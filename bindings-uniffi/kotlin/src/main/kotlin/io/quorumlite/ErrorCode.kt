@@ -4,18 +4,15 @@ package io.quorumlite
 
 /** The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well. */
 public object ErrorCode {
-    /**
-     * Six or more columns share a name, so SQLite would rename them at random; or two do in an
-     * associative HTTP result.
-     */
+    /** Two columns of an associative HTTP result have the same name. */
     public const val SQL_DUPLICATE_COLUMNS: String = "SQL_DUPLICATE_COLUMNS"
     /** The text, or every item of the batch, has no statement. */
     public const val SQL_EMPTY: String = "SQL_EMPTY"
     /** The text has more than one statement. */
     public const val SQL_MULTIPLE_STATEMENTS: String = "SQL_MULTIPLE_STATEMENTS"
     /**
-     * A script is not text or uses savepoints, or a script or HTTP request ends inside a
-     * transaction.
+     * A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends
+     * inside a transaction.
      */
     public const val SQL_SCRIPT: String = "SQL_SCRIPT"
     /** The statement contains a NUL character, at which SQLite would stop reading. */
@@ -31,8 +28,8 @@ public object ErrorCode {
      */
     public const val SQLITE_FULL: String = "SQLITE_FULL"
     /**
-     * The statement builds more than 256 MiB of values or expands deeply nested views; or, on
-     * an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
+     * A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
+     * deeply nested views.
      */
     public const val SQL_TOO_MUCH_MEMORY: String = "SQL_TOO_MUCH_MEMORY"
     /** Two data directories with one `node_id` are joining at the same time. */
@@ -53,10 +50,7 @@ public object ErrorCode {
      * under another device's token, or comes from a very old backup.
      */
     public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
-    /**
-     * A write in the outbox reached the log before the previous one had an outcome, or was
-     * voided and has none yet.
-     */
+    /** A write in the outbox reached the log before the previous one had an outcome. */
     public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
     /**
      * A transaction lost the write lock in a failover, or built on a commit that then failed.
@@ -100,7 +94,10 @@ public object ErrorCode {
     public const val NODE_UNREACHABLE: String = "NODE_UNREACHABLE"
     /** This node stopped after a local error. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
-    /** This replica is quarantined until it has repaired itself. */
+    /**
+     * This node's system database is damaged, and the node is quarantined until it has repaired
+     * itself.
+     */
     public const val REPLICA_DAMAGED: String = "REPLICA_DAMAGED"
     /** This node stopped during the write, which may still be applied; the message says why. */
     public const val STOPPED_MAYBE_APPLIED: String = "STOPPED_MAYBE_APPLIED"
@@ -235,9 +232,9 @@ public object ErrorCode {
      * written.
      */
     public const val BUSY_RESULT_TOO_LARGE: String = "BUSY_RESULT_TOO_LARGE"
-    /** One statement with its parameters exceeds 16 MiB. */
+    /** A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements. */
     public const val BUSY_COMMAND_TOO_LARGE: String = "BUSY_COMMAND_TOO_LARGE"
-    /** A read timed out waiting to start; a node runs four reads per core, and at least 16. */
+    /** A read timed out waiting to start; a process runs four reads per core, and at least 16. */
     public const val BUSY_READ_QUEUE: String = "BUSY_READ_QUEUE"
     /**
      * The process that owns the node has 512 clients, or one client has 10,000 locks, or
@@ -249,10 +246,7 @@ public object ErrorCode {
      * returned are correct but incomplete.
      */
     public const val BUSY_STREAM_IDLE: String = "BUSY_STREAM_IDLE"
-    /**
-     * A transaction timed out waiting to start; a node runs 16 per core, and at least 64, and
-     * all were executing statements.
-     */
+    /** A transaction or stream timed out waiting to start; a process runs 256 at once. */
     public const val BUSY_TRANSACTIONS: String = "BUSY_TRANSACTIONS"
     /**
      * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
@@ -261,14 +255,12 @@ public object ErrorCode {
     public const val BUSY_TRANSACTION_TIME: String = "BUSY_TRANSACTION_TIME"
     /**
      * "database is locked": the write lock did not become free in time, and nothing was
-     * applied. The message names the node that holds it, or says that this node is too far
-     * behind.
+     * applied. `status().write_lock_holder` names the node that holds it.
      */
     public const val SQLITE_BUSY: String = "SQLITE_BUSY"
     /**
      * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
-     * while others waited, or its process was suspended while they waited, or a part of it
-     * could not be replicated. Nothing was applied.
+     * while others waited. Nothing was applied.
      */
     public const val BUSY_WRITE_LOCK_LOST: String = "BUSY_WRITE_LOCK_LOST"
     /**
@@ -287,10 +279,7 @@ public object ErrorCode {
      * 10 minutes; nothing was written.
      */
     public const val BUSY_KEYS: String = "BUSY_KEYS"
-    /**
-     * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
-     * owner exited during a client's backup or upload.
-     */
+    /** The system database changed while a snapshot transfer or a backup was copying it. */
     public const val BUSY_IMAGE: String = "BUSY_IMAGE"
     /** A write or a forwarded result exceeds the maximum message size. */
     public const val MESSAGE_TOO_LARGE: String = "MESSAGE_TOO_LARGE"
@@ -312,10 +301,7 @@ public object ErrorCode {
     public const val CONFIG_FEED_UNKNOWN: String = "CONFIG_FEED_UNKNOWN"
     /** The feed exceeded its size limit, and its changes were discarded. */
     public const val CONFIG_FEED_LOST: String = "CONFIG_FEED_LOST"
-    /**
-     * This build lacks a cargo feature that the call or the database needs, or a member of the
-     * cluster is too old.
-     */
+    /** This build lacks a cargo feature that the call needs. */
     public const val CONFIG_FEATURE: String = "CONFIG_FEATURE"
     /**
      * A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day.
@@ -338,7 +324,7 @@ public object ErrorCode {
     public const val DATA_DIRECTORY: String = "DATA_DIRECTORY"
     /** The data directory is on a file system that is mounted read-only. */
     public const val CONFIG_READ_ONLY: String = "CONFIG_READ_ONLY"
-    /** Another SQLite library, in this process or another one, has the database file open. */
+    /** Another SQLite library, in this process or another one, has the system database open. */
     public const val CONFIG_DATABASE_IN_USE: String = "CONFIG_DATABASE_IN_USE"
     /**
      * The process that owns the node runs a version that does not support this client or this
@@ -366,9 +352,7 @@ public object ErrorCode {
      * `tracing` subscriber.
      */
     public const val CONFIG_LOGGING: String = "CONFIG_LOGGING"
-    /**
-     * A driver named a callback kind or an administrative command that the core does not have.
-     */
+    /** A driver named an administrative command that the core does not have. */
     public const val CONFIG_DRIVER: String = "CONFIG_DRIVER"
     /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
     public const val CONFIG_URL: String = "CONFIG_URL"
@@ -472,15 +456,14 @@ public object ErrorCode {
     public const val CONFIG_BACKUP_LEADER: String = "CONFIG_BACKUP_LEADER"
     /**
      * The store has no backup, none for that index or time, or backups of several clusters or
-     * of a drill; or `restore` is combined with `boot`, `join` or the learner role; or the
-     * archived log needs another release.
+     * of a drill; or `restore` is combined with `boot`, `join` or the learner role.
      */
     public const val CONFIG_RESTORE: String = "CONFIG_RESTORE"
     /** A backup was encrypted with another key, or with none. */
     public const val CONFIG_BACKUP_KEY: String = "CONFIG_BACKUP_KEY"
     /**
-     * The SQLite file given to `load` or `boot` is unreadable, is damaged, or contains
-     * something that cannot be replicated.
+     * The SQLite file given to `load` or `boot` is unreadable, is damaged, or has another text
+     * encoding than the database.
      */
     public const val CONFIG_LOAD: String = "CONFIG_LOAD"
     /** `import_file` is not a readable SQLite database, or was written during the import. */
@@ -585,16 +568,18 @@ public object ErrorCode {
     public const val FORBIDDEN_WRITE_IN_QUERY: String = "FORBIDDEN_WRITE_IN_QUERY"
     /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
     public const val FORBIDDEN_TRANSACTION_CONTROL: String = "FORBIDDEN_TRANSACTION_CONTROL"
-    /** ATTACH and DETACH are not supported. */
-    public const val FORBIDDEN_ATTACH: String = "FORBIDDEN_ATTACH"
-    /** The PRAGMA would change a fixed setting. */
-    public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
     /**
-     * The statement creates a temporary table or view outside a session, or a temporary trigger
-     * or virtual table.
+     * ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
+     * INTO.
      */
+    public const val FORBIDDEN_ATTACH: String = "FORBIDDEN_ATTACH"
+    /** The PRAGMA would change a shared connection, or is not allowed from the network. */
+    public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
+    /** The statement uses a temporary object outside a session. */
     public const val FORBIDDEN_TEMP: String = "FORBIDDEN_TEMP"
-    /** The statement cannot be replicated, or is not allowed in this call. */
+    /** SQL called `load_extension()`. */
+    public const val FORBIDDEN_FUNCTION: String = "FORBIDDEN_FUNCTION"
+    /** SQL from the network used `sqlite_dbpage`, a lock's guard or a feed's acknowledgement. */
     public const val FORBIDDEN_STATEMENT: String = "FORBIDDEN_STATEMENT"
     /** The contacted node runs an older version, which does not know the request. */
     public const val UNKNOWN_METHOD: String = "UNKNOWN_METHOD"
@@ -626,8 +611,8 @@ public object ErrorCode {
     /** The node was removed from the cluster while it was joining. */
     public const val FORBIDDEN_REMOVED: String = "FORBIDDEN_REMOVED"
     /**
-     * The nodes run incompatible builds, which could compute different rows, so they do not
-     * replicate; reads at `none` and `session` still work.
+     * A node does not support the cluster's feature version, so it does not replicate; reads at
+     * `none` and `session` still work.
      */
     public const val FORBIDDEN_VERSION: String = "FORBIDDEN_VERSION"
     /**
