@@ -9,8 +9,6 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use quorumlite::driver;
-
 use crate::errors::Failure;
 use crate::lock::lock;
 use crate::process::Process;
@@ -55,15 +53,14 @@ impl<T, F: Future<Output = quorumlite::Result<T>>> Poller<F> {
         }
     }
 
-    /// Polls the future whenever it is woken, for up to `limit`. Calls to another process wait for
-    /// their replies on this thread.
+    /// Polls the future whenever it is woken, for up to `limit`.
     pub(crate) fn block(&mut self, limit: Duration) -> Option<Result<T, Failure>> {
         let deadline = Instant::now() + limit;
         loop {
-            let left = deadline.checked_duration_since(Instant::now())?;
-            if let Some(result) = driver::blocking(left, || self.poll()) {
+            if let Some(result) = self.poll() {
                 return Some(result);
             }
+            let left = deadline.checked_duration_since(Instant::now())?;
             let woken = lock(&self.signal.woken);
             let waited = self.signal.changed.wait_timeout_while(woken, left, |woken| !*woken);
             *waited.unwrap_or_else(PoisonError::into_inner).0 = false;

@@ -22,6 +22,7 @@ async def until_counted(node: aio.AsyncNode, rows: int) -> None:
     end = time.monotonic() + HANG
     while await count() < rows:
         assert time.monotonic() < end, "abandoned writes were lost"
+        await asyncio.sleep(0.01)
     assert await count() == rows
 
 
@@ -47,7 +48,7 @@ def test_async_api_matches_sync_api(tmp_path: Path) -> None:
             assert "quorumlite_term" in await node.metrics_text()
             assert status.leader_id == await node.wait_for_leader(timeout=5)
             assert [m.node_id for m in await node.members()] == [status.node_id]
-            assert len((await node.content_hash()).hash) == 64
+            assert len((await node.content_hash()).hash) == 32
             assert repr(node).startswith("<quorumlite.aio.AsyncNode ")
         assert node.closed
         await node.close()
@@ -107,7 +108,7 @@ def test_the_loop_runs_while_a_call_waits(tmp_path: Path, free_port: Callable[[]
 
 def test_cancellation_does_not_undo_a_write(tmp_path: Path) -> None:
     async def main() -> None:
-        async with await aio.open(tmp_path / "n") as node:
+        async with await aio.open(tmp_path / "n", timeout=HANG) as node:
             await node.execute("CREATE TABLE t(a INTEGER PRIMARY KEY)")
             tasks = [
                 asyncio.create_task(node.execute("INSERT INTO t VALUES (?)", [i]))

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 import quorumlite
+from conftest import until
 from quorumlite import aio
 
 
@@ -130,7 +131,7 @@ def test_a_failing_file_object_changes_nothing(node: quorumlite.Node, tmp_path: 
     with pytest.raises(TypeError, match="binary mode"):
         node.backup(io.StringIO())  # type: ignore[arg-type]
     assert len(node.query("SELECT * FROM t")) == 0
-    assert not list((tmp_path / "node" / "quorumlite.load").iterdir())
+    until(lambda: not list((tmp_path / "node").glob("quorumlite.scratch-*")))
 
 
 def test_load_warns_about_foreign_keys(node: quorumlite.Node, tmp_path: Path) -> None:

@@ -30,8 +30,9 @@ def test_fields_of_a_commit(node: quorumlite.Node) -> None:
     assert (commit.position, commit.index) == (node.feeds()[0].position, results[0].index)
     assert abs((datetime.now(timezone.utc) - commit.time).total_seconds()) < HANG
     assert commit.changes == [
-        Change("update", "t", {"id": 1, "v": "a"}, {"id": 2, "v": "a"}, 1, 2, True, None),
         Change("schema", "u", None, None, None, None, False, create),
+        Change("delete", "t", {"id": 1, "v": "a"}, None, 1, None, False, None),
+        Change("insert", "t", None, {"id": 2, "v": "a"}, None, 2, False, None),
         Change("insert", "u", None, {"x": 1.5}, None, 1, False, None),
     ]
 

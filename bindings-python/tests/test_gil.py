@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -40,7 +41,9 @@ def test_others_run_while_a_read_computes(node: quorumlite.Node) -> None:
     endless = "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s) SELECT max(i) FROM s"
     with ThreadPoolExecutor(1) as thread:
         computing = thread.submit(node.query, endless, timeout=HANG)
-        until(lambda: computing.done() or node.status().running_reads)
+        # Only the read uses the processor meanwhile.
+        began = time.process_time()
+        until(lambda: computing.done() or time.process_time() > began + 0.2)
         node.close()
         with pytest.raises(quorumlite.ClosedError):
             computing.result()

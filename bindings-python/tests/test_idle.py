@@ -9,8 +9,8 @@ from conftest import RunPython, check
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
-# The async runtime, the log writer and the apply thread. Linux truncates names to 15 bytes.
-REQUIRED = {"quorumlite", "quorumlite-log", "quorumlite-appl"}
+# The async runtime, and the threads for the log, apply and writes. Linux truncates the names.
+REQUIRED = {"quorumlite", "quorumlite-log", "quorumlite-appl", "quorumlite-writ"}
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,7 @@ def test_status_reports_queued_and_running_work(node: quorumlite.Node) -> None:
     assert status.version == quorumlite.__version__
     assert status.sqlite_version.startswith("3.")
     assert status.cluster_feature_version == status.feature_version > 0
-    waiting = (status.waiting_proposals, status.waiting_entries, status.waiting_reads)
-    assert (*waiting, status.running_reads) == (0, 0, 0, 0)
+    assert (status.waiting_proposals, status.waiting_entries) == (0, 0)
     (member,) = status.members
     assert (member.round_trip_us, member.clock_offset_us, member.snapshot) == (None, None, None)
 

@@ -41,7 +41,7 @@ def start_application(node: quorumlite.Node) -> None:
     with node.watch("SELECT v FROM t") as watch:
         assert next(watch)[0][0] == 7
     with node.session() as session:
-        for sql in ("PRAGMA journal_mode = WAL", "BEGIN IMMEDIATE", SCHEMA[0], "COMMIT"):
+        for sql in (*SCHEMA, "BEGIN", "SELECT v FROM t", "COMMIT"):
             session.execute(sql)
     with contextlib.closing(dbapi2.connect(node)) as connection:
         connection.execute("PRAGMA foreign_keys = ON")
@@ -77,6 +77,7 @@ def test_calls_that_need_the_cluster_point_to_the_outbox(
     fleet: Fleet, capfd: pytest.CaptureFixture[str]
 ) -> None:
     fleet.device().close()
+    options = {name: value for name, value in fleet.options().items() if name != "timeout"}
     with fleet.offline(), fleet.device() as device:
         for call in (
             lambda: device.execute("DELETE FROM t"),
@@ -89,7 +90,7 @@ def test_calls_that_need_the_cluster_point_to_the_outbox(
             with pytest.raises(quorumlite.UnavailableError, match="outbox") as caught:
                 call()
             assert caught.value.code == "OFFLINE"
-        connection = dbapi2.connect(device)
+        connection = dbapi2.connect(fleet.dir / "device", node_timeout=0.5, **options)
         with contextlib.closing(connection), pytest.raises(dbapi2.OperationalError):
             connection.execute("DELETE FROM t")
         assert "outbox" in capfd.readouterr().err

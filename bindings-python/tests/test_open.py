@@ -90,7 +90,7 @@ def test_status_and_members(node: quorumlite.Node) -> None:
     assert [m.node_id for m in status.members] == [status.node_id]
     assert status.last_refusal is None
     assert status.snapshot is None
-    assert (status.checked_index, status.divergence) == (0, None)
+    assert status.checked_index == 0
     (member,) = node.members()
     assert (member.node_id, member.role, member.reachable) == (status.node_id, "voter", True)
     with pytest.raises(AttributeError):
@@ -205,7 +205,7 @@ def test_content_hash_depends_on_content(tmp_path: Path) -> None:
             n.execute("INSERT INTO t VALUES (1)")
         one, other = a.content_hash(), b.content_hash()
         assert one.hash == other.hash
-        assert len(one.hash) == 64
+        assert len(one.hash) == 32
         assert one.index == a.status().applied_index
         b.execute("INSERT INTO t VALUES (2)")
         assert b.content_hash().hash != one.hash

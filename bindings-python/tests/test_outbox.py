@@ -141,9 +141,9 @@ def outbox_rows(fleet: Fleet) -> int:
     shutil.rmtree(copy, ignore_errors=True)
     code = "import shutil, sys; shutil.copytree(*sys.argv[1:])"
     subprocess.run([sys.executable, "-c", code, fleet.dir / "server/state", copy], check=True)
-    with contextlib.closing(sqlite3.connect(copy / "quorumlite.replica")) as replica:
-        sql = "SELECT count(*) FROM _quorumlite_meta WHERE key GLOB 'outbox:*'"
-        return int(replica.execute(sql).fetchone()[0])
+    with contextlib.closing(sqlite3.connect(copy / "quorumlite.system")) as system:
+        sql = "SELECT count(*) FROM entries WHERE substr(key, 1, 1) = x'6f' AND length(key) = 17"
+        return int(system.execute(sql).fetchone()[0])
 
 
 def test_renewing_a_token_keeps_the_outbox_and_revoking_removes_it(fleet: Fleet) -> None:
@@ -201,8 +201,8 @@ def test_a_damaged_write_is_reported_and_blocks_no_other(fleet: Fleet) -> None:
 
 def test_the_outbox_survives_the_replacement_of_a_damaged_replica(fleet: Fleet) -> None:
     add_offline(fleet, "kept")
-    for file in (fleet.dir / "device" / "state").glob("quorumlite.replica*"):
-        file.write_bytes(b"x" * file.stat().st_size)
+    file = fleet.dir / "device" / "main.db"
+    file.write_bytes(b"x" * file.stat().st_size)
     with fleet.device() as device:
         device.outbox.flush()
         assert values(device) == ["kept"]

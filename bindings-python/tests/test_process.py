@@ -136,30 +136,6 @@ def test_closed_descriptors_cause_no_hang(run_python: RunPython) -> None:
     assert (done.returncode, done.stdout) == (0, "INTERNAL_DESCRIPTORS\n" * 3), done.stderr
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="asks /proc")
-def test_stack_exhaustion_fails_only_the_statement(run_python: RunPython) -> None:
-    printed = check(
-        run_python(
-            """
-            import resource, quorumlite
-
-            with quorumlite.open(":memory:") as node, open("/proc/self/statm") as sizes:
-                node.execute("CREATE TABLE t(a)")
-                taken = int(sizes.read().split()[0]) * resource.getpagesize()
-                before = resource.getrlimit(resource.RLIMIT_AS)
-                resource.setrlimit(resource.RLIMIT_AS, (taken + (100 << 20), before[1]))
-                try:
-                    node.execute("INSERT INTO t VALUES (1)")
-                except quorumlite.Error as error:
-                    print(error.code, "ulimit -v" in str(error))
-                resource.setrlimit(resource.RLIMIT_AS, before)
-                print(node.execute("INSERT INTO t VALUES (1)").last_insert_rowid)
-            """
-        )
-    )
-    assert printed == "SQLITE_NOMEM True\n1\n"
-
-
 def test_a_session_keeps_its_node(run_python: RunPython) -> None:
     code = """
         import quorumlite

@@ -54,9 +54,9 @@ def test_a_file_is_adopted_and_stays_plain(monkeypatch: pytest.MonkeyPatch, tmp_
 
 def test_a_misspelled_variable_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORUMLITE_PORT", "set by Kubernetes")
-    call(*RUN, "no-such-program", status=127)
+    call(*RUN, sys.executable, "-c", "")
     monkeypatch.setenv("QUORUMLITE_BACKUP", "store")
-    assert "mean QUORUMLITE_BACKUPS?" in call(*RUN, "no-such-program", status=2).stderr
+    assert "mean QUORUMLITE_BACKUPS?" in call(*RUN, sys.executable, "-c", "", status=2).stderr
 
 
 def test_failing_backups_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:

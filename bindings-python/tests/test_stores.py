@@ -14,7 +14,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
@@ -268,15 +267,14 @@ def test_a_mistyped_store_url_is_not_a_folder(url: str) -> None:
         quorumlite.open(":memory:", backups=quorumlite.Backups(url))
 
 
-def test_a_backup_waits_for_a_transaction(tmp_path: Path) -> None:
-    with quorumlite.open(":memory:") as node, ThreadPoolExecutor(1) as pool:
+def test_a_backup_does_not_wait_for_a_transaction(tmp_path: Path) -> None:
+    with quorumlite.open(":memory:") as node:
         node.execute("CREATE TABLE t(a)")
-        with node.transaction() as transaction:
+        with node.transaction(mode="immediate") as transaction:
             transaction.execute("INSERT INTO t VALUES (1)")
-            backup = pool.submit(node.backup, tmp_path / "copy.db")
-            assert wait([backup], timeout=1.5).not_done
-            transaction.execute("INSERT INTO t VALUES (2)")
-        assert backup.result().bytes > 0
+            node.backup(tmp_path / "copy.db")
+        node.load(tmp_path / "copy.db")
+        assert not node.query("SELECT * FROM t")
         link = tmp_path / "out"
         link.symlink_to("/dev/null")
         with pytest.raises(quorumlite.ConfigError, match="not a regular file"):

@@ -216,22 +216,21 @@ def test_a_signal_may_close_the_node_in_the_middle_of_a_read(tmp_path: Path) -> 
     codes = []
 
     def close(*_: object) -> None:
-        if not node.status().running_reads:
-            signal.setitimer(signal.ITIMER_REAL, 0.1)  # it has not begun yet
-            return
         node.close()
         with pytest.raises(quorumlite.ConfigError) as e:
             quorumlite.check(tmp_path / "n")
         codes.append(e.value.code)
 
-    before = signal.signal(signal.SIGALRM, close)
+    before = signal.signal(signal.SIGVTALRM, close)
     try:
         node = quorumlite.open(tmp_path / "n")
-        signal.setitimer(signal.ITIMER_REAL, 0.1)
+        node.query("SELECT 1")
+        # This timer counts processor time, so the read has begun when it expires.
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0.1)
         with pytest.raises(quorumlite.ClosedError):
             node.query(ENDLESS, timeout=HANG)
     finally:
-        signal.signal(signal.SIGALRM, before)
+        signal.signal(signal.SIGVTALRM, before)
     assert codes == ["CONFIG_IN_USE"]
     node.close()
     assert quorumlite.check(tmp_path / "n").ok

@@ -72,7 +72,7 @@ def test_files_are_private_regardless_of_umask(tmp_path: Path, run_python: RunPy
 
 @unix
 def test_file_size_limit(run_python: RunPython) -> None:
-    """The node stops with an error, and has all that it acknowledged."""
+    """Writes fail with an error, and the node has all that it acknowledged."""
     check(
         run_python(
             """
@@ -89,7 +89,7 @@ def test_file_size_limit(run_python: RunPython) -> None:
                 while written < 1_000:
                     node.execute("INSERT INTO t VALUES (zeroblob(10000))")
                     written += 1
-            except quorumlite.UnavailableError:
+            except (quorumlite.UnavailableError, quorumlite.TimeoutError):
                 pass
             assert 0 < written < 1_000, written
             node.close()

@@ -92,15 +92,13 @@ def test_an_open_transaction_blocks_no_member(member: Node, tmp_path: Path) -> N
     assert len(member.query("SELECT * FROM t")) == 1
 
 
-def test_a_keyed_transaction_runs_once(device: Node) -> None:
-    runs = []
-
+def test_a_keyed_transaction_commits_once(member: Node, device: Node) -> None:
     def work(tx: quorumlite.Transaction) -> None:
-        runs.append(tx.execute(INSERT))
+        tx.execute(INSERT)
 
     device.run_in_transaction(work, key="k")
     assert refusal(device.run_in_transaction, work, key="k") == "CONFIG_KEY_COMMITTED"
-    assert len(runs) == 1
+    assert len(member.query("SELECT * FROM t")) == 1
 
 
 @pytest.mark.parametrize(

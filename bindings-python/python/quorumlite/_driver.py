@@ -68,9 +68,7 @@ def connect(
     # Any other VFS ignores the PRAGMA, and would write without replication.
     if not sqlite3.Cursor(connection).execute(pragma).fetchall():
         connection.close()
-        raise _refused(
-            f"SQLite has opened {path!r} without Quorumlite: use a UTF-8 path and no vfs"
-        )
+        raise _refused(f"SQLite has opened {path!r} without Quorumlite: remove vfs from the URI")
     connection.create_function("quorumlite_node", 0, share)
     return connection
 

@@ -48,7 +48,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
         return [make_member(fields) for fields in await run(self._native.members)]
 
     async def content_hash(self) -> ContentHash:
-        """Hash the local database's logical content. Nodes at the same log index agree.
+        """Hash the pages of the local databases. Nodes at the same log index agree.
 
         Raises:
             CorruptionError: The local database is damaged.
@@ -166,3 +166,13 @@ class AsyncClusterMethods(Handle[NativeNode]):
             ConfigError: The values are invalid (``CONFIG_VOTERS``).
         """
         await run(self._native.keep_voters, voters, replace_after, remove_after, timeout)
+
+    async def reset_clock(self, *, timeout: float | None = None) -> None:
+        """Reset the cluster's time, by which keys and tokens expire, to the leader's clock.
+
+        ``timeout`` is in seconds.
+
+        Raises:
+            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
+        """
+        await run(self._native.admin, "reset_clock", {}, timeout)

@@ -47,7 +47,7 @@ class ClusterMethods(Handle[NativeNode]):
         return [make_member(fields) for fields in self._native.members().wait()]
 
     def content_hash(self) -> ContentHash:
-        """Hash the local database's logical content. Nodes at the same log index agree.
+        """Hash the pages of the local databases. Nodes at the same log index agree.
 
         Raises:
             CorruptionError: The local database is damaged.
@@ -161,3 +161,13 @@ class ClusterMethods(Handle[NativeNode]):
             ConfigError: The values are invalid (``CONFIG_VOTERS``).
         """
         self._native.keep_voters(voters, replace_after, remove_after, timeout).wait()
+
+    def reset_clock(self, *, timeout: float | None = None) -> None:
+        """Reset the cluster's time, by which keys and tokens expire, to the leader's clock.
+
+        ``timeout`` is in seconds.
+
+        Raises:
+            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
+        """
+        self._native.admin("reset_clock", {}, timeout).wait()
