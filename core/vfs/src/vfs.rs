@@ -129,8 +129,17 @@ unsafe extern "C" fn current_time(vfs: *mut sqlite3_vfs, time: *mut sqlite3_int6
 /// `name` must be a C string or null.
 unsafe fn find(name: *const c_char, suffix: &str) -> Option<(Arc<Mount>, String)> {
     // SAFETY: see above.
-    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?.to_str().ok()?;
-    Mount::find(Path::new(path.strip_suffix(suffix)?))
+    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?.to_bytes();
+    Mount::find(path_of(path.strip_suffix(suffix.as_bytes())?)?)
+}
+
+/// SQLite's paths are any bytes on Unix, and UTF-8 elsewhere.
+fn path_of(bytes: &[u8]) -> Option<&Path> {
+    #[cfg(unix)]
+    let path = Some(<std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(bytes));
+    #[cfg(not(unix))]
+    let path = str::from_utf8(bytes).ok();
+    path.map(Path::new)
 }
 
 /// Whether `name` is the WAL or the journal of a replicated database. SQLite's own are private, and
@@ -258,14 +267,13 @@ unsafe extern "C" fn full_pathname(
     let code = unsafe { next!(vfs, xFullPathname(name, capacity, output), ffi::SQLITE_CANTOPEN) };
     let rewrite = || -> Status {
         // SAFETY: after a success, the output is a C string within `capacity` bytes.
-        let given = unsafe { CStr::from_ptr(output) }.to_str().map_err(|_| code)?;
-        let path = resolve(Path::new(given));
-        let text = path.to_str().filter(|_| Mount::find(&path).is_some()).ok_or(code)?;
+        let path = resolve(path_of(unsafe { CStr::from_ptr(output) }.to_bytes()).ok_or(code)?);
+        let text = Mount::find(&path).map(|_| path.as_os_str().as_encoded_bytes()).ok_or(code)?;
         if text.len() >= capacity as usize {
             return Err(ffi::SQLITE_CANTOPEN);
         }
         // SAFETY: the text and its terminator fit.
-        unsafe { output.copy_from([text, "\0"].concat().as_ptr().cast(), text.len() + 1) };
+        unsafe { output.copy_from([text, b"\0"].concat().as_ptr().cast(), text.len() + 1) };
         Err(code)
     };
     // `SQLITE_OK_SYMLINK` is a success too.
