@@ -83,6 +83,9 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
             &format!("{percent} % of those at acknowledged were local, since the node opened"),
         )?;
     }
+    if let Some(holder) = &status.write_lock_holder {
+        line("writer", &format!("{holder} holds the write lock"))?;
+    }
     line("version", &format!("{}, SQLite {}", status.version, status.sqlite_version))?;
     let warnings = [
         &status.not_serving,

@@ -89,6 +89,8 @@ fn either_side_may_end_at_any_time() {
     let served = serve(home.path(), "--node-id app");
     ask(home.path(), "CREATE TABLE t(a)");
     let (mut writer, _input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (1);");
+    let (_, out, _) = outcome(&run(on("status", home.path(), ""), ""));
+    assert!(out.contains("app holds the write lock"), "{out}");
     let (_, _, err) = outcome(&run(on("shell", home.path(), ""), ".timeout 0\nBEGIN IMMEDIATE;"));
     assert!(err.contains("database is locked") && err.contains("SQLITE_BUSY"), "{err}");
     assert_eq!(end(&mut writer, Signal::SIGKILL), None);

@@ -36,6 +36,14 @@ scenario("shows members, load and events", "admin", async (tab) => {
   await Promise.all([load(), inspect().finally(() => (running = false))]);
 });
 
+scenario("names the holder of the write lock", "admin", async (tab) => {
+  await tab.open("cluster");
+  await cluster.spawn("shell", ["shell", "n2"], "BEGIN;\nDELETE FROM sample;\nSELECT 'locked';\n");
+  await tab.sees("n2", tab.labelled("Write lock"));
+  await cluster.kill("shell");
+  await tab.sees("Free", tab.labelled("Write lock"));
+});
+
 scenario("demotes, promotes and transfers leadership", "admin", async (tab) => {
   await tab.open("cluster");
   await tab.button("Remove", tab.row("n3")).click();

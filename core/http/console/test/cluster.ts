@@ -55,7 +55,7 @@ export class Cluster {
   }
 
   /** Starts the program, and returns its first line of output. */
-  spawn(name: string, args: string[]): Promise<string> {
+  spawn(name: string, args: string[], input?: string): Promise<string> {
     const secret = args[0] === "serve" ? "the secret of the console's test" : undefined;
     const child = spawn(join(TARGET, "debug", "quorumlite"), args, {
       cwd: this.folder,
@@ -63,6 +63,7 @@ export class Cluster {
       stdio: ["pipe", "pipe", "inherit"],
     });
     this.processes.set(name, child);
+    if (input) child.stdin.write(input);
     return new Promise((resolve, reject) => {
       createInterface(child.stdout).once("line", resolve);
       child

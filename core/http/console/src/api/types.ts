@@ -59,6 +59,9 @@ export interface Status {
   damage: string | null;
   database_used_bytes: number;
   disk_free_bytes: number | null;
+  write_lock_holder: string | null;
+  write_lock_held_us: number | null;
+  write_lock_waiters: number;
   members: Member[];
   feeds: Feed[];
 }

@@ -1,5 +1,5 @@
 import type { Overview, Status } from "../api/types";
-import { age, bytes, count, dateTime, plural } from "../format";
+import { age, bytes, count, dateTime, duration, plural } from "../format";
 import { useNode } from "../node";
 import { Badge, Card, Empty, Stat, Table } from "../ui/basics";
 import { Chart } from "./Chart";
@@ -64,6 +64,11 @@ function Summary({ status }: { status: Status }) {
       </Stat>
       <Stat title="Commit index" value={count(status.commit_index)}>
         {bytes(status.log_bytes)} of log
+      </Stat>
+      <Stat title="Write lock" value={status.write_lock_holder ?? "Free"}>
+        {status.write_lock_held_us !== null &&
+          `Held for ${duration(status.write_lock_held_us / 1000)} · `}
+        {plural(status.write_lock_waiters, "writer")} waiting
       </Stat>
     </div>
   );
