@@ -54,7 +54,6 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
         for sql in [
             &format!("ATTACH '{}' AS other", file.display()),
             &format!("ATTACH '{}' || '' AS other", file.display()),
-            "SELECT count(*) FROM sqlite_dbpage",
             "CREATE VIRTUAL TABLE pages USING sqlite_dbpage",
             "PRAGMA quorumlite_options = '1000 none true -'",
             "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0",
@@ -62,6 +61,10 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
             for (way, code) in codes(server, sql).await {
                 assert!(code.starts_with("FORBIDDEN_"), "{way}");
             }
+        }
+        // It is refused, or missing from this build of SQLite.
+        for (way, code) in codes(server, "SELECT count(*) FROM sqlite_dbpage").await {
+            assert_ne!(code, "", "{way}");
         }
         // Dumps of virtual tables need it.
         for (way, code) in codes(server, "PRAGMA writable_schema = ON").await {
@@ -83,9 +86,12 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
-    with_follower(async |server| {
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
+        with_follower(async |server| {
         // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
         let columns: Vec<_> = (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
         let rows = "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 3) SELECT n FROM c)";
@@ -100,4 +106,5 @@ async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
         }
     })
     .await;
+    }
 }
