@@ -1,22 +1,17 @@
 //! [`Call`]: runs one call on the core and returns its outcome to the event loop.
 
-use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use napi::bindgen_prelude::{ClassInstance, ToNapiValue};
 use napi::{Env, JsValue, sys};
 use napi_derive::napi;
-use quorumlite::{Result, driver};
+use quorumlite::Result;
 use tokio::sync::Notify;
 
 use crate::outcome::{Lazy, outcome, panicked};
 use crate::runtime::runtime;
-
-/// How long one poll of a synchronous call waits for a reply from another process.
-const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 
 /// Cancels one call that has an `AbortSignal`.
 #[napi]
@@ -132,9 +127,7 @@ impl ToNapiValue for Call {
 
 /// Blocks on `work`. The core never needs the event loop, so this cannot deadlock.
 pub(crate) fn block<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    let mut work = pin!(work);
-    let polls = poll_fn(|context| driver::blocking(BLOCKING_LIMIT, || work.as_mut().poll(context)));
-    runtime()?.block_on(polls)
+    runtime()?.block_on(work)
 }
 
 /// Returns `None` at once if the call cannot be cancelled.

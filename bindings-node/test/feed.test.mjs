@@ -17,9 +17,10 @@ async function withFeed(t, options, nodeOptions) {
 test("a commit has JavaScript values, and each row has its table's columns", async (t) => {
   const node = await withFeed(t);
   const feed = await node.feed("f");
+  await node.execute("INSERT INTO t(rowid, v) VALUES (1 << 60, 1.5)");
+  assert.equal((await feed.next()).changes[0].op, "insert");
   const [{ index }] = await node.executeBatch([
-    "INSERT INTO t VALUES (1.5)",
-    "UPDATE t SET rowid = 1 << 60, v = x'01'",
+    "UPDATE t SET v = x'01'",
     "INSERT INTO u VALUES ('a', NULL)",
     "CREATE TABLE w(x)",
   ]);
@@ -27,18 +28,19 @@ test("a commit has JavaScript values, and each row has its table's columns", asy
   const [{ position }] = await node.feeds();
   assert.deepEqual(rest, { position, index, last: true, snapshot: false });
   assert.ok(Math.abs(time.getTime() - Date.now()) < 60_000);
-  assert.deepEqual(changes[1], {
+  const of = (table) => changes.find((change) => change.table === table);
+  assert.deepEqual(of("t"), {
     op: "update",
     table: "t",
     before: { v: 1.5 },
     after: { v: Buffer.of(1) },
-    oldRowid: 1,
+    oldRowid: 1n << 60n,
     newRowid: 1n << 60n,
-    keyChanged: true,
+    keyChanged: false,
     sql: null,
   });
-  assert.deepEqual([changes[2].before, changes[2].after], [null, { a: "a", ["__proto__"]: null }]);
-  assert.deepEqual([changes[3].op, changes[3].sql], ["schema", "CREATE TABLE w(x)"]);
+  assert.deepEqual([of("u").before, of("u").after], [null, { a: "a", ["__proto__"]: null }]);
+  assert.deepEqual([of("w").op, of("w").sql], ["schema", "CREATE TABLE w(x)"]);
 });
 
 test("after an abort, a standby continues from the last acknowledgement", async (t) => {

@@ -32,6 +32,12 @@ const evaluate = (expression) => new Function("require", `return ${expression}`)
 const column = (db, sql) => Array.from(db.prepare(sql).all(), (row) => Object.values(row)[0]);
 const script = (source, ...args) => program(source, args, { type: "commonjs" });
 
+/** Whether another process can own the directory. */
+async function isFree(dir) {
+  const source = `require("quorumlite").open(process.argv[1], { exclusive: true })`;
+  return (await script(source, dir)).status === 0;
+}
+
 for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
   const connect = (source, options) => new (evaluate(ours))(source, { timeout: 5000, ...options });
 
@@ -102,12 +108,12 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       assert.throws(() => connect(dir, { node, timeout: "long" }), TypeError);
       const db = connect(dir, { node });
       db.exec("CREATE TABLE t(a)");
-      await assert.rejects(open(dir), { code: "CONFIG_IN_USE" });
+      assert.ok(!(await isFree(dir)));
       db.close();
       const reader = connect(dir, { node, ...readOnly });
       assert.throws(() => reader.exec("DROP TABLE t"), /readonly/);
       reader.close();
-      await (await open(dir, node)).close();
+      assert.ok(await isFree(dir));
     });
 
     test("a directory can be deleted and created again while its node lingers", (t) => {
@@ -213,7 +219,7 @@ test("node:sqlite: open() after close(), and dispose", REAL_DRIVERS, async (t) =
   db.open();
   assert.ok(db.prepare("SELECT a FROM t") instanceof StatementSync);
   db[Symbol.dispose]();
-  await (await open(dir, node)).close();
+  assert.ok(await isFree(dir));
 
   const memory = new DatabaseSync(":memory:");
   memory.close();

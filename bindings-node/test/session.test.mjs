@@ -105,7 +105,7 @@ test("waiting for the write lock times out, can be aborted, and leaves timers ru
   await assert.rejects(node.session({ busyTimeoutMs: 0 }).execute("BEGIN EXCLUSIVE"), {
     kind: "Busy",
     code: "SQLITE_BUSY",
-    message: /^database is locked: node "a"/,
+    message: /^database is locked/,
   });
   const [aborted, next] = [1, 2].map(() => node.session({ busyTimeoutMs: 30_000 }));
   const signal = AbortSignal.timeout(50);

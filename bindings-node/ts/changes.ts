@@ -36,7 +36,7 @@ export interface Commit<R = Row> {
   last: boolean;
   /** Whether these are the schema and rows that existed when the feed was created. */
   snapshot: boolean;
-  /** The changes in the order of execution. */
+  /** The net change of each row, in an order in which the changes can be replayed. */
   changes: Change<R>[];
 }
 
@@ -65,7 +65,7 @@ export interface ChangeOf<Op, Before, After, Text> {
   oldRowid: number | bigint | null;
   /** The rowid of `after`; null in a WITHOUT ROWID table. */
   newRowid: number | bigint | null;
-  /** Whether an update changed the primary key, or the rowid of a table without one. */
+  /** Whether an update changed the primary key. A changed rowid is a delete and an insert. */
   keyChanged: boolean;
   /** The statement of a schema change. */
   sql: Text;

@@ -168,7 +168,7 @@ export class Node {
    * @throws {@link QuorumliteError}
    * - `Sql` if the SQL or its parameters are invalid.
    * - `Constraint` if the data violates a constraint.
-   * - `Forbidden` if the statement cannot be replicated.
+   * - `Forbidden` if the statement needs a session, as ATTACH and BEGIN do.
    * - `Busy` if a transaction held the write lock too long, or the statement exceeds 16 MiB.
    * - `Unavailable` if there is no leader or no quorum.
    * - `Timeout` if the deadline passed. The error code says whether the write may still be applied.
@@ -314,8 +314,7 @@ export class Node {
    * fetch.
    *
    * @throws {@link QuorumliteError}
-   * - `Busy` if too many streams are open, or this one was idle or delayed a checkpoint for too
-   *   long.
+   * - `Busy` if too many streams are open, or this one was idle for too long.
    * - Other kinds as for `query`.
    * @example
    * ```ts
@@ -416,7 +415,7 @@ export class Node {
   }
 
   /**
-   * Opens a SQLite-style connection that accepts BEGIN and COMMIT as SQL. For application code,
+   * Opens a SQLite connection of its own, which accepts BEGIN and COMMIT as SQL. For application code,
    * `transaction` is simpler.
    *
    * @example
@@ -438,10 +437,10 @@ export class Node {
   /**
    * Runs a SQL script, such as the output of `.dump`. A script without BEGIN and COMMIT is one
    * transaction, whatever its size.
-   * `timeoutMs` applies to each write, 60 seconds by default.
+   * `timeoutMs` applies to each statement, 60 seconds by default.
    *
    * @throws {@link QuorumliteError}
-   * - `Sql` if the script is invalid, uses savepoints or ends inside a transaction.
+   * - `Sql` if the script is invalid or ends inside a transaction.
    * - Other kinds as for `execute`. The message names the line.
    * @example
    * ```ts
@@ -477,7 +476,6 @@ export class Node {
    * @throws {@link QuorumliteError}
    * - `Config` if the file exists without `overwrite`, or cannot be created.
    * - `Unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
-   * - `Busy` if reads or writes prevented a snapshot (`BUSY_IMAGE`).
    * - `Corruption` if the local database is damaged.
    * @example
    * ```ts
@@ -489,9 +487,10 @@ export class Node {
   }
 
   /**
-   * Replaces the database on all nodes with a SQLite file, optionally gzipped. The old contents
-   * stay readable and writable until the switch. A file that cannot be replicated is refused before
-   * anything changes. A stream is read to its end first.
+   * Replaces the database on all nodes with a SQLite file or a SQL dump, optionally gzipped. The
+   * file is checked first, and then replaces the old contents in one transaction, which holds the
+   * write lock. Each node needs about four times its size in free space. A stream is read to its end
+   * first.
    *
    * @throws {@link QuorumliteError}
    * - `Config` if the file is unreadable or damaged (`CONFIG_LOAD`).

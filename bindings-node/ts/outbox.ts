@@ -27,7 +27,7 @@ export interface Outbox {
    * Adds a write, and returns its ID once it is on this node's disk. Needs no network.
    *
    * @throws {@link QuorumliteError}
-   * - `Forbidden` if the statement cannot be replicated.
+   * - `Forbidden` if the statement needs a session, as ATTACH and BEGIN do.
    * - `Unavailable` if the disk is full or has failed (`OUTBOX_STORAGE`).
    * @example
    * ```ts

@@ -74,7 +74,7 @@ export class Session {
    * @throws {@link QuorumliteError}
    * - `Sql` if the SQL or its parameters are invalid.
    * - `Constraint` if the data violates a constraint.
-   * - `Forbidden` if the statement cannot be replicated.
+   * - `Forbidden` if this node may not run the statement.
    * - `Busy` if the write lock was not free within `PRAGMA busy_timeout` (`SQLITE_BUSY`).
    * - `Conflict` if another write changed what the transaction read. Roll back and retry.
    */

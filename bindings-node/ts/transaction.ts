@@ -59,9 +59,9 @@ export class Transaction {
    *
    * @throws {@link QuorumliteError}
    * - `Sql` if the SQL or its parameters are invalid.
-   * - `Forbidden` if the statement writes, or its result could differ between nodes.
+   * - `Forbidden` if the statement writes.
    * - `Busy` if the transaction exceeded its idle or total timeout.
-   * - `Conflict` if the transaction lost its snapshot, for example to a checkpoint.
+   * - `Conflict` if the transaction lost its snapshot.
    */
   async query<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -100,7 +100,7 @@ export class Transaction {
    * @throws {@link QuorumliteError}
    * - `Sql` if the SQL or its parameters are invalid.
    * - `Constraint` if the data violates a constraint.
-   * - `Forbidden` if the statement cannot be replicated.
+   * - `Forbidden` if the statement needs a session, as ATTACH and BEGIN do.
    * - `Busy` if the write lock was not free in time, or the transaction took too long.
    */
   async execute<R = Row, P extends object = object>(
