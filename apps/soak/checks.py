@@ -24,7 +24,8 @@ COLUMNS = {
     "shop_payment": ("id", "reference", "account_id", "amount"),
 }
 # How much each measurement may grow: a fraction, or a fixed amount if that is more.
-GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 8), "threads": (0, 4)}
+# A request in progress has a connection, which takes 8 descriptors.
+GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
 # docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast.
 DISK_OVERHEAD_MIB = 80
 

@@ -173,9 +173,14 @@ def flipped_bit(run, victim):
     run.allow([victim], "", ["SQLITE_IOERR_DATA", "CORRUPTION_PAGES"])
     number = random.randint(1, run.deployment.rows)
     reference, path = f"old-{number:09}", victim.directory / DATABASE
-    victim.api("POST", "/snapshot")  # A later checkpoint must not overwrite the page.
+
+    def is_in_file():
+        # A later checkpoint must not overwrite the page.
+        victim.app("POST", "/checkpoint")
+        return reference.encode() in path.read_bytes()
+
+    wait_for("a checkpoint", is_in_file)
     with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as data:
-        check(data.find(reference.encode()) >= 0, f"{path} does not have {reference}")
         # The value is in the table, in the index, and possibly in free pages.
         while (offset := data.find(reference.encode())) >= 0:
             data[offset] ^= 1

@@ -99,7 +99,7 @@ def test_wrong_webhook_requests(database):
 def test_a_leak(measurement):
     key = "n1", measurement
     assert not list(checks.flat([{key: 60 + minute % 3} for minute in range(20)]))
-    assert list(checks.flat([{key: 65 + minute} for minute in range(20)]))
+    assert list(checks.flat([{key: 65 + 2 * minute} for minute in range(20)]))
     assert list(checks.flat([{key: 60}] * 19 + [{}]))
 
 

@@ -3,7 +3,7 @@ import sqlite3
 import sys
 import traceback
 
-from django.db import transaction
+from django.db import connection, transaction
 from django.http import JsonResponse
 from django.urls import path
 
@@ -26,6 +26,12 @@ def count(request, reference):
     return JsonResponse({"count": Payment.objects.filter(reference=reference).count()})
 
 
+def checkpoint(request):
+    with connection.cursor() as cursor:
+        cursor.execute("PRAGMA wal_checkpoint")
+    return JsonResponse({})
+
+
 def code_of(error):
     """The cases under "Errors" in docs/existing-applications.md. The reason is in the log."""
     number = getattr(error, "sqlite_errorcode", None)
@@ -46,4 +52,8 @@ def handler500(request):
     return JsonResponse({"code": code, "error": message}, status=500)
 
 
-urlpatterns = [path("payments", pay), path("payments/<reference>", count)]
+urlpatterns = [
+    path("payments", pay),
+    path("payments/<reference>", count),
+    path("checkpoint", checkpoint),
+]
