@@ -161,7 +161,12 @@ def with_vectors(path, replicated, options):
         db.execute("COMMIT")
     queries = [vector() for _ in range(ROWS)]
     nearest = "SELECT rowid FROM item WHERE embedding MATCH ? AND k = 10"
-    return {"search": lambda key: {row[0] for row in db.execute(nearest, [queries[key]])}}
+
+    def search(key):
+        result = db.execute(nearest, [queries[key]])
+        return {row[0] for row in (result.rows if replicated else result)}
+
+    return {"search": search}
 
 
 LIBRARIES = {
