@@ -27,7 +27,7 @@ pub(crate) fn enqueue(
         taken.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     };
     let outcome = |taken: quorumlite::Result<_>| {
-        taken.map(NativeQueuedWrite::new).map(Success::new).map_err(Failure::from)
+        taken.map(ProcessLocal::new).map(NativeQueuedWrite).map(Success::new).map_err(Failure::from)
     };
     match first {
         Poll::Ready(taken) => Ok(Operation::ended(process, outcome(taken))),
@@ -38,13 +38,6 @@ pub(crate) fn enqueue(
 /// The native side of a write that was enqueued.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeQueuedWrite(ProcessLocal<QueuedWrite>);
-
-impl NativeQueuedWrite {
-    /// A write of this process.
-    pub(crate) fn new(write: QueuedWrite) -> Self {
-        NativeQueuedWrite(ProcessLocal::new(write))
-    }
-}
 
 #[pymethods]
 impl NativeQueuedWrite {

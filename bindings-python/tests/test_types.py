@@ -29,7 +29,7 @@ def test_a_users_program(tmp_path: Path) -> None:
             """
             from pathlib import Path
             import quorumlite
-            from quorumlite import aio
+            from quorumlite import aio, dbapi2
 
             def main(where: Path, level: quorumlite.Consistency) -> str:
                 with quorumlite.open(where, join=("a:1",), timeout=5) as node:
@@ -40,6 +40,8 @@ def test_a_users_program(tmp_path: Path) -> None:
                     for row in node.query("x", {"a": 1}, consistency=level):
                         d: dict[str, object] = dict(zip(row.keys(), row))
                         print(row[0], row["name"], d)
+                    db: dbapi2.Connection = dbapi2.connect(node, consistency=level)
+                    db.row_factory = dbapi2.Row
                     first, second = node.query("x")[0]
                     leader: str | None = node.status().leader_id
                     reachable: list[bool | None] = [m.reachable for m in node.members()]

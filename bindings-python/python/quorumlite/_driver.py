@@ -6,7 +6,6 @@ import _sqlite3
 import os
 import sqlite3
 from contextlib import closing, suppress
-from functools import cache
 from pathlib import Path
 from typing import Any, TypeAlias
 from urllib.parse import unquote, urlsplit
@@ -22,6 +21,8 @@ Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node
 
 NODE_OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout", "consistency"}
 """The options that ``connect`` passes to ``open`` under the same name."""
+
+_has_vfs = False
 
 
 class _Share:
@@ -62,7 +63,8 @@ def connect(
     except ConfigError as error:
         # Programs that were written for sqlite3 expect this class.
         raise OperationalError(str(error), kind=error.kind, code=error.code) from None
-    _load_vfs()
+    if not _has_vfs:
+        _load_vfs()
     connection: sqlite3.Connection
     connection = sqlite3.connect(f"{Path(path).as_uri()}?{query}" if query else path, **arguments)
     # Any other VFS ignores the PRAGMA, and would write without replication.
@@ -117,9 +119,9 @@ def _refused(message: str) -> OperationalError:
     return OperationalError(message, kind="Config", code="CONFIG_DATABASES")
 
 
-@cache
 def _load_vfs() -> None:
     """Make our VFS the default of the interpreter's SQLite. It passes other files on."""
+    global _has_vfs
     if hasattr(sqlite3.Connection, "load_extension"):
         with closing(sqlite3.connect(":memory:")) as connection:
             connection.enable_load_extension(True)
@@ -131,6 +133,7 @@ def _load_vfs() -> None:
             kind="Config",
             code="CONFIG_DATABASES",
         )
+    _has_vfs = True
 
 
 def _before_fork() -> None:

@@ -218,7 +218,8 @@ class ErrorCode:
     timeout. Nothing was applied."""
     BUSY_KEYS: Final = "BUSY_KEYS"
     """The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
-    10 minutes; nothing was written."""
+    10 minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes. Nothing
+    was written."""
     BUSY_IMAGE: Final = "BUSY_IMAGE"
     """The system database changed while a snapshot transfer or a backup was copying it."""
     MESSAGE_TOO_LARGE: Final = "MESSAGE_TOO_LARGE"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Coroutine, Generator
-from types import TracebackType
 from typing import Any, TypeVar, final
 
 from ._quorumlite import Rows
@@ -41,15 +40,9 @@ class Request(Coroutine[Any, Any, _T]):
         self._result = await self._coroutine
         return self._result
 
-    async def __aexit__(
-        self,
-        exc_type: type[BaseException] | None,
-        exc: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        leave = getattr(self._result, "__aexit__", None)
-        if leave is not None:
-            await leave(exc_type, exc, traceback)
+    async def __aexit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        result: Any = self._result
+        await result.__aexit__(exc_type, exc, traceback)
 
 
 @final

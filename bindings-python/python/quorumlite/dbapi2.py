@@ -10,22 +10,24 @@ All other names are those of ``sqlite3``. See docs/python.md.
 """
 
 import sqlite3 as _sqlite3
-from sqlite3.dbapi2 import *  # noqa: F403
-from typing import Any as _Any
+import typing as _typing
 
 from . import _driver
 
+if not _typing.TYPE_CHECKING:
+    from sqlite3.dbapi2 import *  # noqa: F403
 
-def connect(  # type: ignore[no-redef]  # noqa: D417
+
+def connect(  # noqa: D417
     database: _driver.Database,
     timeout: float = 5.0,
     detect_types: int = 0,
     isolation_level: str | None = "",
     check_same_thread: bool = True,
-    factory: _Any = _sqlite3.Connection,
+    factory: _typing.Any = _sqlite3.Connection,
     cached_statements: int = 128,
     uri: bool = False,
-    **options: _Any,
+    **options: _typing.Any,
 ) -> _sqlite3.Connection:
     """Return a ``sqlite3.Connection`` whose commits are replicated.
 
@@ -57,3 +59,8 @@ def connect(  # type: ignore[no-redef]  # noqa: D417
     if "autocommit" in options:
         arguments["autocommit"] = options.pop("autocommit")
     return _driver.connect(database, arguments, options)
+
+
+if _typing.TYPE_CHECKING:
+    # mypy keeps the first definition of `connect`, and Python the last.
+    from sqlite3.dbapi2 import *  # type: ignore[assignment]  # noqa: F403

@@ -50,8 +50,8 @@ async def _read_chunk(file: Any) -> bytes:
 async def write_backup(
     node: NativeNode,
     target: object,
-    options: tuple[str, bool, bool, bool, int] = ("sqlite", False, False, False, 0),
-    progress: Callable[[BackupProgress], object] | None = None,
+    options: tuple[str, bool, bool, bool, int],
+    progress: Callable[[BackupProgress], object] | None,
 ) -> BackupSummary:
     """Implement ``AsyncNode.backup``."""
     file = _file_object(target, "write")

@@ -18,12 +18,9 @@ _open: dict[tuple[int, str], Node] = {}
 def opened(name: str, **options: Any) -> Node:
     """Return the node of the directory `name`. The first call opens it with `options`."""
     key = os.getpid(), name
-    node = _open.get(key)
-    if node is not None and not node.closed:
+    if node := _open.get(key):
         return node
     new = open(name, **options)
-    if node is not None:
-        _open.pop(key, None)
     # Another thread may have opened the same directory concurrently.
     node = _open.setdefault(key, new)
     if node is not new:
