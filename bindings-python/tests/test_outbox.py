@@ -136,12 +136,9 @@ def test_a_backlog_spans_epochs_and_groups(fleet: Fleet) -> None:
 
 
 def outbox_rows(fleet: Fleet) -> int:
-    """Reads the internal table from a copy. Another process makes it, to keep the node's locks."""
-    copy = fleet.dir / "state-copy"
-    shutil.rmtree(copy, ignore_errors=True)
-    code = "import shutil, sys; shutil.copytree(*sys.argv[1:])"
-    subprocess.run([sys.executable, "-c", code, fleet.dir / "server/state", copy], check=True)
-    with contextlib.closing(sqlite3.connect(copy / "quorumlite.system")) as system:
+    """Counts the outboxes in the system database, which is complete while the server is closed."""
+    file = fleet.dir / "server/state/quorumlite.system"
+    with fleet.offline(), contextlib.closing(sqlite3.connect(file)) as system:
         sql = "SELECT count(*) FROM entries WHERE substr(key, 1, 1) = x'6f' AND length(key) = 17"
         return int(system.execute(sql).fetchone()[0])
 
