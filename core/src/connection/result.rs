@@ -81,9 +81,10 @@ impl TransactionResult {
         &self.rows
     }
 
-    /// Moves the rows out of this result.
+    /// Moves the rows out of this result, which keeps its columns.
     pub fn take_rows(&mut self) -> Rows {
-        std::mem::take(&mut self.rows)
+        let columns = self.rows.like(Vec::new());
+        std::mem::replace(&mut self.rows, columns)
     }
 }
 
