@@ -11,13 +11,6 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from pathlib import Path
 
-# The remaining cycles, each named by one of its imports.
-ALLOWED = {
-    # scripts -> upload -> local_upload -> scripts is mutual recursion: `execute_script` uploads a
-    # dump to the process that owns the node, which runs the upload with `execute_script`.
-    "core::backup::local_upload -> core::backup::scripts",
-}
-
 
 def read_modules(root):
     """Maps each module, such as ("core/log", "writer"), to its code without comments and tests."""
@@ -74,13 +67,11 @@ def sibling_imports(modules):
     return imports
 
 
-def check(root, allowed):
+def check(root):
     """Returns a description of the first problem, or None."""
     imports = sibling_imports(read_modules(root))
-    if unused := allowed - imports.keys():
-        return f"Remove these imports from ALLOWED, because they no longer exist: {unused}"
     graph = TopologicalSorter()
-    for edge in sorted(imports.keys() - allowed):
+    for edge in sorted(imports):
         source, target = edge.split(" -> ")
         graph.add(target, source)
     try:
@@ -92,4 +83,4 @@ def check(root, allowed):
 
 
 if __name__ == "__main__":
-    sys.exit(check(Path(__file__).resolve().parents[2], ALLOWED))
+    sys.exit(check(Path(__file__).resolve().parents[2]))

@@ -13,12 +13,10 @@ from import_cycles import check
         ("/// See [`crate::a`].\n#[cfg(test)]\nmod tests {\n    use crate::a::A;\n}", False),
     ],
 )
-def test_finds_a_cycle_unless_it_is_allowed(tmp_path, code, is_cycle):
+def test_finds_a_cycle(tmp_path, code, is_cycle):
     src = tmp_path / "app/src"
     (src / "b").mkdir(parents=True)
     files = {"lib": "pub use a::A;", "a": "use crate::b::B;", "b/mod": "", "b/inner": code}
     for name, text in files.items():
         (src / f"{name}.rs").write_text(text)
-    assert ("app::b::inner uses" in (check(tmp_path, set()) or "")) == is_cycle
-    # Allowing an import that does not exist is an error too.
-    assert (check(tmp_path, {"app::b -> app::a"}) is None) == is_cycle
+    assert ("app::b::inner uses" in (check(tmp_path) or "")) == is_cycle

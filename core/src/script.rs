@@ -9,6 +9,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, FOREVER};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
+use quorumlite_base::statement::Statement;
 use quorumlite_cluster::backup_file::AutoDecompress;
 use quorumlite_sqlite::{
     Control, Limits, Scope, ScriptStatement, Statements, Verb, first_keyword, invalid_script,
@@ -125,10 +126,10 @@ impl Runner {
     ) -> Result<()> {
         let timeout = self.timeout;
         let renewed = || Limits::new(env::now() + timeout, &limits.cancel);
-        for ScriptStatement { sql, line } in part {
+        for statement in part {
             state.check()?;
-            self.run(state, &sql, &Limits { is_lossy: true, ..renewed() })
-                .map_err(|e| e.context(format_args!("line {line}")))?;
+            self.run(state, &statement, &Limits { is_lossy: true, ..renewed() })
+                .map_err(|e| e.context(format_args!("line {}", statement.line)))?;
         }
         match is_last {
             true if self.begun.is_some() => Err(unfinished_script()),
@@ -137,7 +138,8 @@ impl Runner {
         }
     }
 
-    fn run(&mut self, state: &mut State, sql: &str, limits: &Limits) -> Result<()> {
+    fn run(&mut self, state: &mut State, next: &ScriptStatement, limits: &Limits) -> Result<()> {
+        let sql = next.sql.as_str();
         let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
         if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
             return self.control(state, sql, limits);
@@ -152,8 +154,12 @@ impl Runner {
             self.begin(state, limits)?;
             self.has_written = true;
         }
-        let result =
-            with_sequences(sql, |sql| state.run_into(sql.into(), limits, Some(&mut |_| Ok(()))))?;
+        let settings = ConnectionSettings::default()
+            .with(ConnectionSetting::ForeignKeys, next.is_dumped_row.then_some(false));
+        let result = with_sequences(sql, |sql| {
+            let statement = Statement::from(sql).with_settings(settings);
+            state.run_into(statement, limits, Some(&mut |_| Ok(())))
+        })?;
         self.summary.rows_affected += result.peek_rows_affected();
         Ok(())
     }

@@ -272,7 +272,8 @@ export const ErrorCode = {
   BUSY_WRITE_LIMIT: "BUSY_WRITE_LIMIT",
   /**
    * The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than 10
-   * minutes; nothing was written.
+   * minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes. Nothing was
+   * written.
    */
   BUSY_KEYS: "BUSY_KEYS",
   /** The system database changed while a snapshot transfer or a backup was copying it. */

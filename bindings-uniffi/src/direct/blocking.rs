@@ -6,7 +6,6 @@ use parking_lot::Mutex;
 use quorumlite::driver::split_at_parameters;
 use quorumlite::{Cancel, RowStream, Session, Statement, Value};
 
-use super::messages::DirectReply;
 use crate::operation::Result;
 use crate::rows::Rows;
 use crate::runtime::runtime;
@@ -36,11 +35,12 @@ impl NativeCursor {
 }
 
 /// Runs any statement. `closed` stops a read that does not use the session's own connection.
+/// Returns the first rows, a cursor for any others, and the number of changed rows.
 pub(super) fn execute(
     session: &Session,
     closed: &Cancel,
     statement: crate::Statement,
-) -> Result<DirectReply> {
+) -> Result<(Rows, Option<Arc<NativeCursor>>, u64)> {
     let statement = Statement::new(by_index(statement.sql), statement.params);
     let (mut result, rest) = match session.try_query_blocking(&statement, closed.clone()) {
         Ok(Some(result)) => (result, None),
@@ -52,7 +52,7 @@ pub(super) fn execute(
     let rows = Rows::pack(&head, ready.by_ref(), BATCH_BYTES);
     let has_more = !ready.as_slice().is_empty() || rest.is_some();
     let rest = has_more.then(|| Arc::new(NativeCursor { ready: ready.into(), rest }));
-    Ok(DirectReply::Batch { rows, rest, rows_affected: result.rows_affected() })
+    Ok((rows, rest, result.rows_affected()))
 }
 
 /// Writes named parameters as `?N`. Drivers bind them by index, which the core refuses.

@@ -70,7 +70,10 @@ fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
             _ => Err(NativeError::invalid_request()),
         },
         DirectRequest::Execute { statement } => match &*Target::find(key)? {
-            Target::Connection(session, closed) => blocking::execute(session, closed, statement),
+            Target::Connection(session, closed) => {
+                let (rows, rest, rows_affected) = blocking::execute(session, closed, statement)?;
+                Ok(DirectReply::Batch { rows, rest, rows_affected })
+            }
             _ => Err(NativeError::invalid_request()),
         },
         DirectRequest::Describe { sql } => match &*Target::find(key)? {

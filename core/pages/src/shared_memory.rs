@@ -28,6 +28,8 @@ pub struct Shared {
     /// No file has shown a commit beyond this log index.
     pub visible_index: AtomicU64,
     epoch: AtomicU64,
+    /// Not 0 once the node has stopped after a failure. Its files then fall behind.
+    has_failed: AtomicU64,
     /// The number of each early lock that is neither confirmed nor revoked, in the slot that it names.
     early_locks: [AtomicU64; EARLY_LOCKS],
 }
@@ -49,6 +51,7 @@ impl SharedMemory {
         let owner = env::random::u64().map_err(std::io::Error::other).map_err(at(&path))?;
         memory.read_lease.reset();
         memory.applied.store(0, SeqCst);
+        memory.has_failed.store(0, SeqCst);
         memory.visible_index.store(0, SeqCst);
         memory.early_locks.iter().for_each(|slot| slot.store(0, SeqCst));
         memory.epoch.store(owner, SeqCst);
@@ -100,6 +103,16 @@ impl Shared {
     /// Says that every file has the log up to `index`, unless the epoch has changed for it.
     pub fn set_applied(&self, index: u64) {
         self.applied.store(index, SeqCst);
+    }
+
+    /// Whether the node has stopped after a failure, and has not been opened again.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(SeqCst) != 0
+    }
+
+    /// See [`Shared::has_failed`].
+    pub fn set_failed(&self) {
+        self.has_failed.store(1, SeqCst);
     }
 
     /// A number that changes when some file is replaced or falls behind the log. Every connection must

@@ -262,7 +262,7 @@ impl Action<'_> {
             // SQLite reports a change of its schema table when it connects a virtual table.
             ffi::SQLITE_UPDATE if self.first == "sqlite_master" => true,
             _ if self.changes_rows() => {
-                !is_reserved && !self.first.eq_ignore_ascii_case(CONDITIONS_TABLE)
+                !is_reserved && !is_one_of(self.first, &[CONDITIONS_TABLE, "quorumlite_migrations"])
             }
             ffi::SQLITE_PRAGMA => {
                 !is_one_of(self.first, WRITING_PRAGMAS)

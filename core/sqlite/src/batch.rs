@@ -39,6 +39,9 @@ impl Connection {
     ///
     /// There is at least one result. Requests without one have had no effect, and belong in the next batch.
     ///
+    /// If a timeout of the first request has ended the transaction, that is the only result, and no
+    /// transaction is open. Its caller has no time left to wait for the lock again.
+    ///
     /// # Errors
     /// `Busy` if the lock is not free by the earliest deadline, or a failure of this node. Nothing has
     /// been done then.
@@ -81,7 +84,10 @@ impl Connection {
                 );
                 match result.inspect_err(|_| _ = self.roll_back())? {
                     Err(error) if !self.in_transaction() && results.is_empty() => {
-                        first = Some(error)
+                        if error.kind() == ErrorKind::Timeout {
+                            return Ok(vec![Err(error)]);
+                        }
+                        first = Some(error);
                     }
                     // Its error may be due to the earlier requests, whose effects are gone.
                     Err(_) if !self.in_transaction() => requests = &requests[..results.len()],

@@ -310,12 +310,16 @@ impl Connection {
         Ok((rows, is_last))
     }
 
-    pub fn close_cursor(&mut self, cursor: Cursor) {
-        self.cursors.remove(&cursor);
-    }
-
     pub fn in_transaction(&self) -> bool {
         !self.sqlite.is_autocommit()
+    }
+
+    /// Whether the open transaction has written to any database, even a temporary or attached one.
+    pub fn has_written(&self) -> bool {
+        // SAFETY: the connection is open, and null stands for all of its databases.
+        unsafe {
+            ffi::sqlite3_txn_state(self.sqlite.handle(), std::ptr::null()) == ffi::SQLITE_TXN_WRITE
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -366,7 +370,7 @@ impl Connection {
     }
 
     /// The rusqlite connection, for work within `limits` that the other methods cannot do.
-    pub fn with_sqlite<T>(
+    pub(crate) fn with_sqlite<T>(
         &mut self,
         limits: &Limits,
         work: impl FnOnce(&mut rusqlite::Connection) -> Result<T>,
@@ -503,7 +507,7 @@ impl Connection {
     }
 
     /// The longest wait for other nodes.
-    pub fn set_timeout(&mut self, timeout: Duration) {
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.native().options().timeout = timeout;
     }
 }

@@ -147,7 +147,7 @@ impl Connection {
         self.configure(sqlite_defaults())?;
         self.set_policy(Scope::Script, Origin::Http);
         let (mut statements, mut has_committed) = (Statements::new(text), false);
-        while let Some(ScriptStatement { sql, line }) = statements.next_statement()? {
+        while let Some(ScriptStatement { sql, line, .. }) = statements.next_statement()? {
             has_committed |= is_one_of(first_keyword(&sql), &["COMMIT", "END"]);
             let run = |sql: &str| {
                 self.execute_into(sql, &Params::default(), limits, Some(&mut |_| Ok(())))

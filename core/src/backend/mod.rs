@@ -136,7 +136,7 @@ impl Backend {
         }
     }
 
-    /// Fails if the node is known to have stopped. Only its own process knows.
+    /// Fails with the cause if the node is in this process and has stopped.
     pub(crate) fn check_running(&self) -> Result<()> {
         match self.route() {
             Route::Local(node) => node.core()?.replica.check_running(),

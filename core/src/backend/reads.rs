@@ -10,7 +10,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Connection, Limits, Read, timed_out};
 
@@ -57,7 +57,10 @@ impl Backend {
         let (level, shared) = (self.level(options), self.shared());
         let verdict = match self.route() {
             Route::Local(node) => node.is_current(level, options.max_staleness),
-            Route::Remote(_) => options.max_staleness.map(|_| false),
+            // The owner knows the age of the data, and the cause of its failure.
+            Route::Remote(_) => {
+                (options.max_staleness.is_some() || shared.has_failed()).then_some(false)
+            }
         };
         let is_current = verdict.unwrap_or_else(|| match level {
             Consistency::None | Consistency::Session => true,
@@ -152,7 +155,15 @@ impl Backend {
             read.deadline + INTERRUPT_GRACE,
             self.sql.pool.query(database, statement, read),
         );
-        answer.await.unwrap_or_else(|_| Err(timed_out()))
+        match (answer.await.unwrap_or_else(|_| Err(timed_out())), self.route()) {
+            // A new connection needs an owner, and the link knows why there is none.
+            (Err(error), Route::Remote(node))
+                if matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable) =>
+            {
+                node.link(env::now()).await.and(Err(error))
+            }
+            (answer, _) => answer,
+        }
     }
 
     /// See [`Node::try_query_blocking`](crate::Node::try_query_blocking).

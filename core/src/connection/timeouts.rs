@@ -79,7 +79,9 @@ impl State {
             ),
         };
         let error = Error::new(ErrorKind::Busy, code, message);
-        if has_lock || self.status.has_temporary {
+        // A later COMMIT must not report success for writes to an attached database that are gone.
+        let loses_writes = self.open.as_ref()?.record.is_none() && self.opened()?.has_written();
+        if has_lock || loses_writes || self.status.has_temporary {
             self.abort(error);
         } else {
             self.open.as_mut()?.expiry = Some(error);

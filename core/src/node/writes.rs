@@ -204,7 +204,8 @@ impl Node {
     ///
     /// It runs on a connection of its own, as in a [`Session`](crate::Session), and each transaction
     /// holds the write lock. As in SQLite's shell, strings may have double quotes. `PRAGMA foreign_keys`
-    /// works anywhere; after BEGIN it lasts until the end of that transaction.
+    /// works anywhere; after BEGIN it lasts until the end of that transaction. Foreign keys are not
+    /// checked for the rows of a dump by Python's `iterdump`.
     ///
     /// ```
     /// # use quorumlite::*;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::env::local_socket::{Listener, WakeSocket, remove_stale};
+use quorumlite_base::error::ErrorKind;
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::config::Config;
@@ -48,9 +49,17 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
     if wake_socket.is_err() {
         acceptor.listen();
     }
+    let consensus = core.consensus.clone();
+    // Clients read the files without asking.
+    let report_failure = async move {
+        if consensus.stopped().await.kind() != ErrorKind::Closed {
+            consensus.store().memory().set_failed();
+        }
+    };
     env::spawn_tracked(&core.server_tasks, async move {
         let handover = &server.handover;
-        handover.draining.run_until_cancelled(acceptor.run(wake_socket)).await;
+        let serve = async { tokio::join!(acceptor.run(wake_socket), report_failure) };
+        handover.draining.run_until_cancelled(serve).await;
         // The acceptor returns early if it has no socket.
         handover.draining.cancelled().await;
         handover.run().await;

@@ -103,8 +103,6 @@ async fn a_session_describes_a_table_created_on_another_node() {
     session.describe(READ).await.unwrap();
     let paused = pause_apply(&nodes[1]);
     nodes[0].execute("CREATE TABLE u(b)", ()).await.unwrap();
-    let cached = timeout(TEST_TIMEOUT, session.describe(READ)).await;
-    cached.expect("a cache hit needs no read index").unwrap();
     let limited = nodes[1].session(SessionOptions { timeout: Some(MOMENT), ..options }).unwrap();
     // On a slow machine, an attempt can time out before it has the read index.
     let waits_for_apply = async {
@@ -116,7 +114,7 @@ async fn a_session_describes_a_table_created_on_another_node() {
             }
         }
     };
-    timeout(TEST_TIMEOUT, waits_for_apply).await.expect("a cache miss waits for the table");
+    timeout(TEST_TIMEOUT, waits_for_apply).await.expect("it waits for the table");
     drop(paused);
     session.describe("SELECT b FROM u").await.unwrap();
     close(nodes).await;

@@ -115,10 +115,10 @@ async fn a_write_is_resent_when_a_stalled_leader_is_replaced() {
         tokio::spawn(async move { node.execute(INSERT, params![1]).await })
     });
     let began = Instant::now();
-    // The table may not be there yet.
+    // The table may not be there yet. A write that has missed the first commit waits for its apply.
     let read = || next.query_with("SELECT * FROM t".into(), at(Consistency::None, 30_000));
-    while !read().await.is_ok_and(|rows| rows.len() == 2) {
-        assert!(began.elapsed() < TEST_TIMEOUT, "they are not committed");
+    while !read().await.is_ok_and(|rows| !rows.is_empty()) {
+        assert!(began.elapsed() < TEST_TIMEOUT, "neither is committed");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     next.transfer_leadership("n3", None).await.unwrap();
@@ -139,10 +139,6 @@ async fn a_lost_response_reports_maybe_applied() {
     let consensus = &node.core_for_test().consensus;
     let held = consensus.database().pause_apply();
     let before = node.status().unwrap().commit_index;
-    let write = || {
-        let node = node.clone();
-        tokio::spawn(async move { node.execute(INSERT, params![1]).await })
-    };
     let committed = async |index: u64| {
         let began = Instant::now();
         while node.status().unwrap().commit_index < index {
@@ -150,8 +146,11 @@ async fn a_lost_response_reports_maybe_applied() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    // The first write keeps the apply thread busy until the second is queued behind the failure.
-    let _first = write();
+    // The entry of this read keeps the apply thread busy until the write is queued behind the failure.
+    let reader = node.clone();
+    tokio::spawn(async move {
+        reader.query_with("SELECT 1".into(), at(Consistency::Strong, 30_000)).await
+    });
     // Raft reports the commit before the apply thread receives it.
     let began = Instant::now();
     while *consensus.apply.queued_index().borrow() <= before {
@@ -159,15 +158,16 @@ async fn a_lost_response_reports_maybe_applied() {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     consensus.apply.panic_applying().await;
-    let second = write();
+    let writer = node.clone();
+    let write = tokio::spawn(async move { writer.execute(INSERT, params![1]).await });
     committed(before + 2).await;
     drop(held);
-    let error = second.await.unwrap().unwrap_err();
+    let error = write.await.unwrap().unwrap_err();
     assert_eq!(error.code(), "STOPPED_MAYBE_APPLIED");
     assert!(error.message().contains("the apply thread panicked"), "{error}");
     node.close().await.unwrap();
     let node = open().await.unwrap();
-    assert_eq!(count(&node).await, 2);
+    assert_eq!(count(&node).await, 1);
     node.close().await.unwrap();
 }
 

@@ -97,13 +97,16 @@ async fn indirect_dependencies_are_tracked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_runs_only_after_writes_to_its_tables() {
     let node = in_memory().await;
+    let other = started(&node, "SELECT count(*) FROM b").await;
+    // The node learns at the first commit which table each page belongs to, and reports all of them.
+    node.execute("INSERT INTO b VALUES (9)", ()).await.unwrap();
+    assert_eq!(next_integer(&other).await, 2);
     // Every run of this query has a new result.
     let watch = started(&node, "SELECT count(*), random() FROM a").await;
-    let other = started(&node, "SELECT count(*) FROM b").await;
     let lock = node.lock("name", Default::default()).await.unwrap();
     node.execute_batch([lock.guard(), "INSERT INTO docs VALUES ('new')".into()]).await.unwrap();
     node.execute_batch(["INSERT INTO b SELECT k + 1 FROM a"]).await.unwrap();
-    assert_eq!(next_integer(&other).await, 2);
+    assert_eq!(next_integer(&other).await, 3);
     assert!(is_quiet(&watch).await);
     let transaction = node.begin(Default::default()).unwrap();
     transaction.execute(INSERT, ()).await.unwrap();

@@ -114,7 +114,7 @@ async fn a_transaction_is_not_idle_while_its_stream_is_read() {
     let began = Instant::now();
     let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
     while began.elapsed() < idle * 5 / 4 {
-        assert!(stream.next_rows(10).await.unwrap().is_some(), "too few rows");
+        assert!(stream.next_rows(50).await.unwrap().is_some(), "too few rows");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1);

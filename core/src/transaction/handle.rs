@@ -1,9 +1,11 @@
 //! [`Transaction`]: the public handle.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::stream::{self, StreamExt};
+use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{Limits, Verb, first_keyword, mentions, write_in_query};
@@ -35,9 +37,26 @@ const OVER: &str = "CONFIG_TRANSACTION_OVER";
 #[derive(Clone)]
 pub struct Transaction {
     connection: SharedConnection,
-    is_read_only: bool,
+    /// Present if it is read-only.
+    streams: Option<Arc<Streams>>,
     /// The application may not commit this transaction.
     is_managed: bool,
+}
+
+/// Ends the streams that compute their rows on demand. They share the connection, and would outlive the
+/// transaction's last handle.
+struct Streams(Cancel);
+
+impl Streams {
+    fn end(&self) {
+        self.0.fail(over());
+    }
+}
+
+impl Drop for Streams {
+    fn drop(&mut self) {
+        self.end();
+    }
 }
 
 impl Transaction {
@@ -47,9 +66,9 @@ impl Transaction {
         options: TransactionOptions,
         after: u64,
     ) -> Result<Transaction> {
-        let is_read_only = options.read_only;
+        let streams = options.read_only.then(|| Streams(Cancel::child([node.closing()])).into());
         let connection = SharedConnection::new(node, Purpose::Transaction, options, after)?;
-        Ok(Transaction { connection, is_read_only, is_managed: false })
+        Ok(Transaction { connection, streams, is_managed: false })
     }
 
     /// Runs `work` on a thread that may block, within the transaction.
@@ -92,8 +111,8 @@ impl Transaction {
     ) -> Result<RowStream> {
         let (statement, closing) =
             (only_read(Statement::new(sql, params))?, self.connection.node().closing());
-        if self.is_read_only {
-            return self.connection.open_cursor(statement, closing).await;
+        if let Some(streams) = &self.streams {
+            return self.connection.open_cursor(statement, &streams.0).await;
         }
         let (mut result, stream) =
             self.call(|state, limits| state.run_streaming(statement, limits)).await?;
@@ -231,6 +250,7 @@ impl Transaction {
     /// Commits even a [managed](Transaction::managed) transaction.
     pub(crate) async fn commit_managed(&self) -> Result<u64> {
         self.check()?;
+        self.streams.iter().for_each(|streams| streams.end());
         let position = self.connection.node().position();
         self.connection
             .call(move |state, limits| {
@@ -254,6 +274,7 @@ impl Transaction {
         if self.check().is_err() {
             return Ok(());
         }
+        self.streams.iter().for_each(|streams| streams.end());
         let rolled_back = self.connection.call(|state, _| {
             let result = state.roll_back();
             state.abort(result.clone().err().unwrap_or_else(over));

@@ -25,6 +25,7 @@ mod feature_versions;
 pub mod feeds;
 mod health;
 mod image;
+mod key_quota;
 mod lookup;
 mod outcome;
 pub mod proto;

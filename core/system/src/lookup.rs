@@ -75,9 +75,10 @@ impl<'a> Lookups<'a> {
         self.ids.extend(id);
         self.names.extend(names.into_iter().flatten());
         self.outbox = receipt.outbox;
-        Ok(key
-            .and_then(|_| system.0.keys.lock().refusal(self.now_us))
-            .map_or(Lookup::New, Lookup::Fails))
+        let of_device =
+            || system.0.key_quota.lock().refusal(receipt.device.as_ref()?.id, self.now_us);
+        let refusal = key.and_then(|_| of_device().or(system.0.keys.lock().refusal(self.now_us)));
+        Ok(refusal.map_or(Lookup::New, Lookup::Fails))
     }
 
     fn answer(&self, receipt: &Receipt, key: Option<Key>) -> Result<Option<CommandResult>> {

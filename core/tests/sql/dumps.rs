@@ -12,6 +12,7 @@ use crate::support::integer;
 const SOURCE: &str = include_str!("dumps/source.sql");
 const SHELL_PLAIN: &str = include_str!("dumps/shell_plain.sql");
 const SHELL_VIRTUAL: &str = include_str!("dumps/shell_virtual.sql");
+const PYTHON_VIRTUAL: &str = include_str!("dumps/python_virtual.sql");
 
 const PLAIN: &[&str] = &[
     "SELECT sum(id) FROM parent",
@@ -50,7 +51,8 @@ async fn a_dump_adds_its_source_to_the_database() {
     for (dump, queries) in [
         (SHELL_VIRTUAL, VIRTUAL),
         (SHELL_PLAIN, &[][..]),
-        (concat!("PRAGMA foreign_keys = OFF;", include_str!("dumps/python_plain.sql")), &[][..]),
+        (PYTHON_VIRTUAL, VIRTUAL),
+        (include_str!("dumps/python_plain.sql"), &[][..]),
     ] {
         let node = in_memory().await;
         node.execute("CREATE TABLE kept AS SELECT 5 AS a", ()).await.unwrap();
@@ -71,7 +73,7 @@ async fn our_own_dump_boots_a_node_and_runs_in_a_client() {
     let (dir, node) = (tempfile::tempdir().unwrap(), in_memory().await);
     // It is replaced.
     node.execute("CREATE TABLE parent(old)", ()).await.unwrap();
-    node.load_from(Cursor::new(SHELL_VIRTUAL), LoadOptions::default()).await.unwrap();
+    node.load_from(Cursor::new(PYTHON_VIRTUAL), LoadOptions::default()).await.unwrap();
     let file = dir.path().join("dump.sql.gz");
     let options = BackupOptions { format: BackupFormat::Sql, compress: true, ..Default::default() };
     node.backup(&file, options).await.unwrap();
@@ -84,6 +86,14 @@ async fn our_own_dump_boots_a_node_and_runs_in_a_client() {
         assert_matches_source(&node, VIRTUAL).await;
         node.close().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_keys_hold_for_all_but_the_rows_of_a_dump() {
+    let (node, dump) = (in_memory().await, include_str!("dumps/python_plain.sql"));
+    let script = dump.replace("COMMIT;", r#"INSERT INTO "child" VALUES(3); COMMIT;"#);
+    let error = node.execute_script(script, WriteOptions::default()).await.unwrap_err();
+    assert_eq!(error.code(), "SQLITE_CONSTRAINT_FOREIGNKEY", "{error}");
 }
 
 /// Older shells emit this if the database ever had an AUTOINCREMENT table.

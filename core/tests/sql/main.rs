@@ -9,6 +9,7 @@ mod reads;
 mod scripts;
 mod serializable_checker;
 mod sessions;
+mod shared_commits;
 mod sql_logic;
 #[path = "../support/mod.rs"]
 mod support;

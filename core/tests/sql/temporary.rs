@@ -244,3 +244,17 @@ async fn temporary_tables_on_a_follower_survive_a_database_replacement() {
     equal_content(&nodes).await;
     cluster.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_transaction_that_lost_its_writes_to_an_attached_database_does_not_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = quorumlite::Node::open(super::config(dir.path())).await.unwrap();
+    let idle_timeout = std::time::Duration::from_millis(300);
+    let options = quorumlite::SessionOptions { idle_timeout, ..Default::default() };
+    let session = node.session(options).unwrap();
+    for sql in ["ATTACH ':memory:' AS other", "BEGIN", "CREATE TABLE other.t(a)"] {
+        session.execute(sql, ()).await.unwrap();
+    }
+    tokio::time::sleep(5 * idle_timeout).await;
+    assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().code(), "BUSY_TRANSACTION_TIME");
+}

@@ -210,7 +210,8 @@ public enum ErrorCode {
     /// their timeout. Nothing was applied.
     public static let `busyWriteLimit` = "BUSY_WRITE_LIMIT"
     /// The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
-    /// 10 minutes; nothing was written.
+    /// 10 minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes.
+    /// Nothing was written.
     public static let `busyKeys` = "BUSY_KEYS"
     /// The system database changed while a snapshot transfer or a backup was copying it.
     public static let `busyImage` = "BUSY_IMAGE"

@@ -90,19 +90,24 @@ impl Executor {
             Err(error) if check_name(database).is_err() => return Err(error),
             Err(error) => Answer { failure: Some(error), ..Answer::default() },
         };
-        if let Some(error) = failure {
+        if let Some(error) = failure.map(|error| self.databases.retry_elsewhere(error)) {
             let (rest, has_effect) = (&writes[results.len()..], !results.is_empty());
             if error.effect() == Effect::Unknown
                 || is_transient(&error)
+                // Another leader can run them.
                 || error.kind() == ErrorKind::Closed
+                || error.code() == "NODE_STOPPED"
+                || self.replica.stopped().is_some()
             {
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });
             }
             let must_record = match error.kind() {
                 // A write from an outbox waits for the lock and for disk space, however long that takes.
-                ErrorKind::Busy if rest[0].receipt.outbox.is_some() => false,
+                ErrorKind::Busy | ErrorKind::Timeout if rest[0].receipt.outbox.is_some() => false,
                 // A key may have a result.
-                ErrorKind::Busy => !is_first || rest.iter().any(|it| !it.receipt.key.is_empty()),
+                ErrorKind::Busy | ErrorKind::Timeout => {
+                    !is_first || rest.iter().any(|it| !it.receipt.key.is_empty())
+                }
                 kind => kind == ErrorKind::Config,
             };
             if must_record {

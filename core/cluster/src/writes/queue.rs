@@ -101,6 +101,8 @@ pub(super) enum Ending {
     Rejects(Error),
     /// One of its writes is to blame for this error, which fails its job.
     Blames(Error),
+    /// The first of these writes, which were to run, has timed out. The others run again.
+    TimesOut(Vec<Item>, Error),
     /// All of its jobs fail.
     Fails(Error),
 }
@@ -206,6 +208,7 @@ impl Queue {
     }
 
     /// If the thread is stuck, fails its write and returns the thread and the generation of the next.
+    /// [`Queue::expire`] then answers that write.
     pub(super) fn abandon_stuck(&self) -> Option<(ThreadId, u64)> {
         let mut state = self.state.lock();
         let Running { items, position, .. } = state.running.as_ref()?;
@@ -219,11 +222,7 @@ impl Queue {
             "TIMEOUT",
             "the write timed out, and was not applied: do less in it, or allow more time",
         );
-        match item.write().receipt.outbox {
-            // Others may have used up its time.
-            Some(_) if items.len() > 1 => state.suspects = (items.len(), 1),
-            _ => _ = state.jobs[item.place.0].verdicts.insert(item.place.1, error),
-        }
+        state.time_out(&item, items.len(), error);
         (state.taken, state.device, state.generation) =
             (0, None, state.generation.map(|it| it + 1));
         Some((thread, state.generation?))
@@ -243,7 +242,7 @@ impl Queue {
     pub(super) fn expire(&self, refusal: Option<Error>) {
         let (mut state, now) = (self.state.lock(), env::now());
         let taken = state.taken;
-        for job in state.jobs.iter_mut().skip(taken) {
+        for job in state.jobs.iter_mut().skip(taken).filter(|job| job.answer.failure.is_none()) {
             if refusal.is_some() && job.writes.iter().any(Identified::is_untrusted) {
                 job.answer.failure = refusal.clone();
             } else if job.deadline <= now && job.verdicts.is_empty() {
@@ -313,6 +312,7 @@ impl State {
                     answer.has_lookups |= is_lookup;
                 }
             }
+            Ending::TimesOut(new, error) => self.time_out(&new[0], new.len(), error),
             Ending::Rejects(_) if items.len() > 1 => self.suspects = (items.len(), items.len() / 2),
             // The cause may be a timeout, which would take too long to repeat.
             Ending::Blames(_) if items.len() > 1 => self.suspects = (items.len(), 1),
@@ -335,6 +335,18 @@ impl State {
             }
         }
         self.remove_ended()
+    }
+
+    /// `item`, which was one of `count` writes in its transaction, has not ended by its deadline.
+    fn time_out(&mut self, item: &Item, count: usize, error: Error) {
+        let job = &mut self.jobs[item.place.0];
+        match item.write().receipt.outbox {
+            // Others may have used up its time.
+            Some(_) if count > 1 => self.suspects = (count, 1),
+            Some(_) => _ = job.verdicts.insert(item.place.1, error),
+            // The later writes of the job have the same deadline.
+            None => job.answer.failure = Some(error),
+        }
     }
 
     fn remove_ended(&mut self) -> Vec<Job> {

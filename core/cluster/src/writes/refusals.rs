@@ -1,4 +1,4 @@
-//! [`Refusals`]: records the errors of writes that have not run, so that no copy of them can commit later.
+//! [`Refusals`]: records the errors of writes that have had no effect, so that no copy of them can commit later.
 //!
 //! This needs no write lock. Those that arrive during one commit share the next.
 

@@ -109,6 +109,11 @@ impl<'a> Worker<'a> {
         }
         simulation::delay(Stage::Execute);
         let ran = if new.is_empty() { Ok(Vec::new()) } else { self.run_sql(&new)? };
+        if let Ok([Err(error)]) = ran.as_deref()
+            && self.connection.as_ref().is_some_and(|it| !it.in_transaction())
+        {
+            return Some(Ending::TimesOut(new, error.clone()));
+        }
         // The writes without a result have not run, and must not share the fate of the commit.
         if let Some(next) = ran.as_ref().ok().and_then(|results| new.get(results.len())) {
             items.retain(|item| item.place < next.place);

@@ -1,6 +1,7 @@
 //! Everything that is derived from SQL text without compiling it, built on one tokenizer.
 
 mod classify;
+mod iterdump;
 mod names;
 mod script;
 mod split;

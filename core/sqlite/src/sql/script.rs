@@ -4,6 +4,7 @@ use std::io::Read;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 
+use super::iterdump::{Iterdump, Row};
 use super::{after_blanks, split_first};
 
 /// The read size in bytes. It doubles while a statement is incomplete.
@@ -22,6 +23,7 @@ pub struct Statements<R> {
     line: u64,
     chunk: usize,
     ended: bool,
+    iterdump: Iterdump,
 }
 
 /// A statement, without its semicolon.
@@ -30,6 +32,8 @@ pub struct ScriptStatement {
     pub sql: String,
     /// The line on which it begins, from 1.
     pub line: u64,
+    /// It is a row of a dump, whose parent in a foreign key may come later.
+    pub is_dumped_row: bool,
 }
 
 impl<R: Read> Statements<R> {
@@ -42,10 +46,11 @@ impl<R: Read> Statements<R> {
             line: 1,
             chunk: CHUNK_BYTES,
             ended: false,
+            iterdump: Iterdump::default(),
         }
     }
 
-    /// The next non-empty statement.
+    /// The next non-empty statement. The rows that a dump lists for a virtual table are skipped.
     ///
     /// # Errors
     /// `Sql` for invalid UTF-8 or an oversized statement, `Unavailable` if reading fails.
@@ -65,7 +70,12 @@ impl<R: Read> Statements<R> {
             self.line += lines(&rest[..end]);
             self.at += end;
             self.chunk = CHUNK_BYTES;
-            return Ok((!after_blanks(&sql).is_empty()).then_some(ScriptStatement { sql, line }));
+            let is_dumped_row = match self.iterdump.classify(&sql) {
+                Some(Row::OfVirtualTable) => continue,
+                row => row.is_some(),
+            };
+            let has_sql = !after_blanks(&sql).is_empty();
+            return Ok(has_sql.then_some(ScriptStatement { sql, line, is_dumped_row }));
         }
     }
 

@@ -88,7 +88,7 @@ pub fn complete_statements(sql: &str) -> Option<Vec<&str>> {
 ///
 /// # Errors
 /// There are none or several, or the text has a NUL.
-pub fn only_statement(sql: &str) -> Result<&str, Error> {
+pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
     let (first, rest) = first_statement(sql);
     if sql.contains('\0') {
         let message = "the SQL text contains a NUL character, at which SQLite would stop reading: pass it in a parameter";
@@ -104,7 +104,7 @@ pub fn only_statement(sql: &str) -> Result<&str, Error> {
 }
 
 /// The error of a text with more than one statement.
-pub fn multiple_statements() -> Error {
+fn multiple_statements() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_MULTIPLE_STATEMENTS",

@@ -75,3 +75,18 @@ async fn a_requested_disconnect_keeps_the_locks() {
     client.close().await.unwrap();
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clients_reads_fail_from_the_failure_of_the_node_until_it_is_opened_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+    client.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let read = async || client.query("SELECT a FROM t", ()).await;
+    read().await.unwrap();
+    node.core_for_test().consensus.apply.panic_applying().await;
+    let error = until("the client notices", async || read().await.err()).await;
+    assert_eq!(error.code(), "NODE_STOPPED", "{error}");
+    node.close().await.unwrap();
+    let _node = open(dir.path()).await;
+    until("the client reads again", async || read().await.ok()).await;
+}

@@ -16,6 +16,7 @@ use crate::feeds::store::Feeds;
 use crate::feeds::{FeedState, Record};
 use crate::health::Health;
 use crate::image::Pinned;
+use crate::key_quota::KeyQuota;
 use crate::proto::KeyTotals;
 use crate::space::Usage;
 use crate::state::applied::Applied;
@@ -51,6 +52,7 @@ pub(crate) struct Shared {
     pub timestamp_term: AtomicU64,
     pub dedup: Mutex<DedupTable>,
     pub keys: Mutex<KeyTotals>,
+    pub key_quota: Mutex<KeyQuota>,
     pub leases: Leases,
     pub tokens: watch::Sender<StoredTokens>,
     pub feeds: Feeds,
@@ -256,5 +258,11 @@ impl Database {
         });
         _ = holds.recv();
         release
+    }
+
+    /// Blocks during [`Database::pause_apply`], so that the pause also holds for the files.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn wait_while_paused(&self) {
+        drop(self.0.applying.lock());
     }
 }

@@ -105,3 +105,17 @@ fn a_load_or_a_drop_frees_the_keys_of_its_database() {
         assert!(!runs(&mut r, 1, "k"));
     }
 }
+
+#[test]
+fn a_device_that_has_used_its_quota_is_refused_for_a_while_and_alone() {
+    let mut r = Replica::new();
+    let device = Some(tokens::issue(&mut r, 1, true));
+    let write = |r: &mut Replica, key| {
+        code(r.write(Receipt { device: device.clone(), ..keyed(r, key, "INSERT") })).to_owned()
+    };
+    r.database.0.key_quota.lock().charge(device.as_ref().unwrap().id, (8 << 20) - 300, r.now_us);
+    assert_eq!(["a", "b", "a"].map(|key| write(&mut r, key)), ["ok", "BUSY_KEYS", "ok"]);
+    assert_eq!(code(r.write(keyed(&r, "member", "INSERT"))), "ok");
+    r.now_us += 600 * SECOND;
+    assert_eq!(write(&mut r, "b"), "ok");
+}

@@ -105,6 +105,9 @@ impl Writer {
                 let mut totals = *shared.keys.lock();
                 key.store(rows, &mut totals, (&database, index, now_us), &receipt.outcome)?;
                 *shared.keys.lock() = totals;
+                if let Some(device) = &receipt.device {
+                    shared.key_quota.lock().charge(device.id, receipt.outcome.len(), now_us);
+                }
             }
             if let Some(id) = receipt.id {
                 shared.dedup.lock().record(index, &id, receipt.outcome);

@@ -147,6 +147,8 @@ impl ApplyLoop {
         let Ok(decoded) = self.guarded(decoded.collect::<Result<Vec<_>>>()) else { return };
         let Some(last) = decoded.last().map(|last| last.position.index) else { return };
         simulation::delay(Stage::Apply);
+        #[cfg(any(test, feature = "testing"))]
+        self.database.wait_while_paused();
         let changed = self.pages.apply(&decoded);
         simulation::delay(Stage::Publish);
         let mut results = Vec::with_capacity(decoded.len());

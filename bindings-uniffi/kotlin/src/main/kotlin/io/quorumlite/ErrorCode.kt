@@ -276,7 +276,8 @@ public object ErrorCode {
     public const val BUSY_WRITE_LIMIT: String = "BUSY_WRITE_LIMIT"
     /**
      * The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
-     * 10 minutes; nothing was written.
+     * 10 minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes. Nothing
+     * was written.
      */
     public const val BUSY_KEYS: String = "BUSY_KEYS"
     /** The system database changed while a snapshot transfer or a backup was copying it. */

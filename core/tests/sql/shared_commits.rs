@@ -1,0 +1,83 @@
+//! Independent writes that share a commit, and the conditions of a commit.
+
+use quorumlite::{Config, LockOptions, Node, SessionOptions, TransactionMode};
+
+use crate::support::sessions::{connect, connect_with, run, text};
+use crate::support::{TEST_TIMEOUT, integer};
+
+const VALUES: &str = "SELECT group_concat(v) FROM (SELECT v FROM t ORDER BY v)";
+
+async fn with_table(table: &str) -> Node {
+    let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
+    node.execute(table, ()).await.unwrap();
+    node
+}
+
+/// Sends `writes` as one group, and returns the code of each outcome.
+async fn outcomes(node: &Node, writes: &[&str]) -> Vec<String> {
+    let writes = writes.iter().map(|sql| ((*sql).into(), None)).collect();
+    let results = node.execute_each(writes, None).await.unwrap();
+    results.iter().map(|it| it.as_ref().map_or_else(|e| e.code(), |_| "ok").to_owned()).collect()
+}
+
+/// SQLite keeps the earlier rows of such a statement within a transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_a_strict_table_refuses_leaves_no_row() {
+    const REFUSED: &str = "INSERT INTO t VALUES (7), (8), ('text')";
+    const CODE: &str = "SQLITE_CONSTRAINT_DATATYPE";
+    let node = with_table("CREATE TABLE t(v INTEGER) STRICT").await;
+    assert_eq!(node.execute(REFUSED, ()).await.unwrap_err().code(), CODE);
+    let writes = ["INSERT INTO t VALUES (1)", REFUSED, "INSERT INTO t VALUES (2)", REFUSED];
+    assert_eq!(outcomes(&node, &writes).await, ["ok", CODE, "ok", CODE]);
+    let session = connect(&node).await;
+    assert_eq!(session.execute(REFUSED, ()).await.unwrap_err().code(), CODE);
+    assert_eq!(text(&session, VALUES).await, "1,2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn or_rollback_affects_no_other_write_of_the_commit() {
+    const CODE: &str = "SQLITE_CONSTRAINT_UNIQUE";
+    let node = with_table("CREATE TABLE t(v UNIQUE)").await;
+    let writes = [
+        "INSERT OR ROLLBACK INTO t VALUES (7), (7)",
+        "INSERT INTO t VALUES (1)",
+        "INSERT OR ROLLBACK INTO t VALUES (8), (1)",
+        "INSERT INTO t VALUES (2)",
+    ];
+    assert_eq!(outcomes(&node, &writes).await, [CODE, "ok", CODE, "ok"]);
+    assert_eq!(text(&connect(&node).await, VALUES).await, "1,2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guard_counts_unless_it_was_rolled_back_to_a_savepoint() {
+    for transaction_mode in [TransactionMode::Immediate, TransactionMode::Optimistic] {
+        let node = with_table("CREATE TABLE t(v)").await;
+        let options = SessionOptions { transaction_mode, ..SessionOptions::default() };
+        let session = connect_with(&node, options).await;
+        for (end, code) in [("RELEASE s", Some("LOCK_LOST")), ("ROLLBACK TO s", None)] {
+            let lock = node.lock("job", LockOptions::default()).await.unwrap();
+            let guard = lock.guard();
+            run(&session, &format!("BEGIN; SAVEPOINT s; {guard}; {end}; INSERT INTO t VALUES (1)"))
+                .await;
+            lock.release().await.unwrap();
+            let error = session.execute("COMMIT", ()).await.err();
+            assert_eq!(error.as_ref().map(|it| it.code()), code, "{transaction_mode:?}, {end}");
+        }
+        assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgement_commits_without_any_page() {
+    let node = with_table("CREATE TABLE t(v)").await;
+    node.create_feed("all", Default::default()).await.unwrap();
+    let (feed, session) = (node.feed("all").await.unwrap(), connect(&node).await);
+    for form in ["ACK", "BEGIN IMMEDIATE; ACK; COMMIT", "BEGIN CONCURRENT; ACK; COMMIT"] {
+        node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+        let position = feed.next(Some(TEST_TIMEOUT)).await.unwrap().expect("a commit").position;
+        let content = node.content_hash().await.unwrap().hash;
+        run(&session, &form.replace("ACK", &feed.ack_statement(position).unwrap().sql)).await;
+        assert_eq!(node.feeds().await.unwrap()[0].acknowledged, position, "{form}");
+        assert_eq!(node.content_hash().await.unwrap().hash, content, "{form}");
+    }
+}
