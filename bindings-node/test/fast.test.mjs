@@ -17,6 +17,12 @@ async function resolvesInline(promise) {
   return atOnce;
 }
 
+/** A query runs inline once it has been quick. */
+async function untilInline(read) {
+  for (let i = 0; i < 5000; i++) if (await resolvesInline(read())) return;
+  assert.fail("the query never runs inline");
+}
+
 test("querySync returns rows even if it must wait for other nodes", async (t) => {
   const { n1, n2 } = Object.fromEntries(await cluster(t, { bigint: true }));
   await n1.executeScript("CREATE TABLE t(a INT); INSERT INTO t VALUES (1)");
@@ -42,8 +48,11 @@ test("a small read runs inline, sees the last write, and lets timers run", async
   await node.executeScript("CREATE TABLE t(a); INSERT INTO t VALUES (0)");
   const session = node.session();
   const SQL = "SELECT a FROM t";
-  for (const read of [() => node.query(SQL), async () => (await session.execute(SQL)).rows]) {
-    while (!(await resolvesInline(read())));
+  for (const read of [
+    () => node.query(SQL),
+    async () => (await session.execute(`${SQL} -- only the session runs this`)).rows,
+  ]) {
+    await untilInline(read);
     for (let a = 1; a < 10; a++) {
       await node.execute("UPDATE t SET a = ?", [a]);
       assert.deepEqual(await read(), [{ a }]);
@@ -61,7 +70,7 @@ test("a small read runs inline, sees the last write, and lets timers run", async
 test("an inline query that becomes slow moves to another thread", async (t) => {
   const node = await standalone(t);
   const SQL = `${numbers("?")} SELECT count(*) AS n FROM n`;
-  while (!(await resolvesInline(node.query(SQL, [1]))));
+  await untilInline(() => node.query(SQL, [1]));
   const stop = new AbortController();
   const endless = node.query(SQL, [-1], { signal: stop.signal });
   stop.abort();

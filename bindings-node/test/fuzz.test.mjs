@@ -206,7 +206,7 @@ test("random arguments never crash the native addon", async (t) => {
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 24);
+  assert.equal(methods.length, 20);
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {
@@ -220,6 +220,6 @@ test("random arguments never crash the native addon", async (t) => {
       assert.ok(e instanceof Error, String(e));
     }
   }
-  assert.deepEqual((await node.query("SELECT 1 AS a", [null, []], {}, false)).value.rows, [[1]]);
+  assert.deepEqual((await node.query(["SELECT 1 AS a", null, []], {}, false)).value.rows, [[1]]);
   await node.close();
 });

@@ -83,9 +83,12 @@ test("moving the directory stops the node without data loss", async (t) => {
   const node = await filled(join(dir, "n"), 0);
   renameSync(join(dir, "n"), join(dir, "moved"));
   let written = 0;
-  await assert.rejects(async () => {
-    for (; written < 1000; written++) await write(node);
-  }, /STORAGE_REPLACED/);
+  await assert.rejects(
+    async () => {
+      for (; written < 1000; written++) await write(node);
+    },
+    (e) => /STORAGE_REPLACED/.test(`${e.code} ${e.message}`),
+  );
   await node.close();
   // The failed write may have been applied.
   assert.ok([0, 1].includes((await count(join(dir, "moved"))) - written));

@@ -395,7 +395,10 @@ export interface Status {
    * names any other member to which that applies.
    */
   spaceWarning: string | null;
-  /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
+  /**
+   * The damage to one of this node's databases or to its system database, until that is
+   * repaired. `null` if all are sound.
+   */
   damage: string | null;
   /** Whether the node is suspended. See `Node.suspend`. */
   suspended: boolean;
