@@ -329,7 +329,7 @@ mod tests {
             let places = places(&root, &["server/[a].db", "users/", "server/logs/*.db"]);
             assert_eq!(places.dir(), root.join("server/[a].db.quorumlite"));
             for (path, name) in [
-                ("server/[a].db", Some("[a].db")),
+                ("server/[a].db", Some(MAIN)),
                 ("server/a.db", None),
                 ("users/x/y/store", Some("../users/x/y/store")),
                 ("users/x-wal", None),

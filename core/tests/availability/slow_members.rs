@@ -221,8 +221,7 @@ fn a_suspended_client_loses_the_write_lock_but_an_idle_one_keeps_it() {
         );
         cluster.wait_for_problem([waiter, 1], &format!("n2: its client process {}", client.pid()));
         client.signal(Signal::CONT);
-        assert_eq!(client.ask("fail COMMIT"), "BUSY_WRITE_LOCK_LOST");
-        client.ask("run ROLLBACK");
+        assert_eq!(client.ask("fail COMMIT"), "COMMIT_CONFLICT");
     }
     eventually_sync("no problem", || cluster.ask(1, "problems").is_empty().then_some(()));
 }

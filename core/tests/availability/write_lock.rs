@@ -11,7 +11,7 @@ use crate::support::process::{self, Processes};
 use crate::support::sessions::{
     connect, connect_with, fails, insert_mebibytes, number, run, spawn_waiter, text,
 };
-use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually_sync};
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, eventually_sync};
 
 const TABLE: &str = "CREATE TABLE t(v)";
 const VALUES: &str = "SELECT group_concat(v) FROM t";
@@ -36,7 +36,7 @@ async fn finish(cluster: Cluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_excludes_other_nodes() {
+async fn a_holder_excludes_other_nodes_and_is_named() {
     let cluster = start().await;
     for (i, node) in cluster.nodes.iter().enumerate() {
         let holder = connect(node).await;
@@ -51,6 +51,12 @@ async fn a_holder_excludes_other_nodes() {
             }
         }
 
+        for node in [node, &cluster.nodes[cluster.leader().await]] {
+            eventually("the status names the holder", || async {
+                node.status().unwrap().write_lock_holder.filter(|it| *it == format!("n{}", i + 1))
+            })
+            .await;
+        }
         run(&holder, &format!("INSERT INTO t VALUES ({i}); COMMIT")).await;
     }
     assert_eq!(finish(cluster).await, "0,1,2");
@@ -116,6 +122,62 @@ async fn leadership_transfers_do_not_fail_the_holder() {
     run(&holder, "COMMIT").await;
     join_all(waiters).await.into_iter().for_each(Result::unwrap);
     assert_eq!(finish(cluster).await, "1,1,1,2,2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_outlasts_a_time_without_a_leader() {
+    let mut cluster = start().await;
+    let holder = connect(&cluster.nodes[2]).await;
+    run(&holder, "BEGIN IMMEDIATE; INSERT INTO t VALUES (1)").await;
+    // The busy handler repeats its request, without a timeout.
+    let waiter = connect(&cluster.nodes[2]).await;
+    let restart = async {
+        for node in &cluster.nodes[..2] {
+            node.close().await.unwrap();
+        }
+        eventually("no leader", || async { cluster.nodes[2].status().unwrap().not_serving }).await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let reopened = join_all([cluster.open(0), cluster.open(1)]).await;
+        run(&holder, "COMMIT").await;
+        reopened
+    };
+    let sql = insert(2);
+    let mut waits = std::pin::pin!(run(&waiter, &sql));
+    crate::support::sessions::assert_waits(&mut waits).await;
+    let (reopened, ()) = tokio::join!(restart, waits);
+    cluster.nodes.splice(..2, reopened.into_iter().map(Result::unwrap));
+    assert_eq!(finish(cluster).await, "1,2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarts_of_the_leader_fail_no_transaction_on_other_nodes() {
+    let mut cluster = start().await;
+    let (restarts, commits) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let mut sessions = Vec::new();
+    for i in [1, 1, 2, 2] {
+        sessions.push(connect(&cluster.nodes[i]).await);
+    }
+    let callers = sessions.iter().zip([0, 150, 0, 0]).map(async |(session, pause_ms)| {
+        while restarts.load(Ordering::SeqCst) < 5 {
+            run(session, "BEGIN IMMEDIATE; INSERT INTO t SELECT count(*) FROM t").await;
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            run(session, "COMMIT").await;
+            commits.fetch_add(1, Ordering::SeqCst);
+        }
+    });
+    let restart = async {
+        while restarts.load(Ordering::SeqCst) < 5 {
+            let first = &cluster.nodes[0];
+            eventually("n1 leads", || async { first.transfer_leadership("n1", None).await.ok() })
+                .await;
+            first.close().await.unwrap();
+            cluster.nodes[0] = cluster.open(0).await.unwrap();
+            restarts.fetch_add(1, Ordering::SeqCst);
+        }
+    };
+    tokio::join!(join_all(callers), restart);
+    let expected: Vec<_> = (0..commits.into_inner()).map(|i| i.to_string()).collect();
+    assert_eq!(finish(cluster).await, expected.join(","));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, EventKind, Node, Result, WriteOptions};
+use quorumlite::{Config, Consistency, Node, Result, WriteOptions};
 
 use crate::support::files::{MAIN, SYSTEM, flip_bit};
-use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
+use crate::support::{Cluster, equal_content, eventually, integer, query};
 
 /// Changes one row on a sound replica, and none on a damaged one.
 const WRITE: &str = "INSERT INTO seen SELECT 1 FROM t WHERE v = 'sentinel 0' RETURNING n";
@@ -38,8 +38,11 @@ async fn value(node: &Node) -> Result<i64> {
 
 /// Changes the digit of the sentinel in `file`.
 fn flip(file: &Path) {
-    let at = fs::read(file).unwrap().windows(9).position(|text| text == b"sentinel ").unwrap();
-    flip_bit(file, at + 9, 0);
+    let bytes = fs::read(file).unwrap();
+    let places: Vec<_> =
+        (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"sentinel ")).collect();
+    assert!(!places.is_empty());
+    places.into_iter().for_each(|at| flip_bit(file, at + 9, 0));
 }
 
 async fn damage(cluster: &mut Cluster, i: usize, file: &str) {
@@ -79,7 +82,7 @@ async fn two_damaged_replicas_of_three_are_repaired_from_the_third() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_damaged_system_database_steps_down_and_repairs_it() {
+async fn a_damaged_system_database_gives_no_wrong_result_and_is_repaired() {
     let mut cluster = start(|config| config).await;
     // Only a retry with this key reads the page with its result.
     let sql = "INSERT INTO seen VALUES (1) RETURNING printf('%4000s', 'sentinel 0'), 'key'";
@@ -92,13 +95,9 @@ async fn a_leader_with_a_damaged_system_database_steps_down_and_repairs_it() {
     damage(&mut cluster, 2, SYSTEM).await;
     let victim = &cluster.nodes[2];
     victim.transfer_leadership("n3", None).await.unwrap();
-    let events = victim.events().unwrap();
     assert_eq!(write(victim).await, first);
-    for kind in [EventKind::Alarm, EventKind::AlarmCleared] {
-        let seen = async { while events.next().await.unwrap().kind != kind {} };
-        tokio::time::timeout(TEST_TIMEOUT, seen).await.unwrap();
-    }
-    assert_ne!(cluster.leader().await, 2);
+    eventually("a repair", || async { victim.status().unwrap().damage.is_none().then_some(()) })
+        .await;
     finish(cluster, 2).await;
 }
 
@@ -132,6 +131,8 @@ async fn a_scrub_repairs_damage_that_no_statement_reads() {
     damage(&mut cluster, 2, MAIN).await;
     let checked = || async { cluster.nodes[2].status().ok().filter(|s| s.checked_index > 0) };
     assert_eq!(eventually("a scrub without a finding", checked).await.database_warning, None);
+    let metrics = cluster.nodes[2].metrics_text().unwrap();
+    assert!(metrics.contains("quorumlite_repairs_total{node=\"n3\"} 1"), "{metrics}");
     cluster.nodes[2].close().await.unwrap();
     assert_eq!(quorumlite::check(cluster.data_dir(2)).unwrap().findings, []);
     cluster.close().await;

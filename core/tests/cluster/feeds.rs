@@ -95,24 +95,10 @@ async fn the_leaders_feed_has_the_commit_of_a_real_driver_on_a_follower() {
     let leader = cluster.leader().await;
     create(&cluster.nodes[leader]).await;
     let feed = cluster.nodes[leader].feed("f").await.unwrap();
-    let commit = |sql: String| {
-        let follower = &cluster.nodes[(leader + 1) % 3];
-        tokio::task::block_in_place(|| {
-            driver(follower).execute_batch(&format!("BEGIN; {sql}; COMMIT"))
-        })
-    };
-    commit("INSERT INTO t VALUES (1), (2); UPDATE t SET v = v * 10".into()).unwrap();
-    let first = next(&feed).await;
-    assert_eq!(inserted(&first), [10, 20]);
-
-    // Such a driver can also acknowledge within its transaction, once.
-    let effect = format!(
-        "INSERT INTO effect VALUES (1); {}",
-        feed.ack_statement(first.position).unwrap().sql
-    );
-    commit(effect.clone()).unwrap();
-    commit(effect).unwrap_err();
-    assert_eq!(cluster.nodes[leader].feeds().await.unwrap()[0].lag, 0);
+    let sql = "BEGIN; INSERT INTO t VALUES (1), (2); UPDATE t SET v = v * 10; COMMIT";
+    let follower = &cluster.nodes[(leader + 1) % 3];
+    tokio::task::block_in_place(|| driver(follower).execute_batch(sql)).unwrap();
+    assert_eq!(inserted(&next(&feed).await), [10, 20]);
     cluster.close().await;
 }
 

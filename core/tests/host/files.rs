@@ -316,7 +316,7 @@ fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
 fn a_redirected_descriptor_loses_no_data() {
     run_in_subprocess("files::a_redirected_descriptor_loses_no_data", || {
         let runtime = runtime();
-        let (mut place, mut stopped, mut last) = (0, 0, false);
+        let (mut place, mut errors, mut last) = (0, Vec::new(), false);
         while !last {
             let dir = tempfile::tempdir().unwrap();
             let data = fs::canonicalize(dir.path()).unwrap().join("data");
@@ -336,10 +336,7 @@ fn a_redirected_descriptor_loses_no_data() {
             });
             runtime.block_on(node.close()).unwrap();
             // A connection or a database may be opened again instead.
-            if let Some(error) = error {
-                assert_replaced(&error);
-                stopped += 1;
-            }
+            errors.extend(error.map(|error| error.context(taken.display())));
             let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
             let found = runtime.block_on(count(&node));
             assert!(found >= acknowledged, "{}: {found} of {acknowledged}", taken.display());
@@ -347,6 +344,7 @@ fn a_redirected_descriptor_loses_no_data() {
             place += 1;
             last = place == descriptors.len();
         }
-        assert!(stopped >= 2, "{stopped} of {place}");
+        assert!(errors.len() >= 2, "{} of {place}", errors.len());
+        errors.iter().for_each(assert_replaced);
     });
 }

@@ -90,6 +90,7 @@ async fn reads_share_the_available_descriptors() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path().join("data"))).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    node.query("SELECT * FROM t", ()).await.unwrap();
     let used = next_descriptor();
     for more in 6..12 {
         let some = used + more;

@@ -114,13 +114,18 @@ fn thread_exhaustion_is_reported_and_leaks_nothing() {
             assert_eq!(found, (ErrorKind::Unavailable, "INTERNAL_THREADS"), "{more}: {refused:?}");
             eventually_sync("its threads end", || (threads().len() == there).then_some(()));
         }
-        // An open node needs no new threads, even to close.
+        // An open node needs new threads only to write, and not to close.
         for _ in 0..2 {
             allow(there + 2);
             let node = runtime.block_on(Node::open(config.clone())).unwrap();
             allow(1);
             runtime.block_on(async {
-                node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
+                let write = || node.execute("CREATE TABLE IF NOT EXISTS t(a)", ());
+                let refused = write().await.unwrap_err();
+                assert_eq!((refused.code(), refused.maybe_applied()), ("INTERNAL_THREADS", false));
+                allow(there + 3);
+                write().await.unwrap();
+                allow(1);
                 node.query("SELECT * FROM t", ()).await.unwrap();
                 node.content_hash().await.unwrap();
                 node.close().await.unwrap();

@@ -125,14 +125,18 @@ async fn a_transaction_with_a_closure_is_retried_after_a_kill() {
     let (mut owner, mut attempts) = (Some(owner), 0);
     let committed = node.transaction(|transaction| {
         attempts += 1;
-        let owner = owner.take();
+        let (owner, node) = (owner.take(), node.clone());
         async move {
             transaction.execute("INSERT INTO t(v) VALUES (1)", ()).await?;
-            drop(owner);
+            transaction.query(VALUES, ()).await?;
+            if let Some(owner) = owner {
+                owner.kill();
+                node.execute("INSERT INTO t(v) VALUES (0)", ()).await?;
+            }
             transaction.execute("INSERT INTO t(v) VALUES (2)", ()).await
         }
     });
-    assert_eq!(committed.await.unwrap().last_insert_rowid(), 2);
+    assert_eq!(committed.await.unwrap().last_insert_rowid(), 3);
     assert_eq!(attempts, 2);
     node.close().await.unwrap();
 }

@@ -161,6 +161,9 @@ async fn written_tables_are_reported_across_a_takeover() {
     node.execute("CREATE TABLE other(a)", ()).await.unwrap();
     let start = node.written_tables(None, false).await.unwrap();
     assert!(start.tables.is_empty());
+    // The first answer may name every table.
+    node.execute("INSERT INTO other VALUES (0)", ()).await.unwrap();
+    let start = node.written_tables(Some(start.index), true).await.unwrap();
 
     let (first, inserted) = tokio::join!(
         node.written_tables(Some(start.index), true),

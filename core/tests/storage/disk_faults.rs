@@ -98,7 +98,7 @@ async fn a_member_whose_disk_fills_restarts_and_catches_up() {
 async fn a_read_only_disk_stops_only_its_node() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
     let Some(small) = SmallDisk::mount(trio.third.clone(), 200) else { return };
-    let nodes = trio.start().await;
+    let mut nodes = trio.start().await;
     nodes[0].execute("INSERT INTO t(x) VALUES ('before')", ()).await.unwrap();
     eventually("the third has it", || async {
         let rows = query(&nodes[2], "SELECT count(*) FROM t", Consistency::None).await.ok()?;
@@ -107,7 +107,9 @@ async fn a_read_only_disk_stops_only_its_node() {
     .await;
     // Remounting fails while files are open for writing, so do it while the node is closed.
     nodes[2].close().await.unwrap();
-    // The last descriptors close when the reader threads exit.
+    // Even a closed handle keeps the shared memory mapped.
+    nodes[2] = Node::open(Config::new(":memory:")).await.unwrap();
+    nodes[2].close().await.unwrap();
     eventually("nothing is open for writing there", || async {
         small.set("", libc::MS_RDONLY).ok()
     })

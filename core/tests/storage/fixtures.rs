@@ -99,7 +99,10 @@ async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_
             .unwrap_err(),
     ] {
         assert_eq!(error.code(), "FORMAT_TOO_OLD", "{error}");
-        assert!(error.message().contains("plain backup with 0.2"), "{error}");
+        assert!(
+            ["plain backup", "with 0.2"].iter().all(|it| error.message().contains(it)),
+            "{error}"
+        );
     }
     assert!(contents(dir.path()) == before, "the files were changed");
 

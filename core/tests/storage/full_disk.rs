@@ -158,6 +158,35 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     close(&nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_wal_cannot_grow_hands_over_and_fails_no_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((disks, _, nodes)) = cluster(dir.path(), &[32, 200, 200]).await else { return };
+    insert(&nodes[0]).await.unwrap();
+    // The snapshot keeps the WAL from being rewound. The update is small in the log, and adds no page.
+    let reader = nodes[0].session(SessionOptions::default()).unwrap();
+    reader.execute("BEGIN", ()).await.unwrap();
+    reader.execute("SELECT count(*) FROM t", ()).await.unwrap();
+    let mut filler = fs::File::create(dir.path().join("0/filler")).unwrap();
+    for _ in 0..20 {
+        std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
+        nodes[1].execute("UPDATE t SET id = id + 1", ()).await.unwrap();
+    }
+    let status = nodes[0].status().unwrap();
+    assert_eq!(status.state, "follower");
+    assert!(status.not_serving.unwrap().contains("disk is full"));
+
+    drop(reader);
+    disks[0].set("size=200m", 0).unwrap();
+    eventually("it resumes", || async {
+        nodes[0].status().ok().filter(|s| s.not_serving.is_none())
+    })
+    .await;
+    let id = query(&nodes[0], "SELECT id FROM t", Consistency::Linearizable).await;
+    assert_eq!(integer(&id.unwrap()), 21);
+    close(&nodes).await;
+}
+
 async fn update_that_fits_nowhere(megabytes: &[u32]) {
     let rows = 320;
     let dir = tempfile::tempdir().unwrap();

@@ -119,6 +119,8 @@ async fn local_reads_run_on_the_calling_thread() {
     let node = Node::open(standalone(&dir)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     node.execute("INSERT INTO t VALUES (7)", ()).await.unwrap();
+    // The first read opens a connection, which may block.
+    node.query("SELECT 1", ()).await.unwrap();
     let statement = Statement::from("SELECT a FROM t");
     let read = |consistency| {
         let options = ReadOptions { consistency: Some(consistency), ..Default::default() };

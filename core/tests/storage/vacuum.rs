@@ -26,7 +26,8 @@ fn file_bytes(dir: &std::path::Path) -> u64 {
 async fn vacuum_shrinks_every_replica_and_keeps_its_content() {
     let cluster = Cluster::start().await;
     let nodes: Vec<_> = cluster.nodes.iter().collect();
-    script(nodes[0], FILL).await;
+    // VACUUM renumbers the rows of a table without an index.
+    script(nodes[0], &format!("{FILL} CREATE INDEX by_i ON t(i)")).await;
     let before = dump(nodes[0]).await;
     assert!(number(nodes[0], "PRAGMA freelist_count").await > 150);
     nodes[1].execute("vacuum \"main\";", ()).await.unwrap();

@@ -4,20 +4,22 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::error::ErrorKind;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::testing::fuzz;
 use quorumlite_base::testing::fuzz::Random;
 use quorumlite_base::value::Value;
-use quorumlite_system::{Database, Entry, EntryKind, Position};
+use quorumlite_system::proto::{Command, Commits, Receipt, RequestId};
+use quorumlite_system::{Action, Database, Entry, EntryKind, Position};
 
 use super::codec;
-use super::codec::{Proposed, ProposedBatch};
+
 use super::member::MemberInfo;
 use super::snapshot::receive::SnapshotReceiver;
 use super::types::{Membership, NodeId, Payload, SharedInfo};
 use crate::proto;
+use crate::writes::Identified;
 
 fn value(random: &mut Random) -> Value {
     match random.below(5) {
@@ -59,41 +61,34 @@ fn step(random: &mut Random) -> proto::Step {
         random.bytes(length)
     };
     let (rows, error) = (digest(), digest());
-    proto::Step { act: random.below(5) as u32, rows, error, ..Default::default() }
+    proto::Step { seed: number(random), rows, error, ..Default::default() }
 }
 
-fn batch(random: &mut Random) -> proto::CommandBatch {
-    proto::CommandBatch {
-        timestamp_us: number(random) as i64,
-        commands: (0..random.below(4))
-            .map(|_| proto::Command {
-                client: random.bytes(16),
-                sequence: number(random),
-                acked_below: number(random),
-                seed: number(random),
-                statements: (0..random.below(3)).map(|_| statement(random)).collect(),
-                steps: (0..random.below(3)).map(|_| step(random)).collect(),
-                device: (random.below(3) == 0).then(|| proto::Device {
-                    id: number(random),
-                    name: "till".to_owned(),
-                    key_hash: vec![7; 32],
-                }),
-                locked: (random.below(3) == 0).then(|| proto::Locked {
-                    base: number(random),
-                    chunk: random.bytes(8).into(),
-                    ..Default::default()
-                }),
-                outbox: (random.below(3) == 0).then(|| proto::OutboxPosition {
-                    sequence: number(random),
-                    ..Default::default()
-                }),
-                fence: (random.below(3) == 0).then(|| number(random) as i64),
-                key: (random.below(3) == 0)
-                    .then(|| proto::Key { name: random.bytes(16), request: random.bytes(16) }),
-            })
-            .collect(),
-        check_replicas: random.below(2) == 0,
+fn id(random: &mut Random) -> Option<RequestId> {
+    Some(RequestId::new(random.next().into(), number(random), number(random)))
+}
+
+fn write(random: &mut Random) -> proto::Write {
+    proto::Write {
+        receipt: Some(Receipt { id: id(random), ..Receipt::default() }),
+        statements: (0..random.below(3)).map(|_| statement(random)).collect(),
+        steps: (0..random.below(3)).map(|_| step(random)).collect(),
+        is_http: random.below(2) == 0,
     }
+}
+
+fn command(random: &mut Random) -> Command {
+    let action = Some(Action::DropFeed("feed".repeat(random.below(3))));
+    Command { timestamp_us: number(random) as i64, id: id(random), action, ..Command::default() }
+}
+
+fn commits(random: &mut Random) -> Commits {
+    let mut receipts = Vec::new();
+    for _ in 0..random.below(4) {
+        Receipt { id: id(random), ..Receipt::default() }.append_to(&mut receipts);
+    }
+    let (database, receipts) = ("main".to_owned(), receipts.into());
+    Commits { timestamp_us: number(random) as i64, database, receipts, ..Commits::default() }
 }
 
 /// A number of random bit length, sometimes 0.
@@ -104,16 +99,17 @@ fn number(random: &mut Random) -> u64 {
 #[test]
 fn no_message_makes_the_decoder_panic() {
     fuzz::run("message decoder", |random| {
-        let mut entry = match random.below(3) {
-            0 => [vec![1], batch(random).encode_to_vec()].concat(),
-            1 => codec::payload_to_bytes(&Payload::Membership(membership(random))).to_vec(),
+        let mut entry = match random.below(4) {
+            0 => codec::commits_to_entry(&commits(random)).0.to_vec(),
+            1 => codec::command_to_entry(&command(random)).0.to_vec(),
+            2 => codec::payload_to_bytes(&Payload::Membership(membership(random))).to_vec(),
             _ => codec::payload_to_bytes(&Payload::Blank).to_vec(),
         };
         if random.below(8) > 0 {
             random.mutate(&mut entry);
         }
         if let Ok(Payload::Normal(data)) = codec::payload_from_bytes(entry.into()) {
-            let _ = codec::batch_from_entry(data);
+            let _ = codec::decode_data(&data);
         }
 
         let width = random.below(4);
@@ -124,7 +120,7 @@ fn no_message_makes_the_decoder_panic() {
             0 => codec::rows_to_proto(&rows).encode_to_vec(),
             1 => codec::membership_to_proto(&membership(random)).encode_to_vec(),
             2 => statement(random).encode_to_vec(),
-            _ => batch(random).encode_to_vec(),
+            _ => write(random).encode_to_vec(),
         };
         random.mutate(&mut message);
         let message = Bytes::from(message);
@@ -141,36 +137,13 @@ fn no_message_makes_the_decoder_panic() {
         if let Ok(statement) = codec::decode(message.clone(), "a statement") {
             let _ = codec::statement_from_proto(statement);
         }
-        if let Ok(command) = codec::decode(message.clone(), "a command") {
-            let _ = Proposed::from_proto(command);
+        if let Ok(write) = codec::decode(message.clone(), "a write") {
+            let _ = Identified::from_proto(write);
         }
         let _ = codec::vote_from_proto(codec::decode(message.clone(), "a vote").ok());
         let _ = codec::decode::<proto::AppendRequest>(message.clone(), "an append");
         let _ = codec::decode::<proto::VoteRequest>(message.clone(), "a vote");
         let _ = codec::decode::<proto::JoinRequest>(message, "a join");
-    });
-}
-
-/// The leader applies the commands that it has sent, the others what they have decoded.
-#[test]
-fn the_direct_encoder_matches_the_generated_one() {
-    fuzz::run("commands", |random| {
-        let batch = batch(random);
-        let by_prost = batch.encode_to_vec();
-        let proposed = ProposedBatch::from_proto(batch);
-        if let Ok(proposed) = &proposed {
-            assert_eq!(proposed.to_entry().0[1..], by_prost);
-        }
-        let entry = super::types::EntryData([vec![1], by_prost].concat().into());
-        let commands = |batch: Result<codec::Batch, _>| {
-            batch
-                .map(|b| format!("{} {:?}", b.timestamp_us, b.commands))
-                .map_err(|e: quorumlite_base::error::Error| e.code().to_owned())
-        };
-        assert_eq!(
-            commands(proposed.map(ProposedBatch::into_batch)),
-            commands(codec::batch_from_entry(entry))
-        );
     });
 }
 
@@ -186,7 +159,7 @@ fn image() -> (Vec<u8>, proto::SnapshotBegin) {
     let membership = codec::membership_to_proto(&membership);
     let kind = EntryKind::Membership(codec::encode(&membership));
     let position = Position { term: 1, index: 7 };
-    writer.apply(vec![Entry { position, kind }]).unwrap();
+    writer.apply(Entry { position, kind }).unwrap();
     let image = database.image().unwrap();
     let bytes = image.read(0, image.len() as usize).unwrap();
     let image_page_size = image.page_size();
@@ -213,8 +186,7 @@ fn a_damaged_snapshot_is_refused() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (bytes, begin) = image();
     let dir = tempfile::tempdir().unwrap();
-    let (database, _writer) = Database::open(dir.path()).unwrap();
-    let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database).unwrap();
+    let incoming = SnapshotReceiver::new(dir.path().join("incoming")).unwrap();
     fuzz::run("snapshot decoder", |random| {
         let mut image = bytes.clone();
         // Either the image is damaged before it is sent, or one of the messages on its way.

@@ -73,7 +73,7 @@ impl Identified {
         }
     }
 
-    pub(super) fn from_proto(write: proto::Write) -> Result<Identified> {
+    pub(crate) fn from_proto(write: proto::Write) -> Result<Identified> {
         let proto::Write { receipt, statements, steps, is_http } = write;
         let is_valid = |receipt: &Receipt| {
             receipt.id.is_some()

@@ -5,14 +5,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::super::connection::FrameReader;
-use super::super::wire::{Frame, FrameKind, Hello, HelloReply, MAGIC, encode_hello};
+use super::super::wire::{Frame, FrameKind, Hello, HelloReply, MAGIC, VERSION, encode_hello};
 use super::*;
 
 fn hello(lane: u32) -> Vec<u8> {
     let hello = Hello {
         magic: MAGIC,
-        version: 1,
-        min_version: 1,
+        version: VERSION,
+        min_version: VERSION,
         cluster_id: Vec::new(),
         node_id: "raw".to_owned(),
         lane,
@@ -51,8 +51,8 @@ async fn accept_by_hand(listener: &TcpListener) -> TcpStream {
     reader.next(TEST_TIMEOUT).await.unwrap().unwrap();
     let reply = HelloReply {
         magic: MAGIC,
-        version: 1,
-        min_version: 1,
+        version: VERSION,
+        min_version: VERSION,
         cluster_id: Vec::new(),
         node_id: "n1".to_owned(),
         refusal: None,
@@ -149,8 +149,8 @@ async fn malformed_hellos_are_refused_with_a_reason() {
     let server = serve(None, node("n1"), &probe()).await;
     let good = Hello {
         magic: MAGIC,
-        version: 1,
-        min_version: 1,
+        version: VERSION,
+        min_version: VERSION,
         cluster_id: Vec::new(),
         node_id: "raw".to_owned(),
         lane: 1,
@@ -159,7 +159,7 @@ async fn malformed_hellos_are_refused_with_a_reason() {
     let bad = [
         Hello { lane: 0, ..good.clone() },
         Hello { version: 0, ..good.clone() },
-        Hello { version: 9, min_version: 2, ..good.clone() },
+        Hello { version: 9, min_version: VERSION + 1, ..good.clone() },
         Hello { node_id: "a b\n".to_owned(), ..good.clone() },
         Hello { node_id: String::new(), ..good.clone() },
         Hello { cluster_id: vec![1; 15], ..good.clone() },

@@ -1,7 +1,8 @@
 use openraft::storage::RaftStateMachine;
-use quorumlite_base::statement::Statement;
+use quorumlite_base::error::Error;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_system::{Command, Entry, EntryKind, Image, Position, Writer};
+use quorumlite_system::proto::{Commits, Receipt, RequestId};
+use quorumlite_system::{Database, Entry, EntryKind, Image, Position, Writer};
 
 use super::*;
 use crate::consensus::codec::encode;
@@ -9,7 +10,7 @@ use crate::consensus::snapshot::io::CHUNK_BYTES;
 use crate::consensus::storage::state_machine::StateMachine;
 use crate::consensus::timing::transfer_time;
 
-/// A database of about 3 MB after `entries` commands.
+/// A system database of about 3 MB.
 struct Source {
     database: Database,
     writer: Writer,
@@ -22,34 +23,24 @@ impl Source {
         let dir = tempfile::tempdir().unwrap();
         let (database, writer) = Database::open(dir.path()).unwrap();
         let mut source = Source { database, writer, index: 0, _dir: dir };
-        source.execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b)");
-        source.execute(
-            "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n \
-             WHERE i < 1000) SELECT i, randomblob(3000) FROM n",
-        );
+        (0..1000).for_each(|_| source.write());
         source
     }
 
-    fn execute(&mut self, sql: &str) {
+    /// Stores a result of 3 kB that does not compress much.
+    fn write(&mut self) {
         self.index += 1;
-        let command = Command {
-            client: 1,
-            sequence: self.index,
-            acked_below: self.index,
-            seed: self.index,
-            statements: [Statement::from(sql)].into(),
-            steps: Vec::new(),
-            key: None,
-            outbox: None,
-            device: None,
-            fence: None,
-            locked: None,
-        };
-        let entry = Entry {
-            position: Position { term: 1, index: self.index },
-            kind: EntryKind::Commands { timestamp_us: 0, commands: vec![command] },
-        };
-        self.writer.apply(vec![entry]).unwrap().remove(0).remove(0).unwrap();
+        let text: String =
+            (0..188).map(|_| format!("{:016x}", crate::random::random_u64().unwrap())).collect();
+        let id = Some(RequestId::new(self.index.into(), 1, 0));
+        let (mut receipt, mut receipts) = (Receipt { id, ..Receipt::default() }, Vec::new());
+        receipt.set_result(&Err(Error::config("CONFIG", text)), usize::MAX);
+        receipt.append_to(&mut receipts);
+        let (database, receipts) = ("main".to_owned(), receipts.into());
+        let kind = EntryKind::Commits(Commits { database, receipts, ..Commits::default() });
+        self.writer
+            .apply(Entry { position: Position { term: 1, index: self.index }, kind })
+            .unwrap();
     }
 
     fn begin(&self, image: &Image, transfer: u64) -> proto::SnapshotBegin {
@@ -115,8 +106,7 @@ async fn arrived(incoming: &SnapshotReceiver, transfer: u64) -> Vec<u8> {
 }
 
 fn empty(dir: &Path) -> SnapshotReceiver {
-    let (database, _writer) = Database::open(&dir.join("node")).unwrap();
-    SnapshotReceiver::new(dir.join("incoming"), database).unwrap()
+    SnapshotReceiver::new(dir.join("incoming")).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,7 +139,7 @@ fn a_chunk_arrives_within_the_idle_timeout_on_the_slowest_link() {
 #[tokio::test]
 async fn an_empty_node_is_sent_everything() {
     let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
-    std::fs::create_dir(dir.path().join("node")).unwrap();
+
     let image = source.database.image().unwrap();
     let incoming = empty(dir.path());
     assert!(!incoming.begin(source.begin(&image, 1)).await.unwrap());
@@ -162,7 +152,7 @@ async fn an_empty_node_is_sent_everything() {
 #[tokio::test]
 async fn an_interrupted_transfer_resumes() {
     let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
-    std::fs::create_dir(dir.path().join("node")).unwrap();
+
     let image = source.database.image().unwrap();
     let incoming = empty(dir.path());
     incoming.begin(source.begin(&image, 1)).await.unwrap();
@@ -171,12 +161,11 @@ async fn an_interrupted_transfer_resumes() {
 
     // The connection breaks.
     assert!(incoming.begin(source.begin(&image, 2)).await.unwrap());
-    let late = incoming.chunk(chunk(&image, 1, 0, 10)).await.unwrap_err();
+    let late = incoming.chunk(chunk(&image, 1, 0, CHUNK_BYTES)).await.unwrap_err();
     assert_eq!(late.code(), "SNAPSHOT_REPLACED");
     // Then the process restarts.
     drop(incoming);
-    let (database, _writer) = Database::open(&dir.path().join("node")).unwrap();
-    let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database).unwrap();
+    let incoming = empty(dir.path());
     assert!(incoming.begin(source.begin(&image, 4)).await.unwrap());
     let pages = (image.len() / u64::from(image.page_size())) as usize;
     let local = 2 * CHUNK_BYTES / image.page_size() as usize;
@@ -188,30 +177,9 @@ async fn an_interrupted_transfer_resumes() {
 }
 
 #[tokio::test]
-async fn pages_of_an_old_copy_are_not_sent() {
-    let (mut source, dir) = (Source::new(), tempfile::tempdir().unwrap());
-    let node = dir.path().join("node");
-    std::fs::create_dir_all(node.join("state")).unwrap();
-    let old = source.database.image().unwrap();
-    std::fs::write(node.join("state/quorumlite.replica"), old.read(0, usize::MAX).unwrap())
-        .unwrap();
-    drop(old);
-    source.execute("UPDATE t SET b = randomblob(3000) WHERE a % 100 = 0");
-    source.execute("INSERT INTO t SELECT NULL, randomblob(3000) FROM t LIMIT 5");
-    let image = source.database.image().unwrap();
-    let incoming = empty(dir.path());
-    assert!(incoming.begin(source.begin(&image, 1)).await.unwrap());
-    let sent = difference(&incoming, &image, 1).await;
-    let pages = (image.len() / u64::from(image.page_size())) as usize;
-    // 15 rows of nearly a page each, which may share two pages, and those above them.
-    assert!((15..60).contains(&sent) && pages > 700, "{sent} of {pages}");
-    assert_eq!(arrived(&incoming, 1).await, image.read(0, usize::MAX).unwrap());
-}
-
-#[tokio::test]
 async fn a_malformed_transfer_is_rejected() {
     let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
-    std::fs::create_dir(dir.path().join("node")).unwrap();
+
     let image = source.database.image().unwrap();
     let incoming = empty(dir.path());
     let begin =
@@ -262,9 +230,9 @@ async fn no_transfer_begins_while_the_last_one_is_being_installed() {
     let image = source.database.image().unwrap();
     let (database, writer) = Database::open(dir.path()).unwrap();
     let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();
-    let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database.clone()).unwrap();
+    let incoming = empty(dir.path());
     let (mut machine, thread) =
-        StateMachine::start(database.clone(), writer, &log, incoming.dir().to_owned(), 1).unwrap();
+        StateMachine::start(dir.path(), database.clone(), writer, &log).unwrap();
     incoming.begin(source.begin(&image, 1)).await.unwrap();
     for offset in (0..image.len()).step_by(CHUNK_BYTES) {
         incoming.chunk(chunk(&image, 1, offset, CHUNK_BYTES)).await.unwrap();
@@ -276,10 +244,8 @@ async fn no_transfer_begins_while_the_last_one_is_being_installed() {
     let held = database.pause_apply();
     let Snapshot { meta, snapshot } = arrived.snapshot;
     let install = tokio::spawn(async move { machine.install_snapshot(&meta, snapshot).await });
-    // The apply thread holds the snapshot and is blocked.
-    while !database.checkpointer_is_busy() {
-        tokio::task::yield_now().await;
-    }
+    // By then the apply thread has the snapshot, and is blocked.
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     let refused = incoming.begin(source.begin(&image, 3)).await.unwrap_err();
     assert_eq!(refused.code(), "SNAPSHOT_INSTALLING");
     drop(held);

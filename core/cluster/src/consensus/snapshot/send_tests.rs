@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use quorumlite_base::events::Events;
 use quorumlite_log::{Log, LogOptions};
@@ -27,9 +29,9 @@ async fn no_image_is_pinned_for_an_unresponsive_node() {
     let dir = tempfile::tempdir().unwrap();
     let (database, writer) = Database::open(dir.path()).unwrap();
     let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();
-    let incoming = dir.path().join("incoming");
+
     let (mut machine, thread) =
-        StateMachine::start(database.clone(), writer, &log, incoming, 1).unwrap();
+        StateMachine::start(dir.path(), database.clone(), writer, &log).unwrap();
     machine.build_snapshot().await.unwrap();
     let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -59,15 +61,15 @@ async fn a_shared_image_reports_its_own_index() {
     let dir = tempfile::tempdir().unwrap();
     let (database, mut writer) = Database::open(dir.path()).unwrap();
     let mut apply = |index| {
-        let kind = EntryKind::Commands { timestamp_us: 0, commands: Vec::new() };
-        writer.apply(vec![Entry { position: Position { term: 1, index }, kind }]).unwrap();
+        let kind = EntryKind::Blank;
+        writer.apply(Entry { position: Position { term: 1, index }, kind }).unwrap();
     };
     apply(1);
     let image = database.image().unwrap();
     apply(2);
     let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();
-    let incoming = dir.path().join("incoming");
-    let (mut machine, thread) = StateMachine::start(database, writer, &log, incoming, 1).unwrap();
+
+    let (mut machine, thread) = StateMachine::start(dir.path(), database, writer, &log).unwrap();
     machine.build_snapshot().await.unwrap();
     let mut reported_index = async || {
         let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();

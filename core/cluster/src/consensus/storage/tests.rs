@@ -6,7 +6,7 @@ use quorumlite_log::{Log, LogOptions};
 use quorumlite_system::Database;
 
 use super::log_store::LogStore;
-use super::state_machine::{ApplyThread, StateMachine, TRANSACTION_ENTRIES};
+use super::state_machine::{ApplyThread, StateMachine};
 use crate::consensus::types::TypeConfig;
 
 struct Builder;
@@ -34,11 +34,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let options = LogOptions { segment_bytes: 64 * 1024, ..Default::default() };
         let log = Log::open(&dir.path().join("log"), options).expect("a log");
         let (database, writer) = Database::open(dir.path()).expect("a database");
-        let incoming = dir.path().join("incoming");
-        std::fs::create_dir_all(&incoming).expect("a directory");
-        let (machine, thread) =
-            StateMachine::start(database.clone(), writer, &log, incoming, TRANSACTION_ENTRIES)
-                .expect("an apply thread");
+        let (machine, thread) = StateMachine::start(dir.path(), database.clone(), writer, &log)
+            .expect("an apply thread");
         let store = LogStore::new(
             log.clone(),
             database.clone(),
