@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use memmap2::{MmapOptions, MmapRaw};
-use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
 use quorumlite_base::host::system::FileExt;
 
@@ -24,6 +24,8 @@ pub(crate) enum Lock {
 pub(crate) struct File {
     inner: CloseOnFork<fs::File>,
     path: PathBuf,
+    /// Other code in the process may close the descriptor by mistake, and reuse its number.
+    opened: Option<FileId>,
 }
 
 /// Attaches `path` to an I/O error.
@@ -36,7 +38,7 @@ impl File {
         // A forked child that kept the descriptor would also keep its locks.
         let _no_fork = ForkGuard::new();
         let inner = options.open(path).and_then(CloseOnFork::new).map_err(at(path))?;
-        Ok(File { inner, path: path.to_owned() })
+        Ok(File { opened: FileId::of(&inner).ok(), inner, path: path.to_owned() })
     }
 
     /// Opens a file to read and write. If it is missing, it is created with the permissions and the
@@ -99,6 +101,9 @@ impl File {
     }
 
     pub(crate) fn sync(&self) -> Result<()> {
+        if self.opened.is_some() && self.opened != Some(self.id()?) {
+            return Err(at(&self.path)(io::Error::other(replaced(&self.path))));
+        }
         if TemporaryFolder::contains(&self.path) {
             return Ok(());
         }

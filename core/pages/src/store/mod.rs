@@ -14,6 +14,7 @@ mod discard;
 mod external;
 mod history;
 mod maintenance;
+mod partial;
 mod preview;
 mod replay;
 mod transfer;
@@ -35,6 +36,7 @@ pub use self::backup::{BACKUP_MAGIC, Restoration};
 pub use self::check::check_file;
 pub use self::external::Found;
 use self::history::History;
+pub use self::maintenance::stored_synced_index;
 use self::transfer::Served;
 use crate::checksum_file::Stamp;
 use crate::places::Places;
@@ -85,6 +87,8 @@ struct File {
     writer: Option<Box<Writer>>,
     /// A [`Loan`] has the writer.
     is_lent: bool,
+    /// The ID of the database, if connections may open it although it is lent.
+    readable: Option<u64>,
     /// A page does not match its checksum.
     is_damaged: bool,
     /// The writer was dropped to make room, and must be opened again to be closed properly.
@@ -365,7 +369,7 @@ impl Drop for User {
 impl Drop for Loan<'_> {
     fn drop(&mut self) {
         let mut file = self.database.file.lock();
-        (file.is_lent, file.used) = (false, Some(env::now()));
+        (file.is_lent, file.readable, file.used) = (false, None, Some(env::now()));
         if let Some(writer) = self.writer.take().filter(|_| !self.store.is_closed.load(SeqCst)) {
             self.store.keep_open(&self.database, &mut file, writer);
         }

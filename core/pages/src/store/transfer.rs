@@ -12,11 +12,11 @@ use quorumlite_base::error::{Error, Result};
 
 use super::{Found, Store, unavailable};
 use crate::page::{Pages, Position, page_checksum};
-use crate::proto::{FetchRequest, FetchResponse, State};
+use crate::proto::{FetchRequest, FetchResponse, Opened, State};
 use crate::reader::Reader;
 
 /// The pages that one request compares.
-const PAGES_PER_REQUEST: usize = 4096;
+pub(super) const PAGES_PER_REQUEST: usize = 4096;
 /// A response ends after this many bytes of pages.
 const RESPONSE_BYTES: usize = 1 << 20;
 /// A snapshot ends after this long without a request.
@@ -104,6 +104,17 @@ impl Store {
         self.verify(name)
     }
 
+    /// Lets a connection open `name` while a transfer brings its sound file up to date.
+    pub fn open_during_fetch(&self, name: &str) -> Option<Opened> {
+        let database = self.database(name);
+        let file = database.file.lock();
+        file.readable.map(|id| Opened {
+            id,
+            epoch: self.memory.epoch(),
+            owner: self.memory.owner(),
+        })
+    }
+
     fn take_snapshot(&self, name: &str) -> Result<Option<Served>> {
         let served = |(reader, state)| Served {
             reader,
@@ -164,8 +175,12 @@ impl Store {
     ) -> Result<()> {
         self.note_use();
         // This opens the writer. The database may well have a problem.
-        _ = self.inspect(name);
+        let readable = match self.inspect(name) {
+            Ok(Found::Ready(opened)) if opened.id != 0 => Some(opened.id),
+            _ => None,
+        };
         let mut loan = self.lend(name)?;
+        loan.database.file.lock().readable = readable;
         let (mut checksums, is_damaged) = (Vec::new(), loan.database.file.lock().is_damaged);
         let position = loan.writer.as_ref().and_then(|writer| writer.position());
         if let Some(writer) = loan.writer.as_mut().filter(|_| position.is_some()) {
@@ -193,6 +208,10 @@ impl Store {
             return Err(unavailable("the other node is behind this one: retry later"));
         }
 
+        let page_size = loan.writer.as_ref().map(|writer| writer.shape().page_size);
+        if readable != Some(state.id) || page_size != Some(state.page_size) {
+            loan.database.file.lock().readable = None;
+        }
         self.memory.next_epoch();
         let own = loan.writer.take().filter(|_| position.is_some());
         let paths = self.places.paths(name);

@@ -33,6 +33,9 @@ pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
         _ if code == ffi::SQLITE_IOERR_DATA => damaged("a page fails its checksum"),
         ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB | ffi::SQLITE_ERROR => damaged(&error),
         ffi::SQLITE_FULL => failed("SQLITE_FULL", Cause::Full.advice()),
+        ffi::SQLITE_CANTOPEN if lacks_descriptors() => {
+            disk::too_many_files("cannot open the system database")
+        }
         ffi::SQLITE_BUSY => {
             let message = "another program has the system database of this node open: close it";
             Error::config("CONFIG_DATABASE_IN_USE", message)
@@ -40,6 +43,12 @@ pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
         _ => failed("DISK_ERROR", Cause::Other.advice()),
     }
     .with_sqlite_code(code)
+}
+
+/// SQLite does not say why it cannot open a file, and needs up to two descriptors.
+fn lacks_descriptors() -> bool {
+    let probes = [(); 2].map(|()| std::fs::File::open("."));
+    probes.iter().any(|probe| probe.as_ref().is_err_and(|it| Cause::of(it) == Cause::TooManyFiles))
 }
 
 pub(crate) fn disk_error(verb: &str, path: &Path, error: io::Error) -> Error {

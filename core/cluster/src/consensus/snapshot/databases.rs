@@ -28,6 +28,11 @@ const CONCURRENCY: usize = 4;
 
 /// A node that has copies of the databases.
 pub(crate) trait Source: Sync {
+    /// Whether an interrupted transfer should resume, at the cost of writing its pages twice.
+    fn is_distant(&self) -> bool {
+        true
+    }
+
     /// Sends a `FetchDatabase` request.
     fn fetch(&self, request: &FetchRequest) -> impl Future<Output = Result<Bytes>> + Send;
 }
@@ -40,6 +45,10 @@ pub(crate) struct MemberSource {
 }
 
 impl Source for MemberSource {
+    fn is_distant(&self) -> bool {
+        false
+    }
+
     async fn fetch(&self, request: &FetchRequest) -> Result<Bytes> {
         let (method, body) = (Method::FetchDatabase as u32, codec::encode(request));
         let node_id = Some(self.node_id.as_str());
@@ -97,7 +106,12 @@ pub(crate) async fn fetch_database(
             progress(u64::from(pages) * u64::from(page_size), response.pages.len() as u64);
             Ok(response)
         };
-        match with_callback(move |ask| store.fetch(&name, min_index, ask), answer).await {
+        let resumes = source.is_distant();
+        let fetch = move |ask: &dyn Fn(FetchRequest) -> Result<FetchResponse>| match resumes {
+            true => store.fetch_resumably(&name, min_index, ask),
+            false => store.fetch(&name, min_index, ask),
+        };
+        match with_callback(fetch, answer).await {
             Ok(()) => return Ok(()),
             Err(error) if failure.is_some() && error.kind() == ErrorKind::Corruption => {}
             Err(error) => failure = Some(error),
