@@ -101,6 +101,10 @@ impl Databases {
             return Ok(());
         }
         let path = self.store.places().paths(&change.database).database;
+        // The leader's own check hands over to a voter that has the space.
+        if path.starts_with(self.store.places().dir()) && self.leads_other_voters() {
+            return Ok(());
+        }
         // New pages are written to the WAL first.
         match path.parent().and_then(Space::at) {
             Some(space) if space.free < 2 * (new - old) + space.reserve() => {
@@ -190,8 +194,13 @@ impl Databases {
         if applied.is_none() {
             // After a refusal, this shows whether an earlier attempt has committed.
             let waits = is_accepted || is_unknown;
+            let begun = env::now();
+            self.locks.change(&group.name, |lock| lock.is_accepted = is_accepted && !is_chunk);
             let has_caught_up =
                 !waits || self.replica.wait_applied(index, group.deadline).await.is_ok();
+            if self.locks.change(&group.name, |lock| lock.is_recalled()) {
+                self.locks.delays.lock().record(Duration::ZERO, env::since(begun), env::now());
+            }
             let seen =
                 if has_skipped { Err(TryRecvError::Closed) } else { watch.applied.try_recv() };
             applied = seen.clone().ok();
@@ -271,6 +280,7 @@ impl Databases {
     fn settle(self: &Arc<Self>, name: &str, index: u64, failure: Option<&Error>) {
         self.locks.change(name, |lock| {
             lock.pending.drain(..std::mem::take(&mut lock.in_flight));
+            lock.is_accepted = false;
             (lock.index, lock.moved.0) = (lock.index.max(index), env::now());
             if let Some(cause) = failure {
                 let error = conflict().with_advice(format_args!(

@@ -1,7 +1,8 @@
 //! Gets, renews and releases this node's leases of write locks.
 //!
 //! One request lists all of them, so an idle node sends nothing, a lost request needs no special care,
-//! and a new leader learns the leases from their holders.
+//! and a new leader learns the leases from their holders. Members report to it at once, even if they have
+//! none, since it grants nothing until then.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorKind, Result};
 
 use super::Databases;
 use super::locks::{LEASE_TIME, STALL_TIME};
@@ -28,23 +29,32 @@ impl Databases {
     /// Runs until it is dropped.
     pub(super) async fn keep_leases(self: &Arc<Self>) {
         let (mut in_flight, mut sent, mut answered) = (FuturesUnordered::new(), 0, 0);
-        let mut has_leases = false;
+        let (mut has_leases, mut leader) =
+            (false, self.replica.consensus.leadership.watch_leader());
+        let reports = self.locks.needs_lease && !self.replica.is_dial_out();
+        if reports {
+            self.locks.leases_changed.notify_one();
+        }
         loop {
             let sends = tokio::select! {
                 biased;
                 Some((request, at, response)) = in_flight.next() => {
                     let LeasesRequest { sequence, .. } = request;
+                    let response: Result<LeasesResponse> = response;
+                    let refusal = response.as_ref().err().filter(|it| it.kind() == ErrorKind::Forbidden);
+                    *self.locks.refusal.lock() = refusal.filter(|_| has_leases).cloned();
                     match response {
                         Ok(response) if sequence > answered => {
                             answered = sequence;
                             self.accept(request, &response, at);
                         }
-                        Ok(_) => {}
-                        Err(_) => env::sleep(STALL_TIME).await,
+                        Err(_) if sequence == sent && has_leases => env::sleep(STALL_TIME).await,
+                        _ => {}
                     }
                     sequence == sent && has_leases
                 }
                 () = self.locks.leases_changed.notified(), if in_flight.len() < MAX_IN_FLIGHT => true,
+                true = leader.state_changed(), if reports && in_flight.len() < MAX_IN_FLIGHT => true,
                 () = env::sleep(STALL_TIME), if has_leases => self.tidy_leases(),
             };
             if sends {
@@ -117,7 +127,10 @@ impl Databases {
         let mut all = self.locks.all();
         let before = all.len();
         all.retain(|_, lock| {
-            if lock.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled) {
+            if lock.is_recalled() && self.replica.consensus.disk_hangs() {
+                lock.lease = None;
+                self.locks.leases_changed.notify_one();
+            } else if lock.is_recalled() {
                 self.locks.revoke_early(lock);
                 self.locks.pass_on(lock);
             }

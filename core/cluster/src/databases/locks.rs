@@ -10,18 +10,19 @@ use bytes::Bytes;
 use quorumlite_pages::proto::Condition;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::{Mutex, MutexGuard};
 use quorumlite_pages::proto::{Change, Grant, State};
 use quorumlite_pages::store::Store;
 use quorumlite_system::Fence;
 use tokio::sync::{Notify, watch};
 
+use super::lock_delays::LockDelays;
 use crate::proto::LeaseStatus;
 
 /// A holder that keeps the lock for this long has stalled.
@@ -51,6 +52,10 @@ pub(super) struct Locks {
     next_number: AtomicU64,
     /// Signals that the node needs another set of leases.
     pub(super) leases_changed: Notify,
+    /// Why this node is forbidden to have the leases for which it asks.
+    pub(super) refusal: Mutex<Option<Error>>,
+    pub(super) delays: Mutex<LockDelays>,
+    is_closing: AtomicBool,
 }
 
 pub(super) struct Lock {
@@ -63,6 +68,8 @@ pub(super) struct Lock {
     pub(super) pending: VecDeque<Pending>,
     /// How many of them are on their way to the leader.
     pub(super) in_flight: usize,
+    /// Those are committed, and only this node has yet to apply them.
+    pub(super) is_accepted: bool,
     pub(super) lease: Option<Lease>,
     /// The log index that must be applied before a holder begins.
     pub(super) index: u64,
@@ -105,6 +112,7 @@ pub(super) struct Lease {
 }
 
 /// How long a request for the lock waits.
+#[derive(Clone, Copy)]
 pub(super) struct Patience {
     pub(super) is_early: bool,
     /// For a holder on this node that has stalled.
@@ -123,9 +131,27 @@ pub(super) struct Ticket {
 
 impl Locks {
     pub(super) fn new(store: Arc<Store>, needs_lease: bool) -> Arc<Locks> {
-        let (all, next_number, leases_changed) =
-            (Mutex::default(), AtomicU64::new(1), Notify::new());
-        Arc::new(Locks { store, needs_lease, all, next_number, leases_changed })
+        Arc::new(Locks {
+            store,
+            needs_lease,
+            all: Mutex::default(),
+            next_number: AtomicU64::new(1),
+            leases_changed: Notify::new(),
+            refusal: Mutex::default(),
+            delays: Mutex::default(),
+            is_closing: AtomicBool::new(false),
+        })
+    }
+
+    /// Grants no more locks, and revokes the early ones. Returns whether another process still has one.
+    pub(super) fn close(&self) -> bool {
+        self.is_closing.store(true, Ordering::Relaxed);
+        let (mut all, mut is_held) = (self.all.lock(), false);
+        for lock in all.values_mut() {
+            lock.holder.take_if(|holder| self.store.memory().take_early_lock(holder.early));
+            is_held |= lock.holder.is_some_and(|holder| holder.thread.is_none());
+        }
+        is_held
     }
 
     /// A number that is greater than all earlier ones.
@@ -160,7 +186,7 @@ impl Locks {
             });
             match limit {
                 None => return Some(ticket),
-                Some(limit) if limit <= env::now() => return None,
+                Some(limit) if limit <= env::now() || self.refusal.lock().is_some() => return None,
                 Some(limit) => {
                     _ = env::timeout_at(limit.min(env::now() + STALL_TIME), granted.notified())
                         .await
@@ -207,6 +233,7 @@ impl Locks {
                 moved: (env::now(), self.store.state(name).version),
                 pending: VecDeque::new(),
                 in_flight: 0,
+                is_accepted: false,
                 lease: None,
                 index: 0,
             }),
@@ -240,13 +267,23 @@ impl Locks {
                 && (lock.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE)
         };
         if lock.lease.as_mut().is_some_and(is_over) {
-            if !lock.pending.is_empty() {
+            if lock.pending.len() > if lock.is_accepted { lock.in_flight } else { 0 } {
                 return;
             }
             lock.lease = None;
             self.leases_changed.notify_one();
         }
-        if self.needs_lease && lock.lease.is_none() && !lock.waiters.is_empty() {
+        if lock.waiters.is_empty() || self.is_closing.load(Ordering::Relaxed) {
+            return;
+        }
+        let forgets = InjectedBug::RetryLockAtOnce.is_active();
+        let delays = if forgets { LockDelays::default() } else { *self.delays.lock() };
+        if self.needs_lease
+            && lock.lease.is_none()
+            && lock.pending.is_empty()
+            && self.store.memory().applied() >= delays.missed_index
+            && delays.pause(env::now()).is_zero()
+        {
             let (id, now) = (self.next_number(), env::now());
             lock.lease =
                 Some(Lease { id, status: LeaseStatus::Waiting, granted: now, renewed: now });
@@ -254,7 +291,10 @@ impl Locks {
             self.leases_changed.notify_one();
         }
         let bytes = lock.pending.iter().map(|it| it.change.delta.len()).sum::<usize>();
-        let is_blocked = bytes > MAX_PENDING_BYTES || lock.pending.iter().any(|it| it.keeps_lock);
+        // A second group leaves only when the first is applied here, for which other nodes would wait.
+        let is_slow = lock.is_recalled() && delays.is_recent(env::now());
+        let is_blocked =
+            bytes > MAX_PENDING_BYTES || lock.pending.iter().any(|it| it.keeps_lock || is_slow);
         if (!self.needs_lease || lock.has_lease())
             && !is_blocked
             && let Some((number, waiter)) = lock.waiters.pop_first()
@@ -290,6 +330,11 @@ impl Lock {
         self.lease.as_ref().is_some_and(is_valid)
     }
 
+    /// Whether another node waits for the lease.
+    pub(super) fn is_recalled(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled)
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.holder.is_none() && self.waiters.is_empty() && self.pending.is_empty()
     }
@@ -323,9 +368,26 @@ impl Ticket {
     /// Whether a writer on any node waits for the lock.
     pub(super) fn is_wanted(&self) -> bool {
         self.locks.change(&self.name, |lock| {
-            lock.waiters.values().any(|waiter| !waiter.is_early)
-                || lock.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled)
+            lock.waiters.values().any(|waiter| !waiter.is_early) || lock.is_recalled()
         })
+    }
+
+    /// The log index that must be applied before the holder begins, and whether another node waits.
+    /// `None` if the lock has been revoked.
+    pub(super) fn requirement(&self) -> Option<(u64, bool)> {
+        self.locks.change(&self.name, |lock| {
+            lock.is_held_by(self.number).then(|| (lock.index, lock.is_recalled()))
+        })
+    }
+
+    /// Gives up the lock together with the lease.
+    pub(super) fn give_way(self) {
+        self.locks.change(&self.name, |lock| {
+            if lock.is_held_by(self.number) && lock.pending.is_empty() {
+                lock.lease = None;
+                self.locks.leases_changed.notify_one();
+            }
+        });
     }
 
     pub(super) fn confirm_in(&self, lock: &Lock) -> bool {

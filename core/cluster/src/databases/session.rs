@@ -6,7 +6,7 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
@@ -19,23 +19,28 @@ use quorumlite_system::Fence;
 use super::Databases;
 use super::commits::result_of;
 use super::decider::conflict;
+use super::lock_delays::LockDelays;
 use super::locks::{Outcome, Patience, Ticket};
 use crate::consensus::codec;
 use crate::routing::deadline::deadline;
 
+/// How often a holder that is catching up looks whether another node waits.
+const RECALL_INTERVAL: Duration = Duration::from_millis(20);
+
 #[derive(Default)]
 pub(super) struct Session {
     user: Option<User>,
-    fence: Option<Fence>,
     /// The number of a request for the lock that has given up, and keeps its place if it is repeated.
     place: Option<u64>,
+    /// Until then the lock's requests wait for a leader. Only the first of them has a timeout.
+    lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
     chunk: Option<Outcome>,
-    /// This is a `quorumlite run` whose application is the active instance.
-    is_active: bool,
+    /// The fence of a `quorumlite run` whose application is the active instance.
+    active: Option<Option<Fence>>,
     /// The thread that uses the connection, if it is in this process.
     pub(super) thread: Option<ThreadId>,
 }
@@ -60,12 +65,67 @@ impl Databases {
             },
         };
         self.replica.check_running()?;
-        let ticket = self.locks.acquire(name, (number, thread), patience).await;
-        // "Database is locked" would hide the reason.
-        if ticket.is_none() && !is_early && !self.replica.is_connected() {
-            return Err(self.replica.no_leader());
+        loop {
+            let begun = env::now();
+            let Some(ticket) = self.locks.acquire(name, (number, thread), patience).await else {
+                // "Database is locked" would hide the reason. But a busy handler outlasts an election.
+                let has_timed_out = wait_us == 0 && env::now() >= deadline;
+                return match self.locks.refusal.lock().clone() {
+                    _ if is_early => Ok(None),
+                    Some(refusal) => Err(refusal),
+                    None if has_timed_out && !self.replica.is_connected() => {
+                        Err(self.replica.no_leader())
+                    }
+                    None => Ok(None),
+                };
+            };
+            let limit = deadline.max(env::now() + self.timeout);
+            let missed = match self.catch_up(ticket, env::since(begun), limit).await {
+                Ok(ticket) => return Ok(ticket),
+                Err(_) if is_early => return Ok(None),
+                Err(missed) => missed,
+            };
+            self.reach(missed, limit).await?;
+            if begun >= deadline {
+                return Ok(None);
+            }
         }
-        Ok(ticket)
+    }
+
+    /// Keeps a lock for which it has `queued` while this node applies the commits of earlier holders,
+    /// unless that delays other nodes too much. The error is then the log index that it has missed.
+    async fn catch_up(
+        &self,
+        ticket: Ticket,
+        queued: Duration,
+        deadline: Instant,
+    ) -> Result<Option<Ticket>, u64> {
+        let mut recalled = None;
+        while let Some((index, is_recalled)) = ticket.requirement() {
+            let mut is_behind = self.store.memory().applied() < index;
+            recalled = recalled.or((is_behind && is_recalled).then(env::now));
+            let delay = recalled.map_or(Duration::ZERO, env::since);
+            let may_wait =
+                delay < LockDelays::limit(queued) || InjectedBug::CatchUpWithLock.is_active();
+            if is_behind && may_wait && env::now() < deadline {
+                match self.replica.wait_applied(index, env::now() + RECALL_INTERVAL).await {
+                    Err(error) if error.kind() == ErrorKind::Timeout => continue,
+                    Err(_) => {}
+                    Ok(()) => is_behind = false,
+                }
+            }
+            if recalled.is_some() || is_behind {
+                let mut delays = self.locks.delays.lock();
+                delays.record(queued, recalled.map_or(Duration::ZERO, env::since), env::now());
+                delays.missed_index = index;
+            }
+            if !is_behind {
+                return Ok(ticket.requirement().map(|_| ticket));
+            }
+            ticket.give_way();
+            return Err(index);
+        }
+        Ok(None)
     }
 
     /// Waits until this node has the commits of the lock's earlier holders.
@@ -204,10 +264,9 @@ impl Session {
         open: Open,
         deadline: Instant,
     ) -> Result<Opened> {
-        let Open { database, fence, is_damaged } = open;
+        let Open { database, is_damaged } = open;
         check_name(&database)?;
-        (self.lock, self.user, self.fence) =
-            (None, Some(databases.store.add_user(&database)), fence);
+        (self.lock, self.user) = (None, Some(databases.store.add_user(&database)));
         if is_damaged {
             let name = database.clone();
             // Opening reports the result.
@@ -240,7 +299,13 @@ impl Session {
             Some(ticket) => ticket,
             None => {
                 let number = *self.place.get_or_insert_with(|| databases.locks.next_number());
-                let ticket = databases.lock(name, (number, self.thread), request, deadline).await?;
+                self.lock_deadline = self.lock_deadline.max(Some(deadline));
+                let locked = databases.lock(name, (number, self.thread), request, deadline).await;
+                let may_wait = Some(env::now()) < self.lock_deadline;
+                let ticket = match locked {
+                    Err(error) if error.code() == "NO_LEADER" && may_wait => None,
+                    locked => locked?,
+                };
                 let Some(ticket) = ticket else { return Ok(None) };
                 self.place = None;
                 ticket
@@ -263,7 +328,7 @@ impl Session {
             result_of(&chunk).await?;
         }
         let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
-        let outcome = databases.submit(&ticket, commit, self.fence, timeout.min(env::FOREVER))?;
+        let outcome = databases.submit(&ticket, commit, timeout.min(env::FOREVER))?;
         if is_chunk {
             (self.lock, self.chunk) = (Some(ticket), Some(outcome));
             return Ok(0);
@@ -294,9 +359,9 @@ impl Session {
 
     fn set_active(&mut self, databases: &Databases, fence: Option<Option<Fence>>) {
         let mut active = databases.active.lock();
-        let own = active.iter().position(|fence| self.is_active && *fence == self.fence);
+        let own = active.iter().position(|fence| Some(*fence) == self.active);
         own.map(|own| active.remove(own));
         active.extend(fence);
-        (self.is_active, self.fence) = (fence.is_some(), fence.flatten());
+        self.active = fence;
     }
 }
