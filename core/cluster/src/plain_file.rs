@@ -11,7 +11,7 @@ use quorumlite_base::host::files;
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_pages::MAIN;
 use quorumlite_pages::store::Restoration;
-use quorumlite_sqlite::prepare_plain_file;
+use quorumlite_sqlite::{Connection, Limits, prepare_plain_file};
 use quorumlite_system::Database;
 use sha2::{Digest, Sha256};
 
@@ -34,12 +34,17 @@ pub(crate) fn adopt(dir: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
     let (copy, mut head) = (dir.join("copy"), Vec::new());
     let read = File::open(file).and_then(|it| it.take(MAGIC.len() as u64).read_to_end(&mut head));
     read.map_err(|error| unusable(file, &error))?;
+    let refuse = |error: Error| unusable(file, &error.message());
     let had_wal = match head == MAGIC || head.is_empty() {
         true => recover_into(file, &copy, true)?,
         false => {
-            run_script(file, &copy).and_then(|()| prepare_plain_file(&copy, false)).map(|_| true)?
+            let filled = Connection::open_private(&copy)?.run_file(file, &Limits::none());
+            filled
+                .map_err(|error| refuse(error.context("it is not a database, and fails as SQL")))?;
+            prepare_plain_file(&copy, false).map(|_| true)?
         }
     };
+    Connection::open_private(&copy)?.check_not_old_replica().map_err(refuse)?;
     Database::create(dir, hash, |index| {
         let restoration = Restoration::new(dir, index)?;
         let state = restoration.adopt(MAIN, &copy, had_wal)?;
@@ -104,22 +109,6 @@ fn recover_into(file: &Path, copy: &Path, checks: bool) -> Result<bool> {
     }
     let name = |error: Error| error.message().replace(&*copy.to_string_lossy(), "it");
     prepare_plain_file(copy, checks).map_err(|error| unusable(file, &name(error)))
-}
-
-fn run_script(file: &Path, database: &Path) -> Result<()> {
-    let script = fs::read_to_string(file)
-        .map_err(|_| unusable(file, &"it is neither an SQLite database nor SQL text"))?;
-    files::create(database).map_err(|error| unusable(file, &error))?;
-    let run = || {
-        let connection = rusqlite::Connection::open(database)?;
-        connection.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA synchronous = OFF")?;
-        connection.execute_batch(&script).map(|()| connection.is_autocommit())
-    };
-    match run() {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(unusable(file, &"the script ends within a transaction")),
-        Err(error) => Err(unusable(file, &error)),
-    }
 }
 
 /// SQLite puts its journals beside the target of a symbolic link.

@@ -33,8 +33,8 @@ pub(crate) struct LogSummary {
     pub members: Vec<MemberEntry>,
     /// The checksums that its commits give their databases.
     pub checksums: BTreeSet<u64>,
-    /// The databases that it drops.
-    pub dropped: BTreeSet<String>,
+    /// For each database that it creates, replaces or drops, the index of the last such entry.
+    pub renewed: BTreeMap<String, u64>,
     /// The problems found.
     pub problems: Vec<Error>,
 }
@@ -109,9 +109,10 @@ fn read_all(
                         let states =
                             commits.changes.iter().filter(|it| !it.is_chunk).map(Change::result);
                         summary.checksums.extend(states.clone().map(|state| state.checksum));
-                        summary.dropped.extend(
-                            states.filter(|it| !it.exists()).map(|_| commits.database.clone()),
-                        );
+                        let renewals = states.filter(|state| state.is_independent());
+                        summary
+                            .renewed
+                            .extend(renewals.map(|_| (commits.database.clone(), record.index)));
                     }
                     Ok(_) => {}
                     Err(e) => {
