@@ -10,6 +10,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::{absolute, files};
 use quorumlite_cluster::backup_file::gzip::with_decompressed;
+use quorumlite_cluster::load_receipt;
 use quorumlite_sqlite::{Connection, Limits, integrity_check};
 
 use super::make::BackupSummary;
@@ -17,9 +18,6 @@ use super::scratch::Scratch;
 use super::warnings::log_load_warnings;
 use crate::backend::{Backend, blocking};
 use crate::local::ReadOptions;
-
-/// The files in the data directories of version 0.2 have this table.
-const IS_OLD_REPLICA: &str = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_meta'";
 
 /// The options of a load.
 #[derive(Debug, Clone, Default)]
@@ -95,6 +93,7 @@ fn replace(
     }
     let bytes = copy.size(&limits)?;
     limits.lock_deadline = node.deadline(timeout);
+    database.native().attach(load_receipt(), true);
     database.replace_with(&copy, &limits)?;
     let index = database.native().index();
     node.advance_to(index);
@@ -114,12 +113,8 @@ fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<Connection>
     let mut copy = Connection::open_private(copy)?;
     if let Some(problem) = integrity_check(&mut copy, &limits.cancel)? {
         return Err(unusable(file, &format!("it is damaged: {problem}")));
-    } else if !copy.run(IS_OLD_REPLICA, limits)?.is_empty() {
-        return Err(unusable(
-            file,
-            "it is from the data directory of version 0.2: write a backup with that version, and load it",
-        ));
     }
+    copy.check_not_old_replica().map_err(|error| unusable(file, error.message()))?;
     Ok(copy)
 }
 

@@ -101,6 +101,9 @@ impl Key {
     ) -> Result<Option<CommandResult>> {
         let stored = rows.get::<StoredKey>(&self.row(database))?;
         let stored = stored.filter(|it| it.timestamp_us > now_us.saturating_sub(RETENTION_US));
+        let floor =
+            stored.as_ref().map_or(Ok(None), |_| rows.get(&Table::KeyFloors.named(database)))?;
+        let stored = stored.filter(|it| Some(it.index) >= floor);
         Ok(stored.map(|StoredKey { index, request, outcome, .. }| match () {
             () if request != self.request => Err(reused(index)),
             () if self.request == [0; 16] => Err(committed(index)),
@@ -136,6 +139,11 @@ impl Key {
         rows.put(Table::KeyTotals.key(&[]), totals);
         Ok(())
     }
+}
+
+/// Frees the keys that were used on `database` before the log `index`. Their rows expire as usual.
+pub(crate) fn forget(rows: &Rows, database: &str, index: u64) {
+    rows.put(Table::KeyFloors.named(database), &index);
 }
 
 impl KeyTotals {
