@@ -43,13 +43,14 @@ impl Connection {
     /// transaction is open. Its caller has no time left to wait for the lock again.
     ///
     /// # Errors
-    /// `Busy` if the lock is not free by the earliest deadline, or a failure of this node. Nothing has
-    /// been done then.
+    /// `Busy` if the lock is not free by the earliest deadline, or `are_wanted` says then that a caller has
+    /// given up; a failure of this node. Nothing has been done then.
     pub fn run_batch(
         &mut self,
         mut requests: &[Request<'_>],
         cancel: &Cancel,
         running: &AtomicUsize,
+        are_wanted: impl Fn() -> bool,
     ) -> Result<Vec<Results>> {
         // The error of the first request, if that has rolled the whole transaction back.
         let mut first = None;
@@ -60,7 +61,7 @@ impl Connection {
                 "BEGIN IMMEDIATE",
                 &Limits { lock_deadline: deadline, cancel: cancel.clone(), ..Limits::none() },
             )?;
-            if !uses_savepoints && deadline <= env::now() {
+            if !uses_savepoints && (deadline <= env::now() || !are_wanted()) {
                 self.roll_back()?;
                 return Err(from_code(ffi::SQLITE_BUSY, "database is locked".into()));
             }

@@ -105,29 +105,28 @@ async fn follower_writes_survive_any_leader_failure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_resent_when_a_stalled_leader_is_replaced() {
-    let dir = tempfile::tempdir().unwrap();
-    let nodes = cluster(dir.path()).await;
-    let [leader, follower, next] = &nodes;
-    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let held = leader.core_for_test().consensus.database().pause_apply();
-    let writes = [leader, follower].map(|node| {
-        let node = node.clone();
-        tokio::spawn(async move { node.execute(INSERT, params![1]).await })
-    });
-    let began = Instant::now();
-    // The table may not be there yet. A write that has missed the first commit waits for its apply.
-    let read = || next.query_with("SELECT * FROM t".into(), at(Consistency::None, 30_000));
-    while !read().await.is_ok_and(|rows| !rows.is_empty()) {
-        assert!(began.elapsed() < TEST_TIMEOUT, "neither is committed");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    next.transfer_leadership("n3", None).await.unwrap();
-    for write in writes {
+    // One at a time, since the leader begins no second commit before it has applied the first.
+    for writer in 0..2 {
+        let dir = tempfile::tempdir().unwrap();
+        let nodes = cluster(dir.path()).await;
+        let [leader, follower, next] = &nodes;
+        leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+        let held = leader.core_for_test().consensus.database().pause_apply();
+        let node = nodes[writer].clone();
+        let write = tokio::spawn(async move { node.execute(INSERT, params![1]).await });
+        let began = Instant::now();
+        // The table may not be there yet.
+        let read = || next.query_with("SELECT * FROM t".into(), at(Consistency::None, 30_000));
+        while !read().await.is_ok_and(|rows| rows.len() == 1) {
+            assert!(began.elapsed() < TEST_TIMEOUT, "it is not committed");
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        next.transfer_leadership("n3", None).await.unwrap();
         write.await.unwrap().expect("the next leader answers");
+        drop(held);
+        assert_eq!(count(follower).await, 1);
+        close(nodes).await;
     }
-    drop(held);
-    assert_eq!(count(follower).await, 2);
-    close(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

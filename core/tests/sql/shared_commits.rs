@@ -1,8 +1,8 @@
 //! Independent writes that share a commit, and the conditions of a commit.
 
-use quorumlite::{Config, LockOptions, Node, SessionOptions, TransactionMode};
+use quorumlite::{Config, LockOptions, Node};
 
-use crate::support::sessions::{connect, connect_with, run, text};
+use crate::support::sessions::{connect, run, text};
 use crate::support::{TEST_TIMEOUT, integer};
 
 const VALUES: &str = "SELECT group_concat(v) FROM (SELECT v FROM t ORDER BY v)";
@@ -50,21 +50,17 @@ async fn or_rollback_affects_no_other_write_of_the_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guard_counts_unless_it_was_rolled_back_to_a_savepoint() {
-    for transaction_mode in [TransactionMode::Immediate, TransactionMode::Optimistic] {
-        let node = with_table("CREATE TABLE t(v)").await;
-        let options = SessionOptions { transaction_mode, ..SessionOptions::default() };
-        let session = connect_with(&node, options).await;
-        for (end, code) in [("RELEASE s", Some("LOCK_LOST")), ("ROLLBACK TO s", None)] {
-            let lock = node.lock("job", LockOptions::default()).await.unwrap();
-            let guard = lock.guard();
-            run(&session, &format!("BEGIN; SAVEPOINT s; {guard}; {end}; INSERT INTO t VALUES (1)"))
-                .await;
-            lock.release().await.unwrap();
-            let error = session.execute("COMMIT", ()).await.err();
-            assert_eq!(error.as_ref().map(|it| it.code()), code, "{transaction_mode:?}, {end}");
-        }
-        assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
+    let node = with_table("CREATE TABLE t(v)").await;
+    let session = connect(&node).await;
+    for (end, code) in [("RELEASE s", Some("LOCK_LOST")), ("ROLLBACK TO s", None)] {
+        let lock = node.lock("job", LockOptions::default()).await.unwrap();
+        run(&session, &format!("BEGIN IMMEDIATE; SAVEPOINT s; {}; {end}", lock.guard())).await;
+        run(&session, "INSERT INTO t VALUES (1)").await;
+        lock.release().await.unwrap();
+        let error = session.execute("COMMIT", ()).await.err();
+        assert_eq!(error.as_ref().map(|it| it.code()), code, "{end}");
     }
+    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -134,8 +134,10 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     let (result, ()) = tokio::join!(waiting, closed.close());
     assert_eq!(result.unwrap_err().code(), "CANCELLED");
     run(&holder, "COMMIT").await;
+    // It is queued behind the abandoned write.
+    node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     assert!(!is_locked(&node).await);
-    assert_eq!(text(&holder, VALUES).await, "");
+    assert_eq!(text(&holder, VALUES).await, "2");
 }
 
 #[tokio::test(flavor = "multi_thread")]

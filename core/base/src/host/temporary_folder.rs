@@ -8,7 +8,6 @@ use std::{fs, io, process};
 
 use super::fork::{self, ForkGuard};
 use super::{private, system};
-use crate::env;
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
 
@@ -57,7 +56,9 @@ impl TemporaryFolder {
     pub fn new() -> Result<Arc<TemporaryFolder>> {
         fork::check_clean_fork()?;
         let create = || {
-            let name = format!("{PREFIX}{:016x}", env::random::u64().map_err(io::Error::other)?);
+            #[allow(clippy::disallowed_methods, reason = "`env` builds on this module")]
+            let number = getrandom::u64().map_err(io::Error::other)?;
+            let name = format!("{PREFIX}{number:016x}");
             let path = system::canonicalize(std::env::temp_dir())?.join(name);
             private::create_dir(&path).map(|()| path)
         };

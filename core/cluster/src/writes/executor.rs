@@ -101,13 +101,14 @@ impl Executor {
             {
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });
             }
+            // A key may have a result.
+            let has_key = rest.iter().any(|it| !it.receipt.key.is_empty());
             let must_record = match error.kind() {
                 // A write from an outbox waits for the lock and for disk space, however long that takes.
                 ErrorKind::Busy | ErrorKind::Timeout if rest[0].receipt.outbox.is_some() => false,
-                // A key may have a result.
-                ErrorKind::Busy | ErrorKind::Timeout => {
-                    !is_first || rest.iter().any(|it| !it.receipt.key.is_empty())
-                }
+                ErrorKind::Busy => !is_first || has_key,
+                // No time is left for a commit. A sender of several copies reports an unknown outcome.
+                ErrorKind::Timeout => has_key,
                 kind => kind == ErrorKind::Config,
             };
             if must_record {

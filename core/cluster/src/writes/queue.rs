@@ -189,6 +189,12 @@ impl Queue {
         self.state.lock().running = Some(running);
     }
 
+    /// Whether all callers of the current batch still wait for it.
+    pub(super) fn is_batch_wanted(&self) -> bool {
+        let state = self.state.lock();
+        state.jobs.iter().take(state.taken).all(|job| !job.reply.is_closed())
+    }
+
     /// Returns false if the thread has been abandoned. It must then leave the batch alone.
     pub(super) fn leave(&self, generation: u64) -> bool {
         let mut state = self.state.lock();

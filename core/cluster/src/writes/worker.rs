@@ -184,7 +184,9 @@ impl<'a> Worker<'a> {
             thread,
             cancel,
         });
-        let results = connection.run_batch(&requests.collect::<Vec<_>>(), &self.cancel, &position);
+        let (requests, queue) = (requests.collect::<Vec<_>>(), self.queue);
+        let results =
+            connection.run_batch(&requests, &self.cancel, &position, || queue.is_batch_wanted());
         self.queue.leave(self.generation).then_some(results)
     }
 

@@ -93,10 +93,12 @@ impl StateMachine {
             deferred: Deferred::new(log.clone()),
             progress: Default::default(),
         };
-        let panicking = failure.clone();
+        let (panicking, store) = (failure.clone(), pages.store.clone());
         let run = move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| apply.run())) {
                 panicking.set(panicked("the apply thread", &*panic));
+                // The files' locks would keep the next node out while a closed handle exists.
+                store.close();
             }
         };
         let thread = threads::spawn("quorumlite-apply", run).map_err(threads::spawn_error)?;
