@@ -98,13 +98,13 @@ fn either_side_may_end_at_any_time() {
     // The killed shell's write lock is released.
     let (left, mut input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (2);");
     assert_eq!(served.end(Signal::SIGKILL), None);
-    // Neither the stale socket nor the shell prevents a restart, after which the shell continues.
+    // Neither the stale socket nor the shell prevents a restart, after which its transaction continues.
     let served = serve(home.path(), "--node-id app");
     writeln!(input, "COMMIT;\nINSERT INTO t VALUES (3);").expect("it reads");
     drop(input);
     let (status, _, err) = outcome(&left.wait_with_output().expect("it ends"));
-    assert!(status == Some(1) && err.contains("(CONFLICT)"), "{err}");
-    assert_eq!(ask(home.path(), "SELECT a FROM t"), "3\n");
+    assert_eq!((status, &*err), (Some(0), ""));
+    assert_eq!(ask(home.path(), "SELECT a FROM t"), "2\n3\n");
     assert_eq!(served.end(Signal::SIGTERM), Some(0));
 }
 

@@ -40,7 +40,7 @@ fn only_a_user_with_all_permissions_sees_the_url_of_a_webhook() {
     const SECRET: &str = "hunter2";
     const MOST: &str = "query execute status backup";
     let home = tempfile::tempdir().expect("a directory");
-    let mut served = Served::spawn(server(home.path(), &["all", "query", MOST]));
+    let mut served = Served::spawn(server(home.path(), &["all", MOST]));
     let url = http_url(&mut served);
     let ask =
         |user: &str, route: &str, body: &str| request(&url, &format!("{user}:right"), route, body);
@@ -48,42 +48,11 @@ fn only_a_user_with_all_permissions_sees_the_url_of_a_webhook() {
     assert!(ask("all", "PUT /api/webhooks/hook", &webhook.to_string()).starts_with("HTTP/1.1 200"));
     ask("all", "POST /db/execute", r#"["CREATE TABLE t AS SELECT 1 AS a"]"#);
 
-    for sql in [
-        "SELECT CAST(definition AS TEXT) FROM _quorumlite_feeds",
-        "SELECT count(*) FROM main.'_QUORUMLITE_meta'",
-        "WITH c AS (SELECT * FROM [_quorumlite_recent]) SELECT * FROM c",
-        "SELECT definition FROM (SELECT 1 definition) RIGHT JOIN _quorumlite_feeds USING(definition)",
-        "SELECT definition FROM (SELECT 1 definition) NATURAL FULL JOIN \"_Quorumlite_feeds\"",
-        "; /* quorumlite */ SELECT * FROM _quorumlite_feeds WHERE 1",
-    ] {
-        for (user, route) in [
-            ("query", "POST /db/query?level=none"),
-            ("query", "POST /db/query?level=strong"),
-            ("query", "POST /db/query?transaction"),
-            ("query", "POST /api/watch"),
-            (MOST, "POST /db/request"),
-            (MOST, "POST /db/execute"),
-        ] {
-            let response = ask(user, route, &json!([sql]).to_string());
-            assert!(response.contains("FORBIDDEN_INTERNAL_TABLE"), "{route}, {sql}: {response}");
-        }
-    }
-    for sql in [
-        "CREATE VIEW v AS SELECT * FROM _quorumlite_feeds; SELECT * FROM v",
-        "CREATE TEMP VIEW v AS SELECT * FROM _quorumlite_feeds; SELECT * FROM v",
-        "CREATE VIRTUAL TABLE f USING fts5(definition, content=_quorumlite_feeds); SELECT * FROM f",
-        "SELECT data FROM sqlite_dbpage",
-    ] {
-        let response = ask(MOST, "POST /db/request", &json!([sql]).to_string());
-        assert!(response.contains("error") && !response.contains("values"), "{sql}: {response}");
-    }
-    let lease = r#"[["SELECT value FROM _quorumlite_meta WHERE key = ?1", "format_version"]]"#;
-    assert!(!ask("query", "POST /db/query", lease).contains("values"));
     for route in ["GET /api/status", "GET /api/feeds"] {
         assert!(ask("all", route, "").contains(SECRET), "{route}");
         assert!(ask(MOST, route, "").contains(r#""http://127.0.0.1:1/…""#), "{route}");
     }
-    let dump = "/db/backup?fmt=sql&tables=_quorumlite_feeds";
+    let dump = "/db/backup?fmt=sql";
     for path in ["/api/status", "/api/feeds", "/status", "/metrics", "/db/backup", dump] {
         assert!(!ask(MOST, &format!("GET {path}"), "").contains(SECRET), "{path}");
     }

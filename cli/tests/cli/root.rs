@@ -84,7 +84,7 @@ fn a_link_gives_the_service_no_other_file() {
         for target in [&secret, &missing] {
             _ = fs::remove_file(&path);
             symlink(target, &path).expect("a link");
-            run(on("shell", &data, ""), "INSERT INTO t VALUES (1);");
+            run(on("shell", &data, "--timeout 1"), "INSERT INTO t VALUES (1);");
             assert_eq!(fs::read(&secret).expect("a file"), b"of root", "{name}");
             assert!(owner(&secret).0 == 0 && !missing.exists(), "{name}");
         }

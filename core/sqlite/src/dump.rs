@@ -22,7 +22,9 @@ const OBJECTS: &str = "SELECT iif(type = 'table' AND rootpage = 0, 'virtual', ty
 const MATCHING: &str = "SELECT name FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND tbl_name LIKE ?1 \
     UNION SELECT s.name FROM pragma_table_list AS v, pragma_table_list AS s \
     WHERE v.type = 'virtual' AND v.name LIKE ?1 AND instr(s.name, v.name || '_') = 1 \
-    AND (s.type = 'shadow' OR s.name GLOB '*[a-z][0-9][0-9]')";
+    AND (s.type = 'shadow' OR s.name GLOB '*[a-z][0-9][0-9]') \
+    AND NOT EXISTS (SELECT 1 FROM pragma_table_list AS o WHERE o.type = 'virtual' \
+    AND length(o.name) > length(v.name) AND instr(s.name, o.name || '_') = 1)";
 /// Whether a table has rowids that no column holds. A primary key without an index is the rowid.
 const HAS_HIDDEN_ROWID: &str = "SELECT 1 FROM pragma_table_list(?1) WHERE NOT wr AND (\
     NOT EXISTS (SELECT 1 FROM pragma_table_xinfo(?1) WHERE pk > 0) \
