@@ -19,7 +19,7 @@ async function resolvesInline(promise) {
 
 /** A query runs inline once it has been quick. */
 async function untilInline(read) {
-  for (let i = 0; i < 5000; i++) if (await resolvesInline(read())) return;
+  for (let i = 0; i < 1000; i++) if (await resolvesInline(read())) return;
   assert.fail("the query never runs inline");
 }
 
