@@ -81,7 +81,7 @@ pub struct Commit {
     pub last: bool,
     /// Whether these are the schema and rows that existed when the feed was created.
     pub snapshot: bool,
-    /// The changes in the order of execution. Never empty.
+    /// The net changes, in an order in which they can be applied to a copy. Never empty.
     pub changes: Vec<Change>,
 }
 
@@ -113,7 +113,7 @@ pub struct Change {
 pub enum ChangeOp {
     /// A row was inserted.
     Insert,
-    /// A row was updated, possibly to the same values.
+    /// A row has other values than before the commit.
     Update,
     /// A row was deleted.
     Delete,

@@ -94,7 +94,8 @@ pub struct Status {
     /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
     /// names any other member to which that applies.
     pub space_warning: Option<String>,
-    /// Why this replica is quarantined, and what its repair waits for. `None` if it is sound.
+    /// The damage to one of this node's databases or to its system database, until that is repaired.
+    /// `None` if all are sound.
     pub damage: Option<String>,
     /// Whether the node is suspended. See `Node::suspend`.
     pub suspended: bool,

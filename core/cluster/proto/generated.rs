@@ -970,6 +970,9 @@ pub struct PingResponse {
     /// It may have SQLite files that are not in the log yet.
     #[prost(bool, tag = "46")]
     pub is_adopting: bool,
+    /// It cannot use the file of some database.
+    #[prost(bool, tag = "47")]
+    pub has_unusable_database: bool,
 }
 /// The options that take effect while a node leads. Those that are not set are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -34,7 +34,6 @@ impl LeaderOptions {
         config.webhooks.ca.iter().for_each(|_| add("webhook_ca", &""));
         config.webhooks.cert.iter().for_each(|_| add("webhook_cert", &""));
         config.max_database_bytes.iter().for_each(|bytes| add("max_database_bytes", bytes));
-        add("check_interval", &config.check_interval.as_micros());
         LeaderOptions { digests }
     }
 

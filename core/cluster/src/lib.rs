@@ -29,6 +29,7 @@ mod dispatch;
 #[cfg(any(feature = "object-store", feature = "webhooks"))]
 mod http;
 pub mod http_options;
+mod file_faults;
 mod identity;
 mod import_file;
 mod leader_options;

@@ -49,6 +49,7 @@ pub(crate) struct PeerHealth {
     pub problem: Option<Problem>,
     /// See [`Peers::is_impaired`].
     pub impaired: bool,
+    pub has_unusable_database: bool,
     /// Its warning about disk space, if any.
     pub space_warning: Option<String>,
     pub backups: Option<BackupReport>,
@@ -169,6 +170,7 @@ impl Peers {
             clock_offset_us,
             version,
             impaired: pong.impaired || pong.damaged,
+            has_unusable_database: pong.has_unusable_database,
             vitals,
             problem: vitals.problem(expected),
             space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
@@ -205,6 +207,18 @@ impl Peers {
             || database.health().get().is_full()
             || database.health().check_sound().is_err()
             || self.consensus.store().full_folder().is_some()
+            || self.replica.file_faults.lack_of_space().is_some()
+    }
+
+    /// The most advanced of the other voters that could use all databases at the last poll.
+    pub(crate) fn sound_voter(&self) -> Option<String> {
+        let (voters, health) = (self.consensus.membership.voter_ids(), self.health());
+        let sound = voters.into_iter().filter_map(|id| {
+            let answer = health.get(&id)?.as_ref()?;
+            (!answer.impaired && !answer.has_unusable_database)
+                .then_some((answer.applied_index, id))
+        });
+        sound.max().map(|(_, id)| id)
     }
 
     pub(crate) fn compare_clocks(&self) {
@@ -303,7 +317,11 @@ impl Peers {
         self.replica.record_membership(&pong);
         let damaged = pong.damaged.then_some("until its damaged replica is repaired");
         let slow = Vitals::from_ping(&pong).has_slow_disk().then_some("while its disk is slow");
-        self.consensus.leadership.note_unfit(node_id, damaged.or(slow));
+        // If this node has such a database too, the other is no worse.
+        let is_worse =
+            pong.has_unusable_database && !self.replica.file_faults.has_unusable_database();
+        let unusable = is_worse.then_some("until it can use all databases again");
+        self.consensus.leadership.note_unfit(node_id, damaged.or(slow).or(unusable));
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());
@@ -349,6 +367,7 @@ impl Peers {
             version: VERSION.to_owned(),
             writable_bytes: self.consensus.database().measure_disk().writable(),
             impaired: self.is_impaired(),
+            has_unusable_database: self.replica.file_faults.has_unusable_database(),
             space_warning: self.replica.space_warning().unwrap_or_default(),
             free_bytes: self.consensus.database().usage().disk.map_or(0, |disk| disk.free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),

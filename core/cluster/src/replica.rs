@@ -12,6 +12,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{Client, Server};
 
 use crate::consensus::{Consensus, codec};
+use crate::file_faults::FileFaults;
 use crate::identity::Identity;
 use crate::proto;
 use crate::uplink::Uplink;
@@ -23,6 +24,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Replica {
     pub(crate) client: Client,
     pub(crate) consensus: Arc<Consensus>,
+    pub(crate) file_faults: FileFaults,
     pub(crate) server: Option<Server>,
     pub(crate) address: Option<String>,
     /// Only a dial-out replica has one.
@@ -56,6 +58,7 @@ impl Replica {
         Arc::new(Self {
             incarnation: (env::random::u32().unwrap_or(0) as u16).max(1),
             uplink: consensus.leadership.is_dial_out().then(Arc::default),
+            file_faults: FileFaults::new(consensus.store()),
             client,
             consensus,
             server,
@@ -99,7 +102,8 @@ impl Replica {
 
     /// What to tell the operator if the disk or `max_database_bytes` is nearly used up. Does no I/O.
     pub(crate) fn space_warning(&self) -> Option<String> {
-        self.consensus.database().space_warning().or_else(|| {
+        let paused = self.file_faults.lack_of_space();
+        paused.or_else(|| self.consensus.database().space_warning()).or_else(|| {
             let (max, catalog) = (self.max_database_bytes?, self.consensus.store().catalog());
             let (name, _) =
                 catalog.iter().find(|(_, state)| state.shape().bytes() > max / 10 * 9)?;

@@ -110,10 +110,10 @@ impl Node {
 
     /// Syncs this node's database files, which raises [`Status::durable_index`](crate::Status) to
     /// the applied index. Writes are durable without it: it only shortens the replay of the log
-    /// after a power failure.
+    /// after a power failure. It also checkpoints each database, as far as open snapshots allow.
     ///
     /// # Errors
-    /// `Closed`, or a disk failure, which stops the node.
+    /// `Closed`, or a disk failure, which may stop the node.
     pub async fn sync_database(&self) -> Result<()> {
         let node = match self.backend.route() {
             Route::Local(node) => node,
@@ -123,7 +123,13 @@ impl Node {
             }
         };
         let consensus = node.core()?.consensus.clone();
-        blocking(move || consensus.database().flush().map(|_| _ = consensus.store().sync())).await
+        blocking(move || {
+            let store = consensus.store();
+            consensus.database().flush()?;
+            store.sync();
+            store.catalog().iter().try_for_each(|(name, _)| store.checkpoint(name, false).map(drop))
+        })
+        .await
     }
 
     /// Returns the bytes that [`Node::backup`] would write. They are staged in the data directory.

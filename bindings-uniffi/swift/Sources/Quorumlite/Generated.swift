@@ -575,7 +575,8 @@ public struct Status: Sendable, Hashable {
     /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
     /// names any other member to which that applies.
     public let spaceWarning: String?
-    /// Why this replica is quarantined, and what its repair waits for. `nil` if it is sound.
+    /// The damage to one of this node's databases or to its system database, until that is
+    /// repaired. `nil` if all are sound.
     public let damage: String?
     /// Whether the node is suspended. See `Node.suspend`.
     public let suspended: Bool

@@ -79,7 +79,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     let differ = flag(status.options_warning.is_some());
     add("quorumlite_options_differ", "1 if the voters have different options.", differ);
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
-    add("quorumlite_damaged", "1 if this replica is quarantined.", flag(status.damage.is_some()));
+    add("quorumlite_damaged", "1 if a database is damaged here.", flag(status.damage.is_some()));
     add("quorumlite_repairs_total", "Repairs of this replica.", Value::Counter(totals.repairs));
     add(
         "quorumlite_scrub_failures_total",

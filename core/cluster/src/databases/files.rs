@@ -54,6 +54,12 @@ impl Databases {
             if let Ok(Found::Ready(opened)) = self.inspect(name).await {
                 return Ok(opened);
             }
+            let owned = name.to_owned();
+            if let Some(opened) =
+                self.on_store(move |store| store.open_during_fetch(&owned)).await?
+            {
+                return Ok(opened);
+            }
             match self.reconcile(name, deadline).await {
                 Ok(()) if env::now() < deadline + self.timeout => {}
                 Ok(()) => return Err(quorumlite_pages::Error::Locked.into()),
@@ -127,7 +133,11 @@ impl Databases {
             Ok(Found::Ready(_) | Found::New) => Ok(()),
             Err(error) if error.kind() != ErrorKind::Corruption => Err(error),
             Ok(Found::Deleted(error) | Found::Changed { error, .. }) | Err(error) => {
-                self.repair(name, error).await
+                let findings = &self.replica.file_faults.findings;
+                findings.send_if_modified(|it| it.damaged.insert(name.to_owned()));
+                self.repair(name, error).await?;
+                findings.send_modify(|it| it.repairs += u64::from(it.damaged.remove(name)));
+                Ok(())
             }
         }
     }

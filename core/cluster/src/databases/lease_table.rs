@@ -2,16 +2,18 @@
 //!
 //! Leases are not in the log. Safety does not depend on them: of two holders, one gets a conflict.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
+use quorumlite_transport::Lane;
 use tokio::sync::watch;
 
 use super::locks::LEASE_TIME;
+use crate::consensus::MemberEntry;
 use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse};
 use crate::replica::Replica;
 
@@ -19,6 +21,12 @@ use crate::replica::Replica;
 const RENEW_INTERVAL: Duration = Duration::from_millis(400);
 /// A new leader grants nothing for this long, so that the holders of earlier leases can report them.
 const GRACE_TIME: Duration = Duration::from_millis(100);
+/// It waits up to this long for the report of a member that is running.
+const MAX_GRACE_TIME: Duration = Duration::from_secs(1);
+/// An election that follows the last leader's message so soon was not caused by a timeout.
+const HANDOVER_TIME: Duration = Duration::from_secs(1);
+/// How often a new leader looks whether it may grant leases.
+const OPENING_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct LeaseTable {
     replica: Arc<Replica>,
@@ -31,8 +39,14 @@ pub(crate) struct LeaseTable {
 #[derive(Default)]
 struct State {
     term: u64,
-    /// The end of the grace time.
-    opens: Option<Instant>,
+    /// The start of the grace time, until that ends.
+    grace: Option<Instant>,
+    /// The last leader has handed over, so a member that has not answered yet is probably running.
+    is_handover: bool,
+    /// This leader has applied the entries of earlier terms, which the next holder must have too.
+    has_caught_up: bool,
+    /// The databases whose holder has reported during the grace time, which ends it for them.
+    reported: BTreeSet<String>,
     /// The highest index that a node has reported.
     index: u64,
     /// By instance.
@@ -73,12 +87,10 @@ impl LeaseTable {
         {
             let mut state = self.state.lock();
             if state.term < term {
-                let grace = if consensus.membership.others().next().is_some() {
-                    GRACE_TIME
-                } else {
-                    Duration::ZERO
-                };
-                *state = State { term, opens: Some(env::now() + grace), ..State::default() };
+                let grace = consensus.membership.others().next().map(|_| env::now());
+                let is_handover =
+                    consensus.leadership.since_contact().is_some_and(|it| it < HANDOVER_TIME);
+                *state = State { term, grace, is_handover, ..State::default() };
             }
             state.update(request);
         }
@@ -91,6 +103,8 @@ impl LeaseTable {
                 if state.remove_nodes(|node| expires && node.expiry <= env::now()) {
                     self.changed.send_replace(());
                 }
+                state.has_caught_up |= consensus.database().applied_term() >= Some(term);
+                state.grace = state.grace.filter(|began| self.awaits_reports(&state, *began));
                 let statuses: Vec<_> = request
                     .leases
                     .iter()
@@ -109,8 +123,9 @@ impl LeaseTable {
                     });
                 }
                 let expiries = state.nodes.values().map(|node| node.expiry);
+                let is_opening = state.grace.is_some() || !state.has_caught_up;
                 expiries
-                    .chain(state.opens.filter(|opens| *opens > env::now()))
+                    .chain(is_opening.then(|| env::now() + OPENING_INTERVAL))
                     .fold(deadline, Instant::min)
             };
             let mut leader = consensus.leadership.watch_leader();
@@ -123,6 +138,27 @@ impl LeaseTable {
                 return Err(crate::routing::leader::replaced());
             }
         }
+    }
+
+    /// Whether the grace time, which `began` then, continues.
+    fn awaits_reports(&self, state: &State, began: Instant) -> bool {
+        let consensus = &self.replica.consensus;
+        let followers = consensus.leadership.followers();
+        let is_running = |member: &MemberEntry| {
+            let has_answered = followers
+                .iter()
+                .any(|it| it.node_id == member.node_id && it.since_contact.is_some());
+            let address = consensus.membership.address_of(member);
+            member.node_id == self.replica.node_id()
+                || (has_answered || state.is_handover)
+                    && self.replica.client.is_connected(&address, Lane::Control)
+        };
+        let is_missing = |member: &MemberEntry| {
+            state.nodes.values().all(|node| node.node_id != member.node_id) && is_running(member)
+        };
+        env::since(began) < GRACE_TIME
+            || env::since(began) < MAX_GRACE_TIME
+                && consensus.membership.members().iter().any(is_missing)
     }
 
     /// Another node that has a lease from this leader.
@@ -166,10 +202,20 @@ impl State {
                 self.dequeue(database, instance, *id);
             }
         }
-        for lease in request.leases.iter().filter(|lease| !before.contains_key(&lease.id)) {
+        for lease in &request.leases {
             let queue = self.queues.entry(lease.database.clone()).or_default();
             let is_free = queue.front().is_none_or(|first| !first.is_granted);
             let is_granted = is_free && lease.status() != LeaseStatus::Waiting;
+            // The grant of the last leader may have arrived after the first report to this one.
+            if before.contains_key(&lease.id) {
+                if !is_granted {
+                    continue;
+                }
+                queue.retain(|queued| (queued.instance, queued.id) != (instance, lease.id));
+            }
+            if is_granted && self.grace.is_some() {
+                self.reported.insert(lease.database.clone());
+            }
             queue.insert(
                 if is_granted { 0 } else { queue.len() },
                 Queued { instance, id: lease.id, is_granted },
@@ -178,7 +224,8 @@ impl State {
     }
 
     fn status(&mut self, instance: u64, lease: &DatabaseLease) -> LeaseStatus {
-        let is_open = self.opens.is_none_or(|opens| env::now() >= opens);
+        let is_open =
+            self.has_caught_up && (self.grace.is_none() || self.reported.contains(&lease.database));
         let Some(queue) = self.queues.get_mut(&lease.database) else { return LeaseStatus::Waiting };
         let is_contended = queue.len() > 1;
         match queue.front_mut() {

@@ -11,9 +11,11 @@ mod commits;
 mod decider;
 mod files;
 mod gates;
+mod handover;
 mod lease_table;
 mod leases;
 mod local_link;
+mod lock_delays;
 mod locks;
 mod records;
 mod scrub;
@@ -62,6 +64,8 @@ use crate::routing::reads::Reads;
 
 /// If `quorumlite run` has not connected after this long, the node runs without it.
 const SUPERVISOR_DELAY: Duration = Duration::from_secs(10);
+/// How long closing waits for the transactions of other processes that have a write lock.
+const CLOSING_TIME: Duration = Duration::from_secs(5);
 
 /// The databases of one node.
 pub struct Databases {
@@ -95,8 +99,6 @@ pub struct Databases {
     /// See `Status::checked_index`.
     pub(crate) checked_index: AtomicU64,
     pub(crate) scrub_failures: AtomicU64,
-    /// What the last scrub has found in pages that match their checksums.
-    shared_damage: Mutex<Option<String>>,
 }
 
 impl Databases {
@@ -131,7 +133,6 @@ impl Databases {
             trackers: Mutex::default(),
             checked_index: AtomicU64::new(0),
             scrub_failures: AtomicU64::new(0),
-            shared_damage: Mutex::default(),
         })
     }
 
@@ -154,6 +155,7 @@ impl Databases {
                     this.first_adoption.lock().take();
                 },
                 this.keep_checking(),
+                this.hand_over_after_faults(),
                 this.keep_scrubbing(scrub_interval)
             )
         };
@@ -174,6 +176,10 @@ impl Databases {
     pub(crate) async fn stop(&self) {
         let (tasks, stop) = &self.sessions;
         self.closing.close();
+        let limit = env::now() + CLOSING_TIME;
+        while self.locks.close() && self.replica.stopped().is_none() && env::now() < limit {
+            env::sleep(Duration::from_millis(5)).await;
+        }
         stop.cancel();
         tasks.close();
         tasks.wait().await;
@@ -252,7 +258,8 @@ impl Databases {
                  the same order"
             )
         });
-        self.shared_damage.lock().clone().or(unplaced).or_else(|| self.store.notice())
+        let shared_damage = self.replica.file_faults.findings.borrow().shared_damage.clone();
+        shared_damage.or(unplaced).or_else(|| self.store.notice())
     }
 }
 

@@ -79,7 +79,7 @@ impl Databases {
         if result.is_ok() && damage.is_none() {
             self.checked_index.store(index, Ordering::Release);
         }
-        *self.shared_damage.lock() = damage;
+        self.replica.file_faults.findings.send_modify(|it| it.shared_damage = damage);
         result
     }
 }

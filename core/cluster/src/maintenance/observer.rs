@@ -31,6 +31,8 @@ const MAX_WAIT: Duration = Duration::from_secs(3600);
 /// The number of terms whose leaders are remembered.
 const MAX_TERMS: usize = 64;
 
+const REPAIRED: &str = "this replica is repaired";
+
 /// The state from which events are derived.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Observed {
@@ -41,6 +43,8 @@ pub(crate) struct Observed {
     problems: BTreeMap<String, Problem>,
     stopped: Option<String>,
     damage: Option<String>,
+    /// Of the application's databases.
+    repairs: u64,
     space_warning: Option<String>,
     options_warning: Option<String>,
     /// The member to which a dial-out replica is connected, or the reason why there is none.
@@ -89,8 +93,13 @@ impl Observed {
             let message = format!("{id} no longer reports a problem");
             events.push(Event::new(EventKind::AlarmCleared, message).about(id));
         }
+        // The repair was over before its damage could be observed.
+        if now.repairs > self.repairs && self.damage.is_none() && now.damage.is_none() {
+            events.push(Event::new(EventKind::Alarm, "a database was damaged on this node"));
+            events.push(Event::new(EventKind::AlarmCleared, REPAIRED));
+        }
         let alarms = [
-            (&self.damage, &now.damage, "this replica is no longer quarantined"),
+            (&self.damage, &now.damage, REPAIRED),
             (&self.space_warning, &now.space_warning, "this node has enough disk space again"),
             (&self.options_warning, &now.options_warning, "the voters have the same options again"),
         ];
@@ -128,7 +137,8 @@ impl Observed {
 
     /// The events for a new subscriber.
     fn initial_events(&self) -> Vec<Event> {
-        let before = Observed { members: self.members.clone(), ..Observed::default() };
+        let (members, repairs) = (self.members.clone(), self.repairs);
+        let before = Observed { members, repairs, ..Observed::default() };
         before.diff(self)
     }
 }
@@ -199,14 +209,15 @@ impl Observer {
         let failure = self.consensus.failure().filter(|e| e.kind() != ErrorKind::Closed);
         let members = self.consensus.membership.members().into_iter();
         let damage = self.consensus.database().health().check_sound().err();
+        let file_faults = &self.replica.file_faults;
         Observed {
             leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
             unreachable: silent.map(|(id, _)| id).collect(),
             problems: self.peers.problems(),
             stopped: failure.map(|e| e.message().to_owned()),
-
-            damage: damage.map(|e| e.message().to_owned()),
+            damage: damage.map(|e| e.message().to_owned()).or_else(|| file_faults.damage()),
+            repairs: file_faults.repairs(),
             space_warning: self.replica.space_warning(),
             options_warning: self.peers.options_warning(),
             connection: self.replica.uplink.as_ref().map(|uplink| match uplink.connection() {
@@ -230,6 +241,7 @@ pub(crate) fn start(observer: &Arc<Observer>) {
     let weak = Arc::downgrade(observer);
     let mut watch = observer.consensus.leadership.watch_leader();
     let health = observer.consensus.database().health().clone();
+    let mut findings = observer.replica.file_faults.findings.subscribe();
     let task = async move {
         let mut condition = health.watch();
         while let Some(observer) = weak.upgrade() {
@@ -242,6 +254,7 @@ pub(crate) fn start(observer: &Arc<Observer>) {
                 biased;
                 _ = watch.changed(env::now() + MAX_WAIT) => {}
                 _ = condition.changed() => {}
+                _ = findings.changed() => {}
             }
         }
     };
@@ -328,6 +341,9 @@ mod tests {
         assert_eq!(kinds(&before.diff(&low)), [("alarm", None)]);
         assert_eq!(low.diff(&Observed { space_warning: Some("91 %".into()), ..low.clone() }), []);
         assert_eq!(kinds(&low.diff(&before)), [("alarm_cleared", None)]);
+        let repaired = Observed { repairs: 1, ..before.clone() };
+        assert_eq!(kinds(&before.diff(&repaired)), [("alarm", None), ("alarm_cleared", None)]);
+        assert_eq!(kinds(&repaired.initial_events()), kinds(&before.initial_events()));
         let leaderless = Observed { leader: None, ..before.clone() };
         assert_eq!(kinds(&before.diff(&leaderless)), [("leader_changed", None)]);
     }

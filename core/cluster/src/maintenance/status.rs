@@ -145,7 +145,7 @@ impl Reporter {
             http_url: self.peers.http_url(self.replica.node_id()),
             owner_pid: std::process::id(),
             space_warning: self.space_warning(),
-            damage: self.repair.damage(),
+            damage: self.repair.damage().or_else(|| self.replica.file_faults.damage()),
             suspended: self.replica.client.is_suspended(),
             connected: self.replica.is_connected(),
             staleness_us: self.consensus.reads.staleness().map(|age| age.as_micros() as u64),
@@ -278,6 +278,9 @@ impl Reporter {
         if self.consensus.database().health().get().is_full() {
             return self.consensus.database().space_warning();
         }
+        if let Some(reason) = self.replica.file_faults.lack_of_space() {
+            return Some(reason);
+        }
         // Unless the application can move, it must stay, because it can still read and delete.
         let can_move = |it: &PeerHealth| it.application.is_some() && !it.impaired;
         if let Some(folder) = self.consensus.store().full_folder()
@@ -315,7 +318,7 @@ impl Reporter {
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),
             snapshots_installed: transfers.installed(),
-            repairs: self.consensus.database().repairs(),
+            repairs: self.consensus.database().repairs() + self.replica.file_faults.repairs(),
             scrub_failures: self.databases.scrub_failures.load(Ordering::Relaxed),
             log_syncs: self.consensus.log_syncs(),
         }

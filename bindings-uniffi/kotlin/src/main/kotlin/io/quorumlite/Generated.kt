@@ -515,7 +515,10 @@ public data class Status(
      * names any other member to which that applies.
      */
     val spaceWarning: String?,
-    /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
+    /**
+     * The damage to one of this node's databases or to its system database, until that is
+     * repaired. `null` if all are sound.
+     */
     val damage: String?,
     /** Whether the node is suspended. See `Node.suspend`. */
     val suspended: Boolean,

@@ -1,0 +1,54 @@
+//! [`FileFaults`]: what is wrong with this node's copies of the application's databases, for reports.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorumlite_pages::store::Store;
+use tokio::sync::watch;
+
+/// None of its methods blocks.
+pub(crate) struct FileFaults {
+    store: Arc<Store>,
+    pub(crate) findings: watch::Sender<Findings>,
+}
+
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// The databases whose repair has begun. Other problems, such as a file that is about to be adopted,
+    /// are no damage.
+    pub(crate) damaged: BTreeSet<String>,
+    pub(crate) repairs: u64,
+    /// What the last scrub has found in pages that match their checksums.
+    pub(crate) shared_damage: Option<String>,
+}
+
+impl FileFaults {
+    pub(crate) fn new(store: &Arc<Store>) -> FileFaults {
+        FileFaults { store: store.clone(), findings: watch::Sender::default() }
+    }
+
+    /// Whether some database cannot be used on this node.
+    pub(crate) fn has_unusable_database(&self) -> bool {
+        !self.store.problems().is_empty()
+    }
+
+    /// Describes a damaged database, if there is one.
+    pub(crate) fn damage(&self) -> Option<String> {
+        let (problems, findings) = (self.store.problems(), self.findings.borrow());
+        let own = problems.iter().find(|(name, _)| findings.damaged.contains(name));
+        own.map(|(_, error)| format!("a database is damaged on this node: {}", error.message()))
+            .or_else(|| findings.shared_damage.clone())
+    }
+
+    /// Describes a database whose commits wait for disk space, if there is one.
+    pub(crate) fn lack_of_space(&self) -> Option<String> {
+        let mut problems = self.store.problems().into_iter();
+        let (name, _) = problems.find(|(_, error)| error.code() == "SQLITE_FULL")?;
+        Some(format!("the disk is full, so the database {name:?} is paused: free disk space"))
+    }
+
+    /// The number of databases that were repaired since the node opened.
+    pub(crate) fn repairs(&self) -> u64 {
+        self.findings.borrow().repairs
+    }
+}
