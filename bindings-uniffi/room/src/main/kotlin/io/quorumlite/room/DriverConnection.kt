@@ -44,6 +44,8 @@ internal class DriverConnection(private val session: Connection, onWrite: Runnab
 
     private fun execute(sql: String, params: Array<Any?>): Cursor? {
         if (migrationLock.intercept(sql)) return null
+        // Room sets the mode at each start. That is a write, which would need the lock and the network, and change no behavior.
+        if (sql.startsWith("$JOURNAL_MODE = ")) return session.execute(JOURNAL_MODE)
         if (isBeginPostponed) {
             if (sql == ROLLBACK || (sql == COMMIT && beginError == null)) {
                 isBeginPostponed = false
@@ -75,6 +77,7 @@ internal class DriverConnection(private val session: Connection, onWrite: Runnab
 
     private companion object {
         const val BEGIN = "BEGIN IMMEDIATE TRANSACTION"
+        const val JOURNAL_MODE = "PRAGMA journal_mode"
         const val COMMIT = "END TRANSACTION"
         const val ROLLBACK = "ROLLBACK TRANSACTION"
     }

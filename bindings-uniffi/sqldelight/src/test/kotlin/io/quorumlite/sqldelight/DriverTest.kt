@@ -46,6 +46,10 @@ class DriverTest {
         follower.migrate(Schema(1))
         val heard = LinkedBlockingQueue<String>()
         val listeners = listOf("Counter", "Child", "custom").associateWith { key -> Query.Listener { heard.add(key) } }
+        // The first commit that a node observes counts for all tables.
+        follower.addListener("Counter", listener = listeners.getValue("Counter"))
+        leader.sql("UPDATE Counter SET n = 4")
+        assertEquals("Counter", heard.take())
         listeners.forEach { (key, listener) -> follower.addListener(key, listener = listener) }
         follower.notifyListeners("custom")
         assertEquals("custom", heard.poll())
