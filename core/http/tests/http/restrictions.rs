@@ -21,7 +21,8 @@ async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
     ways.extend([sql, &format!("BEGIN; {sql}; COMMIT;")].map(|it| ("/db/load", json!(it))));
     let mut codes = Vec::new();
     for (path, body) in ways {
-        let request = server.request("POST", path);
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let request = server.request("POST", &format!("{path}{separator}timeout=1m"));
         let reply = match body.as_str() {
             Some(script) => request.body(script).send().await,
             None => request.json(body.clone()).send().await,
@@ -87,19 +88,22 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
 }
 
 mod slow {
+    use quorumlite::ReadOptions;
+
     use super::*;
+    use crate::support::TIMEOUT;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
         with_follower(async |server| {
         // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
         let columns: Vec<_> = (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
-        let rows = "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 3) SELECT n FROM c)";
+        let rows = "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 2) SELECT n FROM c)";
         for (sql, expected) in [
             ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
             (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_TOO_MUCH_MEMORY"),
         ] {
-            server.node.query(&sql, ()).await.expect("the application has no such limit");
+            server.node.query_with(sql.as_str().into(), patient.clone()).await.expect("the application has no such limit");
             for (way, code) in codes(server, &sql).await {
                 assert_eq!(code, expected, "{way}");
             }

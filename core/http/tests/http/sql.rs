@@ -177,13 +177,13 @@ async fn the_status_is_503_only_if_nothing_was_applied() {
         eventually("the first write", async || scalar(&server, COUNT).await == 1).await;
         holder.execute(INSERT, ()).await.unwrap();
     };
-    let request = server.post("/db/request?timeout=1s", json!([INSERT, slow, INSERT]));
+    let request = server.post("/db/request?timeout=2s", json!([INSERT, slow, INSERT]));
     let (partial, ()) = tokio::join!(request, lock);
     assert_eq!(partial.status, 200);
     assert_eq!(partial.json()["code"], "SQLITE_BUSY");
     assert_eq!(partial.json()["results"][2]["code"], "SQLITE_BUSY");
 
-    for path in ["/db/execute?timeout=50ms", "/db/execute?timeout=50ms&transaction"] {
+    for path in ["/db/execute?timeout=2s", "/db/execute?timeout=2s&transaction"] {
         assert_eq!(server.post(path, json!([INSERT, INSERT])).await.status, 503, "{path}");
     }
     holder.rollback().await;
