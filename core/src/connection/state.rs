@@ -479,6 +479,15 @@ impl State {
             connection.run("BEGIN IMMEDIATE", limits)?;
             record.replay(connection, limits)
         });
+        let locked = locked.map_err(|error| match error.code() {
+            // After that code a driver repeats the statement, which would then run on its own.
+            "SQLITE_BUSY" if self.is_session() => {
+                let message = "the transaction needed the write lock, which was not free in time. \
+                               Nothing was applied: run the transaction again";
+                Error::new(ErrorKind::Conflict, "CONFLICT", message)
+            }
+            _ => error,
+        });
         locked.inspect_err(|error| self.abort(error.clone()))
     }
 
