@@ -80,6 +80,7 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         AcknowledgeDirtyRead | SkipReceiptCheck => runs(Workload::Unique),
         StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
         LeaseNeverExpires => can_fail_over && plan.checks_write_lock && plan.member_fault.is_none(),
+        CatchUpWithLock | RetryLockAtOnce => plan.sickness == Some(Sickness::FollowerDisk),
         SlowLeaderKeepsLeading => plan.sickness == Some(Sickness::LeaderDisk),
         SuspendedClientKeepsLock => plan.sickness == Some(Sickness::SuspendedClient),
         NeverPurge | LeakEntries => injects(Fault::Purge),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::thread::sleep;
@@ -33,8 +33,6 @@ pub struct World {
     pub network: Network,
     /// Clients begin no more calls.
     pub is_quiescing: AtomicBool,
-    /// The machine whose transaction has last written, and may hold the write lock.
-    pub last_writer: AtomicUsize,
     machines: Vec<Mutex<Machine>>,
     event_waiters: Mutex<Vec<(EventFilter, Sender<usize>)>>,
     /// Event counts, which show whether runs reach the intended states.
@@ -53,7 +51,6 @@ impl World {
             root,
             network: Network::new(plan.machines + plan.devices, plan.latency),
             is_quiescing: AtomicBool::new(false),
-            last_writer: AtomicUsize::new(0),
             machines: (0..plan.machines + plan.devices)
                 .map(|i| Mutex::new(Machine::new(i, &plan)))
                 .collect(),

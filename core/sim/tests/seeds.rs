@@ -73,11 +73,11 @@ fn traces_are_deterministic_and_differ_between_seeds() {
 
 #[test]
 fn a_failing_seed_is_printed_and_reproducible() {
-    let (passed, report) = simulate("run --seeds 4 --bug OwnRandomness");
+    let (passed, report) = simulate("run --seeds 4 --bug ApplyBeforeCommit");
     assert!(!passed, "{report}");
     let failure = report.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(' '));
     let (seed, failure) = failure.expect(&report);
-    assert!(failure.starts_with("FAILED equal_state"), "{report}");
-    let (passed, trace) = simulate(&format!("replay {seed} --bug OwnRandomness"));
+    assert!(failure.starts_with("FAILED applied"), "{report}");
+    let (passed, trace) = simulate(&format!("replay {seed} --bug ApplyBeforeCommit"));
     assert_eq!((passed, trace.lines().last()), (false, Some(failure)));
 }

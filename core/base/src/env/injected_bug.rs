@@ -94,6 +94,10 @@ bugs! {
     AcknowledgeDirtyRead,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
+    /// A node keeps the write lock while it catches up, however long that takes.
+    CatchUpWithLock,
+    /// A node that has delayed others asks for the write lock again at once.
+    RetryLockAtOnce,
     /// A leader whose disk hangs keeps leading.
     SlowLeaderKeepsLeading,
     /// A suspended client keeps the write lock.

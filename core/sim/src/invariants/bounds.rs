@@ -11,14 +11,14 @@ use crate::trace::{broken, note};
 use crate::world::world;
 
 /// Must cover the two-minute timeout of a snapshot transfer whose sender is gone.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(130);
+pub const CLEANUP_TIMEOUT: Duration = Duration::from_secs(130);
 const MIB: u64 = 1 << 20;
 
 /// Purges remove whole segments (a quarter of the limit each), which may be half empty.
 const LOG: u64 = MAX_LOG_BYTES * 5 / 2;
-/// The log, a database of up to 1 MiB, an interrupted snapshot of the same size, and SQLite's WAL,
-/// which is checkpointed at 4 MiB.
-const DIRECTORY: u64 = LOG + (1 + 1 + 4) * MIB + MIB / 2;
+/// The log, databases of up to 2 MiB, an interrupted snapshot of the same size, and a WAL, which is
+/// rewound after the commit that takes it to 8 MiB.
+const DIRECTORY: u64 = LOG + (2 + 2 + 8 + 2) * MIB;
 /// The log's cache and write buffer. Excludes SQLite's allocations.
 const HEAP: u64 = 3 * MIB;
 /// The buffers of six connections.

@@ -12,7 +12,6 @@ mod sickness;
 mod snapshots;
 
 use std::sync::RwLock;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
@@ -103,7 +102,8 @@ pub fn run() {
 /// Often the leader or the holder of the write lock, otherwise a random machine.
 fn victim() -> usize {
     let leader = world().leader();
-    match world().all().find(|machine| *machine == world().last_writer.load(Relaxed)) {
+    let holder = world().status(leader).and_then(|status| status.write_lock_holder);
+    match world().all().find(|machine| Some(name(*machine)) == holder) {
         Some(holder) if rng::one_in(3) => holder,
         _ if rng::one_in(2) => leader,
         _ => members::any_machine(),

@@ -16,6 +16,7 @@ use tokio::task::spawn_blocking;
 
 use super::liveness::{self, BOUND};
 use crate::identity::{caller, current_node, name};
+use crate::invariants::bounds::CLEANUP_TIMEOUT;
 use crate::lock::Locked;
 use crate::trace::{note, require};
 use crate::world::world;
@@ -80,9 +81,11 @@ fn hash_pages(path: &Path) -> Option<u64> {
     Some(hasher.finish())
 }
 
-/// The log index and the rows of `system`, without the ID of its directory.
+/// The log index and the rows of `system`, without the ID of its directory. `None` while an
+/// unfinished transfer keeps an older image.
 fn system_rows(system: &Database) -> Option<(u64, SystemRows)> {
     let (image, path) = (system.image().ok()?, world().root.join(current_node()));
+    (image.applied().index() == system.applied_index()).then_some(())?;
     std::fs::write(&path, image.read(0, usize::MAX).ok()?).expect("a file");
     let read = |copy: Connection| -> rusqlite::Result<SystemRows> {
         let sql = "SELECT key, value FROM entries WHERE key <> CAST('w' AS BLOB)";
@@ -96,16 +99,16 @@ pub fn check_all() {
     let read = |_, node: Node| async move {
         let consensus = simulation::core(&node)?.consensus.clone();
         let read = move || {
-            let store = consensus.store();
+            let (store, rows) = (consensus.store(), system_rows(consensus.database())?);
             store.catalog().iter().try_for_each(|(database, _)| compare_pages(store, database))?;
-            system_rows(consensus.database())
+            Some(rows)
         };
         spawn_blocking(read).await.ok()?
     };
     let converged = world().wait_until(BOUND, || {
         let mut by_index = BTreeMap::new();
         for machine in world().all_with_devices() {
-            let (index, rows) = liveness::retry_until(machine, BOUND, read);
+            let (index, rows) = liveness::retry_until(machine, CLEANUP_TIMEOUT, read);
             note!("{} has {} system rows at {index}", name(machine), rows.len());
             let (other, first) = by_index.entry(index).or_insert((machine, rows.clone()));
             let key = first.keys().chain(rows.keys()).find(|key| first.get(*key) != rows.get(*key));

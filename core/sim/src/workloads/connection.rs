@@ -1,15 +1,13 @@
 //! [`Connection`]: an open transaction, begun through the native API or with SQL in a session.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use quorumlite::{
     Consistency, Params, Result, Rows, Session, SessionOptions, Transaction, TransactionMode,
     TransactionOptions,
 };
 
 use super::client::{self, Client};
-use crate::identity::caller;
 use crate::rng;
+use crate::trace::require;
 use crate::world::world;
 
 pub enum Connection {
@@ -69,6 +67,8 @@ impl Connection {
     pub async fn write(&self, sql: &str, rows: Vec<Params>) -> Result<()> {
         match self.write_once(sql, rows.clone()).await {
             Err(error) if error.code() == "SQLITE_BUSY" => {
+                let has_ended = matches!(self, Connection::Sql(it) if !it.in_transaction());
+                require!(!has_ended, "SQLITE_BUSY has ended the transaction of a session");
                 world().count("busy-retries");
                 self.write_once(sql, rows).await
             }
@@ -83,7 +83,7 @@ impl Connection {
             (Connection::Sql(session), 1) => session.execute(sql, rows.remove(0)).await,
             (Connection::Sql(session), _) => session.execute_many(sql, rows).await,
         };
-        result.map(|_| world().last_writer.store(caller(), Relaxed))
+        result.map(drop)
     }
 
     pub async fn savepoint(&self) -> Result<()> {

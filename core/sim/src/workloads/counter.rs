@@ -1,7 +1,6 @@
 //! A monotonic counter, which shows how recent each read is. Every run has its table, because
 //! faults and invariants use it too.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorumlite::{Consistency, Node, ReadOptions, Result, SessionOptions};
@@ -61,7 +60,6 @@ pub async fn increment_with_lock(
         session.execute("BEGIN IMMEDIATE", ()).await?;
         let count = client::numbers(session.execute(READ, ()).await?.rows())[0] + 1;
         session.execute(format!("UPDATE counter SET n = {count}"), ()).await?;
-        world().last_writer.store(client.machine, Relaxed);
         before_commit.await;
         session.execute("COMMIT", ()).await.map(|_| count)
     };

@@ -14,6 +14,7 @@ use super::connection::Connection;
 use super::histories;
 use crate::invariants::feed_replay::{check_effects, content_queries};
 use crate::rng;
+use crate::trace::require;
 use crate::world::world;
 
 const NAME: &str = "mirror";
@@ -86,7 +87,7 @@ async fn consume(client: &Client) -> Option<()> {
 }
 
 /// Acknowledges alone, or twice at once with an effect that must apply only once: in batches, which may
-/// share a commit, or in transactions.
+/// share a commit, or in transactions, which a plain acknowledgement may overtake.
 async fn acknowledge(client: &Client, feed: &Feed, position: u64) -> Option<()> {
     histories().feed.begin_acknowledgement(position);
     let what = format!("acknowledge {position}");
@@ -102,7 +103,13 @@ async fn acknowledge(client: &Client, feed: &Feed, position: u64) -> Option<()> 
             let transaction = client.node.begin(client::transaction())?;
             let work = async {
                 transaction.execute_batch(batch.clone()).await?;
-                transaction.commit().await.map(drop)
+                let is_overtaken = rng::one_in(2) && feed.ack(position).await.is_ok();
+                transaction.commit().await?;
+                require!(
+                    !is_overtaken,
+                    "position {position} takes effect after it was acknowledged"
+                );
+                Ok(())
             };
             client.call(&what, work).await
         };

@@ -1,12 +1,16 @@
 //! Clients take a named lock and write under its guard, or take the lock of `quorumlite run` and write
 //! with its fence. Meanwhile the lock may expire, or be released for them as for a process that is gone.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use quorumlite::supervision::{ACTIVE_LOCK, fence};
-use quorumlite::{Consistency, ErrorKind, Lock, LockOptions, Result};
+use quorumlite::{Consistency, ErrorKind, Lock, LockOptions, Result, TransactionOptions};
 use quorumlite_cluster::{Caller, Write, log_index};
 use quorumlite_pages::MAIN;
 use quorumlite_system::leases::Claim;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use super::client::{self, Client};
 use super::{histories, process};
@@ -23,10 +27,11 @@ pub async fn step(client: &Client) -> Option<()> {
     let options = LockOptions { ttl: Some(ttl), timeout: Some(client::timeout()) };
     let lock = client.call(NAMES[number], client.node.lock(NAMES[number], options)).await.ok()?;
     histories().tenures[number].begin(lock.token());
+    let commits = Notify::new();
     let writes = async {
         for _ in 0..rng::within(1..=3) {
             let what = format!("write with token {}", lock.token());
-            let index = client.call(what, write(client, number, &lock)).await.ok()?;
+            let index = client.call(what, write(client, number, &lock, &commits)).await.ok()?;
             histories().tenures[number].see_write(lock.token(), index);
             world().count("guarded-writes");
         }
@@ -34,8 +39,7 @@ pub async fn step(client: &Client) -> Option<()> {
     };
     let revocation = async {
         rng::one_in(2).then_some(())?;
-        let plan = &world().plan;
-        sleep(rng::up_to((plan.latency + plan.sync + plan.apply) * rng::pick(&[1, 3, 10]))).await;
+        _ = timeout(commit_time() * rng::pick(&[1, 3, 30]), commits.notified()).await;
         let index = client.call("revoke the lock", revoke(client, &lock)).await.ok()?;
         histories().tenures[number].see_end(lock.token(), index);
         Some(())
@@ -44,20 +48,29 @@ pub async fn step(client: &Client) -> Option<()> {
     client.call("release the lock", lock.release()).await.ok()
 }
 
-/// Returns the log index.
-async fn write(client: &Client, number: usize, lock: &Lock) -> Result<u64> {
+/// A random time of up to that of a commit.
+fn commit_time() -> Duration {
+    let plan = &world().plan;
+    rng::up_to(plan.latency * 2 + plan.sync + plan.apply)
+}
+
+/// Returns the log index. A transaction signals `commits` shortly before it does so.
+async fn write(client: &Client, number: usize, lock: &Lock, commits: &Notify) -> Result<u64> {
     let sql = format!("INSERT INTO guarded VALUES ({number}, {})", lock.token());
     let fence = (lock.name() == ACTIVE_LOCK).then(|| fence(lock));
-    match (fence, rng::one_in(2)) {
+    match (fence, rng::one_in(3)) {
         (None, true) => Ok(client.node.execute_batch([lock.guard(), sql]).await?[0].index),
         (None, false) => {
-            let transaction = client.node.begin(client::transaction())?;
+            let options = TransactionOptions { mode: client::mode(), ..client::transaction() };
+            let transaction = client.node.begin(options)?;
             transaction.execute_batch([lock.guard(), sql]).await?;
+            commits.notify_one();
+            sleep(commit_time()).await;
             transaction.commit().await
         }
         (_, true) => process::commit(client, sql, None, fence).await,
         (_, false) => {
-            let statements: std::sync::Arc<[_]> = [sql.into()].into();
+            let statements: Arc<[_]> = [sql.into()].into();
             let write = Write { caller: Caller { id: None, fence }, ..statements.into() };
             let writes = process::core(client)?.writes.clone();
             Ok(writes.execute(MAIN, write, process::deadline()).await?[0].index)
