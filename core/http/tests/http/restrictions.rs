@@ -99,6 +99,7 @@ mod slow {
         // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
         let columns: Vec<_> = (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
         let rows = "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 2) SELECT n FROM c)";
+        let patient = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
         for (sql, expected) in [
             ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
             (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_TOO_MUCH_MEMORY"),
