@@ -96,20 +96,25 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
         with_follower(async |server| {
-        // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
-        let columns: Vec<_> = (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
-        let rows = "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 2) SELECT n FROM c)";
-        let patient = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
-        for (sql, expected) in [
-            ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
-            (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_TOO_MUCH_MEMORY"),
-        ] {
-            server.node.query_with(sql.as_str().into(), patient.clone()).await.expect("the application has no such limit");
-            for (way, code) in codes(server, &sql).await {
-                assert_eq!(code, expected, "{way}");
+            // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
+            let columns: Vec<_> =
+                (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
+            let rows = "json_each('[1, 2]')";
+            let patient = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
+            for (sql, expected) in [
+                ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
+                (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_TOO_MUCH_MEMORY"),
+            ] {
+                server
+                    .node
+                    .query_with(sql.as_str().into(), patient.clone())
+                    .await
+                    .expect("the application has no such limit");
+                for (way, code) in codes(server, &sql).await {
+                    assert_eq!(code, expected, "{way}");
+                }
             }
-        }
-    })
-    .await;
+        })
+        .await;
     }
 }
