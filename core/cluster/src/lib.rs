@@ -26,10 +26,10 @@ mod dial_out;
 mod directory;
 mod discovery;
 mod dispatch;
+mod file_faults;
 #[cfg(any(feature = "object-store", feature = "webhooks"))]
 mod http;
 pub mod http_options;
-mod file_faults;
 mod identity;
 mod import_file;
 mod leader_options;
