@@ -15,7 +15,7 @@ use crate::consensus::{Consensus, codec};
 use crate::file_faults::FileFaults;
 use crate::identity::Identity;
 use crate::proto;
-use crate::uplink::Uplink;
+use crate::uplink::{Uplink, UplinkState};
 
 /// The interval at which leader contact is checked.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -154,6 +154,18 @@ impl Replica {
             Some(uplink) => uplink.connection().is_some(),
             None => self.consensus.leadership.leader().is_some(),
         }
+    }
+
+    /// Returns the reason once a dial-out replica is suspended, or has tried in vain to connect for a
+    /// call that has `begun`. On other nodes it never returns.
+    pub(crate) async fn offline_since(&self, begun: Instant) -> Error {
+        let Some(uplink) = &self.uplink else { return std::future::pending().await };
+        let has_failed = |state: &UplinkState| {
+            self.client.check_not_suspended().is_err()
+                || state.connection.is_none() && Some(begun) <= state.fails_before
+        };
+        _ = uplink.state.subscribe().wait_for(has_failed).await;
+        self.no_leader()
     }
 
     /// Waits without a timer until a dial-out replica can send writes. Other nodes return at once.

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorumlite_base::env;
+use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
 use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
 use quorumlite_base::error::{Error, Result};
 
@@ -12,10 +13,6 @@ use crate::protocol::{
     FrameReader, Hello, MAX_REPLY_BYTES, PREAMBLE, SOCKET, VERSIONS, Welcome, frame, unsupported,
     write_all,
 };
-
-/// How often, and at what interval, to look for the socket of an owner that was woken.
-const ATTEMPTS: u32 = 25;
-const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A connection that the owner has accepted.
 pub(super) struct Accepted {
@@ -57,8 +54,8 @@ async fn exchange(dir: &Path, hello: &Hello) -> Result<Option<Accepted>> {
 }
 
 async fn connect(dir: &Path) -> Result<Option<Stream>> {
-    for _ in 0..ATTEMPTS {
-        let was_woken = WakeSocket::wake(dir);
+    for _ in 0..CONNECT_ATTEMPTS.0 {
+        let was_woken = WakeSocket::wake(dir, SOCKET);
         match local_socket::connect(dir, SOCKET) {
             Ok(stream) => return Ok(Some(stream)),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -71,7 +68,7 @@ async fn connect(dir: &Path) -> Result<Option<Stream>> {
             Err(error) if was_woken || error.kind() == io::ErrorKind::WouldBlock => {}
             Err(_) => break,
         }
-        env::sleep(RETRY_DELAY).await;
+        env::sleep(CONNECT_ATTEMPTS.1).await;
     }
     Ok(None)
 }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Statement};
@@ -16,6 +17,9 @@ use crate::backend::Backend;
 use crate::connection::{Purpose, SharedConnection, TransactionResult, query_stream};
 use crate::local::ReadOptions;
 use crate::row_stream::RowStream;
+
+/// A query with a larger result runs again, and streams it.
+const MAX_UNSTREAMED_BYTES: usize = 1 << 20;
 
 /// A SQLite connection of its own, from [`Node::session`](crate::Node::session).
 ///
@@ -81,6 +85,23 @@ impl Session {
     }
 
     async fn run(&self, statement: Statement, streams: bool) -> Result<Streamed> {
+        // This lets the pool learn which queries are quick enough to run inline.
+        if let Some(query) = self.for_pool(&statement) {
+            let node = self.connection.node();
+            let options = self.options.of_read(Some(self.connection.closed().clone()));
+            node.catch_up(&options, 0).await?;
+            let options = ReadOptions {
+                consistency: Some(Consistency::None),
+                timeout: self.options.timeout.or(Some(FOREVER)),
+                max_bytes: streams.then_some(MAX_UNSTREAMED_BYTES),
+                ..options
+            };
+            match node.query_with(query, options).await {
+                Err(error) if streams && error.code() == "BUSY_RESULT_TOO_LARGE" => {}
+                Err(error) if self.options.lossy_text && error.code() == "SQL_INVALID_UTF8" => {}
+                rows => return Ok((TransactionResult::of_rows(rows?), None)),
+            }
+        }
         let mode = self.options.transaction_mode;
         self.connection
             .call(move |state, limits| statements::execute(state, statement, mode, streams, limits))

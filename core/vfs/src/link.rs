@@ -3,7 +3,9 @@
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use quorumlite_base::env::local_socket::{SyncStream, connect_blocking};
+use quorumlite_base::env;
+use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
+use quorumlite_base::env::local_socket::{SyncStream, WakeSocket, connect_blocking};
 use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all that
@@ -25,7 +27,15 @@ pub type Connector = Box<dyn Fn() -> io::Result<Box<dyn Link>> + Send + Sync>;
 
 /// Connects to the process that owns the data directory `dir`.
 pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
-    Ok(Box::new(Socket { stream: connect_blocking(dir, SOCKET)?, received: Vec::new() }))
+    let (mut attempts, pause) = CONNECT_ATTEMPTS;
+    loop {
+        let was_woken = WakeSocket::wake(dir, SOCKET);
+        match connect_blocking(dir, SOCKET) {
+            Err(_) if was_woken && attempts > 1 => attempts -= 1,
+            stream => return Ok(Box::new(Socket { stream: stream?, received: Vec::new() })),
+        }
+        env::block_for(pause);
+    }
 }
 
 struct Socket {

@@ -159,9 +159,9 @@ pub struct WakeSocket(CloseOnFork<UnixDatagram>);
 
 impl WakeSocket {
     /// # Errors
-    /// `Unsupported` on other systems; `AddrInUse` if the address for `dir` is already bound.
-    pub fn bind(dir: &Path) -> io::Result<WakeSocket> {
-        let address = WakeSocket::address(dir)?;
+    /// `Unsupported` on other systems; `AddrInUse` if the address for `name` in `dir` is already bound.
+    pub fn bind(dir: &Path, name: &str) -> io::Result<WakeSocket> {
+        let address = WakeSocket::address(dir, name)?;
         let _no_fork = ForkGuard::new();
         let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
@@ -175,9 +175,9 @@ impl WakeSocket {
         self.0.recv(&mut [0]).await.map(drop)
     }
 
-    /// Sends a wake-up to the socket for `dir`. Returns whether that socket exists.
-    pub fn wake(dir: &Path) -> bool {
-        let woken = WakeSocket::address(dir).and_then(|address| {
+    /// Sends a wake-up to the socket for `name` in `dir`. Returns whether that socket exists.
+    pub fn wake(dir: &Path, name: &str) -> bool {
+        let woken = WakeSocket::address(dir, name).and_then(|address| {
             let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
             socket.set_nonblocking(true)?;
             socket.send_to(&[0], &address)
@@ -185,13 +185,13 @@ impl WakeSocket {
         woken.map_or_else(|e| e.kind() == io::ErrorKind::WouldBlock, |_| true)
     }
 
-    fn address(dir: &Path) -> io::Result<SockAddr> {
+    fn address(dir: &Path, name: &str) -> io::Result<SockAddr> {
         if !cfg!(target_os = "linux") {
             return Err(io::ErrorKind::Unsupported.into());
         }
         // The inode is the same for every path to the directory, and differs for a copy.
         let found = fs::metadata(dir)?;
-        SockAddr::unix(format!("\0quorumlite/{}/{}", found.dev(), found.ino()))
+        SockAddr::unix(format!("\0{name}/{}/{}", found.dev(), found.ino()))
     }
 }
 

@@ -7,6 +7,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+pub mod acceptor;
 pub mod blocking;
 mod injected_bug;
 #[cfg_attr(windows, path = "windows/local_socket.rs")]

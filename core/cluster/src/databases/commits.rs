@@ -9,6 +9,7 @@ use crate::routing::leader::is_transient;
 use bytes::Bytes;
 use quorumlite_pages::proto::{Commit, Condition};
 use quorumlite_system::proto::{Receipt, Receipts};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ use quorumlite_system::{Fence, no_space};
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::Databases;
-use super::locks::{Lock, Outcome, Pending, Ticket};
+use super::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
 use crate::consensus::codec;
 use crate::proto::{CommitRequest, CommitResponse, Method};
 use crate::routing::deadline::remaining_ms;
@@ -30,6 +31,9 @@ use crate::routing::leader::{Request, maybe_applied};
 const CHUNK_TIME: Duration = Duration::from_secs(1);
 /// The free space is measured only for a commit that makes the file cross a multiple of this.
 const MEASURE_BYTES: u64 = 256 << 10;
+
+/// How long other nodes wait for this one to apply its own commit.
+const APPLY_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The consecutive commits of one request.
 struct Group {
@@ -196,8 +200,12 @@ impl Databases {
             let waits = is_accepted || is_unknown;
             let begun = env::now();
             self.locks.change(&group.name, |lock| lock.is_accepted = is_accepted && !is_chunk);
-            let has_caught_up =
-                !waits || self.replica.wait_applied(index, group.deadline).await.is_ok();
+            let has_caught_up = !waits
+                || tokio::select! {
+                    biased;
+                    applied = self.replica.wait_applied(index, group.deadline) => applied.is_ok(),
+                    never = self.yield_when_stalled(&group.name) => match never {},
+                };
             if self.locks.change(&group.name, |lock| lock.is_recalled()) {
                 self.locks.delays.lock().record(Duration::ZERO, env::since(begun), env::now());
             }
@@ -236,6 +244,23 @@ impl Databases {
                 self.acknowledger.acknowledge(index, group.deadline).await.map(|()| index)
             }
             None => Ok(index),
+        }
+    }
+
+    /// Runs while this node has yet to apply the group in flight. The later commits cannot leave until
+    /// then, so they fail if that keeps another node from the write lock for long.
+    async fn yield_when_stalled(&self, name: &str) -> Infallible {
+        env::sleep(APPLY_PATIENCE).await;
+        loop {
+            self.locks.change(name, |lock| {
+                if lock.is_accepted && lock.is_recalled() {
+                    let error = conflict().with_advice("this node is slow to apply the log");
+                    for later in lock.pending.drain(lock.in_flight..) {
+                        later.outcome.send_replace(Some(Err(error.clone())));
+                    }
+                }
+            });
+            env::sleep(STALL_TIME).await;
         }
     }
 

@@ -67,7 +67,12 @@ impl Databases {
         self.replica.check_running()?;
         loop {
             let begun = env::now();
-            let Some(ticket) = self.locks.acquire(name, (number, thread), patience).await else {
+            let ticket = tokio::select! {
+                biased;
+                ticket = self.locks.acquire(name, (number, thread), patience) => ticket,
+                error = self.replica.offline_since(begun), if !is_early => return Err(error),
+            };
+            let Some(ticket) = ticket else {
                 // "Database is locked" would hide the reason. But a busy handler outlasts an election.
                 let has_timed_out = wait_us == 0 && env::now() >= deadline;
                 return match self.locks.refusal.lock().clone() {

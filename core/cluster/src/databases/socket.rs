@@ -6,7 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::env::local_socket::{Listener, Stream};
+use quorumlite_base::env::acceptor::Acceptor;
+use quorumlite_base::env::local_socket::Stream;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::host::is_process_stopped;
 use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
@@ -17,8 +18,6 @@ use super::Databases;
 use super::locks::Ticket;
 use super::session::Session;
 
-/// The pause after a failure, such as running out of descriptors.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// An idle connection keeps at most this much of its buffer.
 const KEPT_BYTES: usize = 16 << 10;
 /// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
@@ -39,27 +38,17 @@ struct Socket {
 }
 
 impl Databases {
-    /// Listens until the node closes. A failure is only logged, since the node still replicates.
+    /// Listens until the node closes.
     pub(super) fn listen(self: &Arc<Self>) {
-        let listener = match Listener::bind(self.store.places().dir(), SOCKET) {
-            Ok(listener) => listener,
-            Err(error) => {
-                return tracing::warn!(%error, "cannot create the socket for SQLite connections");
-            }
-        };
+        // The application of `quorumlite run` may enter a network namespace of its own.
+        let places = self.store.places();
+        let acceptor = Acceptor::bind(places.dir(), SOCKET, !places.is_empty());
         let (this, (tasks, stop)) = (self.clone(), &self.sessions);
-        let accept = async move {
-            loop {
-                match listener.accept().await {
-                    Ok(stream) => {
-                        let process = stream.peer_process();
-                        let stopped = move || process.filter(|it| is_process_stopped(*it));
-                        this.serve(Socket { stream, received: Vec::new() }, stopped);
-                    }
-                    Err(_) => env::sleep(RETRY_DELAY).await,
-                }
-            }
-        };
+        let accept = acceptor.run(move |stream| {
+            let process = stream.peer_process();
+            let stopped = move || process.filter(|it| is_process_stopped(*it));
+            this.serve(Socket { stream, received: Vec::new() }, stopped);
+        });
         env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(accept).in_current_span());
     }
 

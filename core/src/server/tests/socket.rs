@@ -21,7 +21,7 @@ struct Raw(Stream, FrameReader);
 impl Raw {
     async fn connect(dir: &Path) -> Raw {
         let stream = until("the socket exists", async || {
-            WakeSocket::wake(dir);
+            WakeSocket::wake(dir, SOCKET);
             local_socket::connect(dir, SOCKET).ok()
         });
         Raw(stream.await, FrameReader::new(MAX_REPLY_BYTES))
@@ -58,7 +58,7 @@ async fn the_socket_is_private_and_created_on_demand() {
     let has_wake_socket = cfg!(target_os = "linux");
     assert_eq!(socket.exists(), !has_wake_socket);
     let mode = until("the socket exists", async || {
-        WakeSocket::wake(&dir);
+        WakeSocket::wake(&dir, SOCKET);
         Some(fs::metadata(&socket).ok()?.permissions().mode())
     });
     assert_eq!(mode.await & 0o777, 0o600);
@@ -95,7 +95,7 @@ async fn a_stale_socket_is_removed_and_the_socket_is_optional() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_connect_when_the_wake_socket_is_taken() {
     let dir = tempfile::tempdir().unwrap();
-    let _taken = WakeSocket::bind(dir.path()).unwrap();
+    let _taken = WakeSocket::bind(dir.path(), SOCKET).unwrap();
     let node = open(dir.path()).await;
     assert_works(&link_to(dir.path()).await).await;
     node.close().await.unwrap();

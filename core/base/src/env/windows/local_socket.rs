@@ -88,7 +88,7 @@ pub fn connect_blocking(dir: &Path, name: &str) -> io::Result<SyncStream> {
 pub struct WakeSocket(Infallible);
 
 impl WakeSocket {
-    pub fn bind(_: &Path) -> io::Result<WakeSocket> {
+    pub fn bind(_: &Path, _: &str) -> io::Result<WakeSocket> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -96,7 +96,7 @@ impl WakeSocket {
         match self.0 {}
     }
 
-    pub fn wake(_: &Path) -> bool {
+    pub fn wake(_: &Path, _: &str) -> bool {
         false
     }
 }

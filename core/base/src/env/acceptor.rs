@@ -1,0 +1,123 @@
+//! [`Acceptor`]: serves a socket in a data directory.
+//!
+//! Programs that copy a directory (`shutil.copytree`, `fs.cp`) fail on a socket, and a killed
+//! process leaves its socket behind. So on systems with a [`WakeSocket`], the socket file exists
+//! only briefly after a client asks for it. Established connections outlive the file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use super::local_socket::{Listener, Stream, WakeSocket, remove_stale};
+use crate::env;
+use crate::host::folder::FileId;
+
+/// How long the socket stays after the last wake-up.
+const LINGER: Duration = Duration::from_secs(1);
+/// Limits the rate of wake-ups, which any user can send.
+const WAKE_UP_PAUSE: Duration = Duration::from_millis(1);
+/// The delay after a transient failure, such as running out of file descriptors.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Attempts to bind the wake-up socket. A child of the previous process may hold it until `exec`.
+const BIND_ATTEMPTS: u32 = 20;
+
+/// How often, and at what interval, a client looks for the socket after it has sent a wake-up.
+pub const CONNECT_ATTEMPTS: (u32, Duration) = (25, Duration::from_millis(1));
+
+/// Failures are only logged, since a node works without other processes.
+pub struct Acceptor {
+    dir: PathBuf,
+    id: Option<FileId>,
+    name: &'static str,
+    wake_socket: io::Result<WakeSocket>,
+    listener: Option<Listener>,
+}
+
+impl Acceptor {
+    /// Clients can connect to `name` in `dir` from now on. If the socket `is_permanent`, so can those
+    /// in another network namespace, which cannot send a wake-up.
+    pub fn bind(dir: &Path, name: &'static str, is_permanent: bool) -> Acceptor {
+        _ = remove_stale(dir, name);
+        let wake_socket = match is_permanent {
+            true => Err(io::ErrorKind::Unsupported.into()),
+            false => WakeSocket::bind(dir, name),
+        };
+        let (dir, id) = (dir.to_owned(), FileId::of_target(dir).ok());
+        let mut acceptor = Acceptor { dir, id, name, wake_socket, listener: None };
+        if acceptor.wake_socket.is_err() {
+            acceptor.listen();
+        }
+        acceptor
+    }
+
+    /// Passes each connection to `serve`. Returns only if there is no socket.
+    pub async fn run(mut self, mut serve: impl FnMut(Stream)) {
+        let is_taken =
+            self.wake_socket.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse);
+        let mut bind_attempts = if is_taken { BIND_ATTEMPTS } else { 0 };
+        let (mut until, mut paused_until, mut has_tried) = (env::now(), env::now(), is_taken);
+        loop {
+            // The socket closes only when no connection or wake-up is waiting.
+            tokio::select! {
+                biased;
+                Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => match accepted {
+                    Ok(stream) => serve(stream),
+                    Err(_) => env::sleep(RETRY_DELAY).await,
+                },
+                Some(woken) = next_wake_up(self.wake_socket.as_ref().ok(), paused_until) => {
+                    if let Err(error) = woken {
+                        self.wake_socket = Err(error);
+                    }
+                    if self.listener.is_some() || !has_tried {
+                        until = env::now() + LINGER;
+                    }
+                    // If binding fails, retry once per `LINGER`, not on every wake-up.
+                    if !std::mem::replace(&mut has_tried, true) {
+                        may_block(|| self.listen());
+                    }
+                    paused_until = env::now() + WAKE_UP_PAUSE;
+                }
+                () = env::sleep_until(until), if has_tried && self.wake_socket.is_ok() => {
+                    has_tried = false;
+                    may_block(|| self.listener = None);
+                }
+                () = env::sleep(RETRY_DELAY), if bind_attempts > 0 && self.wake_socket.is_err() => {
+                    bind_attempts -= 1;
+                    self.wake_socket = WakeSocket::bind(&self.dir, self.name);
+                }
+                else => return,
+            }
+        }
+    }
+
+    fn listen(&mut self) {
+        // If the directory was moved, its path may now belong to another node.
+        if self.listener.is_some() || FileId::of_target(&self.dir).ok() != self.id {
+            return;
+        }
+        match Listener::bind(&self.dir, self.name) {
+            Ok(listener) => self.listener = Some(listener),
+            Err(error) => tracing::warn!(
+                %error,
+                dir = %self.dir.display(),
+                "cannot create a socket in the data directory: other processes cannot connect"
+            ),
+        }
+    }
+}
+
+/// Changes the data directory without stopping the node's other tasks if the disk hangs.
+fn may_block(change: impl FnOnce()) {
+    match env::Spawner::current().is_single_threaded() {
+        true => change(),
+        false => tokio::task::block_in_place(change),
+    }
+}
+
+async fn next_wake_up(socket: Option<&WakeSocket>, not_before: Instant) -> Option<io::Result<()>> {
+    let socket = socket?;
+    if env::now() < not_before {
+        env::sleep_until(not_before).await;
+    }
+    Some(socket.woken().await)
+}
