@@ -247,6 +247,7 @@ python-leak-test: python-release
 python-suites: python-release ## Compare the tests of Django, SQLAlchemy and sqlite-utils with SQLite (SUITES='django --all')
 	$(PIP) hypothesis sqlite-utils==4.4
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
+	$(if $(SUITES),,$(BIN)/python bindings-python/suites/scripts.py)
 
 FREE_THREADED_PYTHON ?= python3.14t
 python-free-threaded: export PYO3_PYTHON := $(CURDIR)/.venv-free-threaded/bin/python
@@ -257,6 +258,11 @@ python-free-threaded:
 	cd bindings-python && $(PYO3_PYTHON) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
 
 # ---- Node.js
+
+# The real drivers need Node.js 22.13. If the installed version is older, this prefix runs a command with a newer one.
+NEWER_NODE = $(shell node -e 'require("node:sqlite")' 2>/dev/null || echo npx --yes --package node@24 --)
+DRIVER_TESTS = $(if $(NEWER_NODE),cd bindings-node && $(NEWER_NODE) node --test --test-concurrency=1 --test-reporter=spec \
+	$$(grep -l REAL_DRIVERS test/*.test.mjs))
 
 node-build: $(STAMPS)/node rust-build
 	node bindings-node/scripts/native.mjs --library $(call library,quorumlite_node)
@@ -273,9 +279,11 @@ node-lint: $(STAMPS)/node
 
 node-test: node-build ## Test the Node.js package
 	cd bindings-node && QUORUMLITE_SKIP_SLOW=1 npm test --silent
+	export QUORUMLITE_SKIP_SLOW=1; $(DRIVER_TESTS)
 
 node-release-test: node-release
 	cd bindings-node && npm test --silent && node --test test/source-install.mjs
+	$(DRIVER_TESTS)
 
 node-example-test: node-build
 	cd examples/node && npm install --silent --ignore-scripts --no-package-lock

@@ -128,8 +128,8 @@ bench-restore: python-release
 	$(BIN)/python benchmarks/backups_lost.py
 
 bench-node: node-release ## Compare Node.js calls with better-sqlite3
-	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts && npm rebuild --silent better-sqlite3
-	node benchmarks/node/calls.mjs
+	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts
+	$(NEWER_NODE) node benchmarks/node/calls.mjs
 
 bench-test:
 	cargo test $(BENCH_CARGO) benchmarks/Cargo.toml --workspace
