@@ -2,7 +2,7 @@
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:fs";
-import { appendFileSync, cpSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
@@ -34,11 +34,6 @@ export function project(name, dependencies, manifest = {}) {
     cpSync(join(from, part), join(to, part), { recursive: true });
   }
   link(join(from, "native"), join(to, "native"));
-  if (process.env.QUORUMLITE_TEST_CLIENT === "1") {
-    cpSync(join(HERE, "in-client.cjs"), join(to, "dist", "in-client.cjs"));
-    const hook = `\nrequire("./in-client.cjs")(exports.native, ${JSON.stringify(to)});\n`;
-    appendFileSync(join(to, "dist", "native.js"), hook);
-  }
   return dir;
 }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "quorumlite";
 import { CaseState, load, runStep } from "./conformance.mjs";
-import { IN_CLIENT, SLOW, cluster, standalone } from "./support.mjs";
+import { SLOW, cluster, standalone } from "./support.mjs";
 
 const CASES = load();
 const LEFT_OVER =
@@ -17,10 +17,10 @@ const places = {
   "in memory": (_, options) => open(":memory:", { timeoutMs: 30_000, ...options }),
 };
 for (const [place, openNode] of Object.entries(places)) {
-  test(place, { skip: IN_CLIENT && place === "in memory" }, async (t) => {
+  test(place, async (t) => {
     // Shared by all cases, because opening takes longer than a case.
     const node = await openNode(t, { bigint: true });
-    assert.equal(node.isOwner, !IN_CLIENT);
+    assert.ok(node.isOwner);
     for (const [i, c] of CASES.entries()) {
       await t.test(c.name, { skip: c.skip }, async () => {
         const prefix = `c${i}_`;

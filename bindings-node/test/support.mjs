@@ -18,20 +18,6 @@ export function directory(t) {
   return dir;
 }
 
-export const IN_CLIENT = process.env.QUORUMLITE_TEST_CLIENT === "1";
-
-let scratchRoot;
-
-/** The location of a new database: in memory, unless the tests run in a client, which needs a directory. */
-export function scratch() {
-  if (!IN_CLIENT) return ":memory:";
-  if (!scratchRoot) {
-    scratchRoot = mkdtempSync(join(tmpdir(), "quorumlite-"));
-    process.once("exit", () => rmSync(scratchRoot, { recursive: true, force: true }));
-  }
-  return join(mkdtempSync(join(scratchRoot, "db-")), "n");
-}
-
 /** A standalone node that is closed with the test. */
 export async function standalone(t, options = {}) {
   let node;

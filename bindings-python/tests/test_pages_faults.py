@@ -125,7 +125,6 @@ def test_kills_lose_nothing(arrangement: str, request: pytest.FixtureRequest) ->
 def test_the_owner_is_killed_at_each_step_of_apply(sharing: list[Site], side: str) -> None:
     """strace holds the apply thread before or after its n-th write, while others continue."""
     start(sharing)[0].sql(SCHEMA)
-    # The log, the position, the WAL, the crash marker and the catalog.
     for step in range(1, 6):
         pid = sharing[0].status()["owner_pid"]
         (owner,) = [site for site in sharing if site.process and site.process.pid == pid]

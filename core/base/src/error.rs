@@ -32,7 +32,7 @@ pub enum ErrorKind {
     Corruption,
     /// The node was closed.
     Closed,
-    /// The statement cannot be replicated, or the peer may not take part.
+    /// The statement is not allowed here, or the peer may not take part.
     Forbidden,
 }
 

@@ -40,7 +40,7 @@ impl Node {
     ///
     /// The first process that opens a directory owns the node. Later ones are its clients, with the
     /// same API, and one of them takes over when the owner exits (`docs/processes.md`). Under
-    /// `quorumlite run`, the directory of a redirected file opens without any further option.
+    /// `quorumlite run`, the directory of a managed file opens without any further option.
     ///
     /// ```
     /// # use quorumlite::*;

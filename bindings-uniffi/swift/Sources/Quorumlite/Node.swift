@@ -647,7 +647,7 @@ public final class Node: Sendable {
         }
     }
 
-    /// Resets the log's time, by which keys and tokens expire, to the leader's clock if it is ahead.
+    /// Resets the log's time, by which keys and tokens expire, to the leader's clock if ahead.
     ///
     /// - Throws: `config` if the cluster's time is not ahead of the leader's clock
     ///   (`CONFIG_CLOCK`).

@@ -6,21 +6,20 @@ import XCTest
 /// Runs conformance/cases on disk, in memory, and through each node of a three-node cluster.
 final class ConformanceTests: NodeTestCase {
     func testStandalone() async throws {
-        let isClient = ProcessInfo.processInfo.environment["QUORUMLITE_TEST_CLIENT"] == "1"
-        try await checkStandalone(isOwner: !isClient) { try self.directory() + "/n" }
+        try await checkStandalone { try self.directory() + "/n" }
     }
 
     func testInMemory() async throws {
-        try await checkStandalone(isOwner: true) { ":memory:" }
+        try await checkStandalone { ":memory:" }
     }
 
-    private func checkStandalone(isOwner: Bool, at location: () throws -> String) async throws {
+    private func checkStandalone(at location: () throws -> String) async throws {
         var done = 0
         for c in try cases() {
             // Each case has a fresh node to itself.
             let config = Config(directory: try location(), timeout: 30)
             try await withNode(config) { node in
-                XCTAssertEqual(node.isOwner, isOwner)
+                XCTAssertTrue(node.isOwner)
                 let handles = try Handles(node)
                 for step in try c.steps("s_") {
                     if let difference = try await run(step, on: node, in: handles) {

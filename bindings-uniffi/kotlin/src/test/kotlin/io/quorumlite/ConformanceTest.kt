@@ -36,8 +36,7 @@ internal class ConformanceTest {
     private fun standaloneTests(location: Path): List<DynamicTest> {
         test { standalone[location] = Quorumlite.open(Config(location).copy(timeout = 30.seconds)) }
         val node = standalone.getValue(location)
-        val isClient = System.getenv("QUORUMLITE_TEST_CLIENT") == "1" && location.toString() != ":memory:"
-        assertEquals(!isClient, node.isOwner())
+        assertEquals(true, node.isOwner())
         return cases.mapIndexed { i, case ->
             dynamicTest(case.name) {
                 assumeTrue(case.skip == null, case.skip)
