@@ -14,6 +14,7 @@ CREATE = "CREATE TABLE t AS SELECT '[1, 2, 3]' AS v, uuid7()"  # Plain SQLite la
 IMPORT_ALL = """\
 const { exports: entries } = require("quorumlite/package.json");
 for (const entry of Object.keys(entries)) {
+  if (entry === "./sqlite" && !require("node:module").isBuiltin("node:sqlite")) continue;
   if (!/register|json/.test(entry)) import(entry.replace(".", "quorumlite"));
 }
 """

@@ -67,7 +67,7 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 22 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
-      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,sqlite,cluster} --lib --test sql --test cluster --test storage
+      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,cluster} --lib --test sql --test cluster --test storage
       - uses: PyO3/maturin-action@v1
         with:
           working-directory: bindings-python

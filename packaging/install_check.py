@@ -250,7 +250,14 @@ public class Jdbc {
 def java(dist, root, command):
     """Compiles the tutorial's program and JDBC, and runs them in `root` with `command`."""
     with Machine(dist) as here, Machine(dist, root) as there:
-        (here.home / "pom.xml").write_text(pages.code("kotlin", "xml pom"))
+        # The driver's own pom must bring sqlite-jdbc.
+        driver = (
+            "<dependencies><dependency><groupId>io.quorumlite</groupId>"
+            "<artifactId>quorumlite-jdbc</artifactId>"
+            f"<version>{project.version()}</version></dependency>"
+        )
+        pom = pages.code("kotlin", "xml pom").replace("<dependencies>", driver, 1)
+        (here.home / "pom.xml").write_text(pom)
         (here.home / "App.java").write_text(pages.code("kotlin", "java app"))
         (here.home / "Jdbc.java").write_text(JDBC)
         # Use this release's jar, even if Maven has cached an earlier one.

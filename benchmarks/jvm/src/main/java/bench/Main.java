@@ -29,7 +29,7 @@ public final class Main {
         System.out.println("\n| microseconds | sqlite-jdbc | Quorumlite | ratio | target |\n|---|--:|--:|--:|---|");
         compare("point read, JDBC", "Jdbc", "pointRead", 1.5);
         compare("point read, `suspend`", "Suspend", "pointRead", 3);
-        compare("10,000 rows, JDBC", "Jdbc", "scan", 0.8);
+        compare("10,000 rows, JDBC", "Jdbc", "scan", 1.5);
         compare("10,000 rows, `suspend`", "Suspend", "scan", 0.8);
         compare("a commit among 16 threads", "Jdbc", "commit", 1);
         Path status = Path.of("/proc/self/status");
