@@ -43,9 +43,8 @@ impl Replication {
         // These checks come first, so that a refusal leaves nothing behind.
         let places = Places::parse(&all)?;
         variables.config(places.dir(), true)?.validate()?;
-        for place in &all {
-            paths::directories_at(place).iter().try_for_each(|dir| refuse_older(dir))?;
-        }
+        let named = all.iter().flat_map(|place| paths::directories_at(place));
+        named.chain(places.directories_beside()).try_for_each(|dir| refuse_older(&dir))?;
         #[cfg(unix)]
         raise_descriptor_limit();
         let places = set_places(places)?;

@@ -123,3 +123,17 @@ fn run_refuses_a_directory_of_version_0_2_unchanged() {
     let count = |dir: &Path| fs::read_dir(dir).expect("a directory").count();
     assert_eq!((count(&home.join("data")), count(&old)), (3, 1));
 }
+
+#[test]
+fn run_finds_a_directory_of_version_0_2_anywhere_in_its_places() {
+    let folder = plain_files();
+    let (home, old) = (folder.path(), folder.path().join("data/b.db.quorumlite"));
+    fs::create_dir(&old).expect("a directory");
+    fs::write(old.join("node"), "quorumlite 1\nnode n1\n").expect("a file");
+    for place in ["./", "data/*.db", "**/b.db"] {
+        let (status, _, err) = call(home, &format!("run --database {place} true"), "");
+        assert!(status == Some(2) && err.contains("FORMAT_TOO_OLD"), "{place}: {err}");
+    }
+    assert!(!home.join(".quorumlite").exists() && !home.join("data/.quorumlite").exists());
+    succeed(home, "run --database data/a*.db true", "");
+}

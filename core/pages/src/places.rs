@@ -228,15 +228,24 @@ impl Places {
 
     /// The names of all regular files in the places. Not all of them need be databases.
     pub(crate) fn list(&self) -> impl Iterator<Item = String> {
+        self.walk().filter(|it| it.file_type().is_file()).filter_map(|it| self.name_of(it.path()))
+    }
+
+    /// Each existing `FILE.quorumlite` whose `FILE` belongs to a place.
+    pub fn directories_beside(&self) -> impl Iterator<Item = PathBuf> {
+        let paths = self.walk().map(walkdir::DirEntry::into_path);
+        paths.filter(|it| is_reserved(it) && self.name_of(&it.with_extension("")).is_some())
+    }
+
+    /// Everything in the folders of the places, except for the content of data directories.
+    fn walk(&self) -> impl Iterator<Item = walkdir::DirEntry> {
         let walk = |(folder, depth)| {
-            let is_reserved = |name: &str| name.ends_with(RESERVED_SUFFIX);
             let entries = walkdir::WalkDir::new(folder).max_depth(depth).sort_by_file_name();
             entries
                 .into_iter()
-                .filter_entry(move |it| !it.file_name().to_str().is_none_or(is_reserved))
+                .filter_entry(|it| it.depth() == 0 || !it.path().parent().is_some_and(is_reserved))
         };
-        let entries = self.folders().flat_map(walk).flatten();
-        entries.filter(|it| it.file_type().is_file()).filter_map(|it| self.name_of(it.path()))
+        self.folders().flat_map(walk).flatten()
     }
 
     fn join(&self, name: &str) -> PathBuf {
@@ -276,6 +285,10 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
         || name.len() <= MAX_NAME_BYTES
             && name.split('/').skip(parents(name)).all(is_ordinary)
             && !["-wal", "-shm", "-journal"].iter().any(|suffix| name.ends_with(suffix))
+}
+
+fn is_reserved(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().ends_with(RESERVED_SUFFIX.as_bytes())
 }
 
 /// How many times `name` begins with `../`.
