@@ -259,8 +259,6 @@ def test_a_forgotten_join_is_reported(alone: Machine, machines: list[Machine]) -
 
 
 def test_a_second_run_runs_once_but_another_holder_is_no_supervisor(alone: Machine) -> None:
-    # The node must know the application's file before it starts.
-    assert alone.call(*RUN, "--once", "--", "true", **alone.variables).returncode == 0
     alone.spawn("serve", "app.db.quorumlite")
     alone.wait_for("ready")
     server = alone.process

@@ -2,9 +2,11 @@
 
 use std::fmt::Display;
 use std::io::Write;
+use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
+use quorumlite::pages::{Places, resolve, set_places};
 use quorumlite::{Error, ErrorKind, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
 
@@ -13,7 +15,7 @@ use crate::data::print_load_warnings;
 use crate::failure::{Failure, print_warning};
 use crate::output::Output;
 use crate::run::threads;
-use crate::system;
+use crate::{paths, system};
 
 /// Long enough for an operator to start the other nodes by hand.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,6 +29,8 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     args.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
     args.node.role.get_or_insert(Role::Voter);
     let config = args.node.config(&args.dir)?.exclusive(true);
+    config.validate()?;
+    place_new_node(&args.dir)?;
     quorumlite::host::start_logging("warning", move |records| {
         records.iter().for_each(|record| print_warning(&record.message, json));
     })?;
@@ -50,6 +54,17 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     });
     lines.end();
     served
+}
+
+/// Lets a new node in `FILE.quorumlite` keep its database in `FILE`, as `run` would. A running node
+/// cannot move its files, so `run` could not use it otherwise.
+fn place_new_node(dir: &Path) -> Result<(), Error> {
+    match Places::parse(&[dir.with_extension("")]) {
+        Ok(places) if places.dir() == resolve(dir) && !paths::is_data_directory(dir) => {
+            set_places(places).map(drop)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Writes lines to standard output on a separate thread, so a stalled reader blocks nothing.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+use super::serve::Served;
 use super::{outcome, quorumlite, run};
 
 /// Runs a command in `home`.
@@ -136,4 +137,14 @@ fn run_finds_a_directory_of_version_0_2_anywhere_in_its_places() {
     }
     assert!(!home.join(".quorumlite").exists() && !home.join("data/.quorumlite").exists());
     succeed(home, "run --database data/a*.db true", "");
+}
+
+#[test]
+fn the_first_run_uses_a_node_that_serve_has_created() {
+    let folder = plain_files();
+    let home = folder.path();
+    let mut served = Served::start(&home.join("data/a.db.quorumlite"), "--node-id app");
+    served.wait_for("ready");
+    succeed(home, "run --database data/a.db true", "");
+    assert_eq!(succeed(home, "shell data/a.db.quorumlite", "SELECT a FROM t;"), "a.db\n");
 }
