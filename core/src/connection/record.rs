@@ -10,9 +10,9 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    Access, Connection, Digest, Limits, Observed, Step, digest_error, mentions,
+    Access, Connection, Control, Digest, Limits, Observed, Step, digest_error, mentions,
 };
-use quorumlite_vfs::with_recorded;
+use quorumlite_vfs::{CONDITIONS_TABLE, with_recorded};
 
 use super::result::{Counts, TransactionResult};
 
@@ -22,6 +22,8 @@ pub(crate) type Sink<'a> = Option<&'a mut dyn FnMut(Rows) -> Result<()>>;
 #[derive(Default)]
 pub(super) struct Record {
     entries: Vec<Entry>,
+    /// The name of each open savepoint, and how many entries preceded it.
+    savepoints: Vec<(String, usize)>,
     /// The size of the statements and their steps, in bytes.
     pub(super) bytes: usize,
     pub(super) has_writes: bool,
@@ -118,6 +120,29 @@ impl Record {
             is_local: false,
             is_own: true,
         });
+    }
+
+    /// Follows a statement about a savepoint. Conditions that are rolled back must not be checked again.
+    pub(super) fn note(&mut self, control: &Control) {
+        let find = |name: &String| self.savepoints.iter().rposition(|(its, _)| its == name);
+        match control {
+            Control::Savepoint(name) => self.savepoints.push((name.clone(), self.entries.len())),
+            Control::Release(name) => {
+                let Some(at) = find(name) else { return };
+                self.savepoints.truncate(at);
+            }
+            Control::RollbackTo(name) => {
+                let Some(at) = find(name) else { return };
+                self.savepoints.truncate(at + 1);
+                let is_condition = |entry: &mut Entry| entry.step.tables == [CONDITIONS_TABLE];
+                let removed = self.entries.extract_if(self.savepoints[at].1.., is_condition);
+                for counts in removed.filter_map(|entry| entry.counts) {
+                    let (rows_affected, last_insert_rowid) = counts.peek();
+                    counts.settle(rows_affected, last_insert_rowid);
+                }
+            }
+            _ => {}
+        }
     }
 
     fn push(&mut self, entry: Entry) {

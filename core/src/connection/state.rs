@@ -494,11 +494,14 @@ impl State {
     /// Runs a statement of our own that concerns a savepoint.
     pub(crate) fn run_own(&mut self, sql: &str) -> Result<()> {
         self.open.as_ref().and_then(|open| open.expiry.clone()).map_or(Ok(()), Err)?;
-        self.connection()?.run(sql, &Limits::none())?;
-        self.open
-            .iter_mut()
-            .filter_map(|open| open.record.as_mut())
-            .for_each(|it| it.add_own(sql, Params::default()));
+        let limits = &Limits::none();
+        self.connection()?.run(sql, limits)?;
+        let connection = self.connection.as_mut().ok_or_else(Error::closed)?.get();
+        if let Some(record) = self.open.as_mut().and_then(|open| open.record.as_mut()) {
+            record.add_own(sql, Params::default());
+            let access = connection.trusted(|it| it.access(sql, limits))?;
+            access.control.iter().for_each(|control| record.note(control));
+        }
         Ok(())
     }
 

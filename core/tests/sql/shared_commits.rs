@@ -64,6 +64,25 @@ async fn a_guard_counts_unless_it_was_rolled_back_to_a_savepoint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_optimistic_transaction_forgets_only_the_guards_that_it_rolls_back() {
+    let node = with_table("CREATE TABLE t(v)").await;
+    let session = connect(&node).await;
+    for (form, code) in [
+        ("SAVEPOINT s; GUARD; RELEASE s", Some("LOCK_LOST")),
+        ("SAVEPOINT s; GUARD; SAVEPOINT s; ROLLBACK TO s", Some("LOCK_LOST")),
+        ("SAVEPOINT s; GUARD; SAVEPOINT s; RELEASE s; ROLLBACK TO s", None),
+    ] {
+        let lock = node.lock("job", LockOptions::default()).await.unwrap();
+        let guarded = form.replace("GUARD", &lock.guard());
+        run(&session, &format!("BEGIN CONCURRENT; {guarded}; INSERT INTO t VALUES (1)")).await;
+        lock.release().await.unwrap();
+        let error = session.execute("COMMIT", ()).await.err();
+        assert_eq!(error.as_ref().map(|it| it.code()), code, "{form}");
+    }
+    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledgement_commits_without_any_page() {
     let node = with_table("CREATE TABLE t(v)").await;
     node.create_feed("all", Default::default()).await.unwrap();
