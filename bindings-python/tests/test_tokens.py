@@ -92,13 +92,15 @@ def test_an_open_transaction_blocks_no_member(member: Node, tmp_path: Path) -> N
     assert len(member.query("SELECT * FROM t")) == 1
 
 
-def test_a_keyed_transaction_commits_once(member: Node, device: Node) -> None:
+def test_a_keyed_transaction_runs_once(member: Node, device: Node) -> None:
+    runs = []
+
     def work(tx: quorumlite.Transaction) -> None:
-        tx.execute(INSERT)
+        runs.append(tx.execute(INSERT))
 
     device.run_in_transaction(work, key="k")
     assert refusal(device.run_in_transaction, work, key="k") == "CONFIG_KEY_COMMITTED"
-    assert len(member.query("SELECT * FROM t")) == 1
+    assert len(runs) == len(member.query("SELECT * FROM t")) == 1
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,7 @@ mod writes;
 pub use bootstrap::boot::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
 pub use databases::{Channel, Databases, load_receipt, transaction_receipt};
-pub use devices::{Tokens, scoped_id};
+pub use devices::Tokens;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use lock_file::LockFile;
 pub use plain_file::file_stamp;

@@ -25,6 +25,7 @@ mod written;
 
 use self::written::Tracker;
 use crate::consensus::{blocking, codec};
+use crate::devices::scoped_id;
 use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
 use bytes::Bytes;
@@ -197,6 +198,8 @@ impl Databases {
     /// # Errors
     /// `CONFIG_KEY_COMMITTED` or `CONFIG_KEY_REUSED`, with the log index; `TIMEOUT_MAYBE_APPLIED`.
     pub async fn check_key(&self, database: &str, key: Key, deadline: Instant) -> Result<()> {
+        let token = self.replica.identity.token();
+        let key = token.map_or(key, |it| Key { name: scoped_id(it.device_id, &key.name), ..key });
         let (consensus, database) = (self.replica.consensus.clone(), database.to_owned());
         let look_up =
             move || consensus.database().used_key(&database, &key, consensus.log_time_us());

@@ -143,7 +143,7 @@ fn scope(device: &Device, id: Option<RequestId>, on_client: OnClient<'_>) -> Res
 
 /// What the cluster uses for a device's client ID or idempotency key. A device can read those of
 /// others in its replica, and could otherwise use them first to suppress their writes.
-pub fn scoped_id(device_id: u64, id: &[u8]) -> [u8; 16] {
+pub(crate) fn scoped_id(device_id: u64, id: &[u8]) -> [u8; 16] {
     let hash = Sha256::digest([b"quorumlite device", &device_id.to_be_bytes()[..], id].concat());
     std::array::from_fn(|i| hash[i])
 }
