@@ -447,6 +447,7 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
 #[napi(object, object_from_js = false, use_nullable = true)]
 pub struct FeedInfo {
     pub name: String,
+    pub database: String,
     pub tables: Vec<String>,
     pub position: f64,
     pub acknowledged: f64,
@@ -463,6 +464,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
     fn from(from: quorumlite::FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position as f64,
             acknowledged: from.acknowledged as f64,

@@ -359,6 +359,7 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
 
 pub(crate) struct FeedInfo {
     pub name: String,
+    pub database: String,
     pub tables: Vec<String>,
     pub position: u64,
     pub acknowledged: u64,
@@ -375,6 +376,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
     fn from(from: quorumlite::FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position,
             acknowledged: from.acknowledged,
@@ -609,6 +611,7 @@ impl<'py> IntoPyObject<'py> for FeedInfo {
     fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
         let dict = PyDict::new(py);
         dict.set_item("name", self.name)?;
+        dict.set_item("database", self.database)?;
         dict.set_item("tables", self.tables)?;
         dict.set_item("position", self.position)?;
         dict.set_item("acknowledged", self.acknowledged)?;

@@ -531,6 +531,7 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
 #[derive(Debug, Clone, PartialEq, uniffi::Record)]
 pub struct FeedInfo {
     pub name: String,
+    pub database: String,
     pub tables: Vec<String>,
     pub position: u64,
     pub acknowledged: u64,
@@ -547,6 +548,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
     fn from(from: quorumlite::FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position,
             acknowledged: from.acknowledged,

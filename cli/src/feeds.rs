@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorumlite::pages::MAIN;
 use quorumlite::{FeedInfo, FeedOptions, Webhook, WebhookFormat};
 use serde_json::json;
 
@@ -110,8 +111,9 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
 
 /// Describes `feed` in one line.
 pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
-    let FeedInfo { name, tables, lag, lag_bytes, max_bytes, .. } = feed;
+    let FeedInfo { name, database, tables, lag, lag_bytes, max_bytes, .. } = feed;
     let tables = if tables.is_empty() { "all tables".to_owned() } else { tables.join(", ") };
+    let tables = if database == MAIN { tables } else { format!("{tables} of {database}") };
     match feed.lost {
         true => write!(out, "{name} ({tables}): lost")?,
         false => write!(out, "{name} ({tables}): lag {lag}, {lag_bytes} of {max_bytes} bytes")?,

@@ -416,6 +416,7 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
 #[derive(serde::Serialize)]
 pub struct FeedInfo {
     pub name: String,
+    pub database: String,
     pub tables: Vec<String>,
     pub position: u64,
     pub acknowledged: u64,
@@ -432,6 +433,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
     fn from(from: quorumlite::FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position,
             acknowledged: from.acknowledged,

@@ -527,6 +527,8 @@ export interface SnapshotProgress {
 export interface FeedInfo {
   /** The feed's name. */
   name: string;
+  /** The database whose changes the feed records. */
+  database: string;
   /** The tables that the feed records. It is empty if the feed records all tables. */
   tables: string[];
   /** The position of the newest record. */

@@ -751,6 +751,8 @@ class FeedInfo(Record):
 
     name: str
     """The feed's name."""
+    database: str
+    """The database whose changes the feed records."""
     tables: list[str]
     """The tables that the feed records. It is empty if the feed records all tables."""
     position: int
@@ -777,6 +779,7 @@ class FeedInfo(Record):
 def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
     return FeedInfo(
         fields["name"],
+        fields["database"],
         fields["tables"],
         fields["position"],
         fields["acknowledged"],

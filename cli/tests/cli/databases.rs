@@ -47,7 +47,8 @@ fn commands_use_the_chosen_database() {
 
     succeed(home, "backup data/.quorumlite copy.db --database a.db", "");
     succeed(home, "load data/.quorumlite copy.db --replace --database b.db", "");
-    succeed(home, "feeds data/.quorumlite create audit --database b.db", "");
+    let feeds = succeed(home, "feeds data/.quorumlite create audit --database b.db", "");
+    assert!(feeds.starts_with("audit (all tables of b.db): "), "{feeds}");
     succeed(home, "load data/.quorumlite - --database b.db", "INSERT INTO t VALUES (2);");
     let changes = succeed(home, "changes data/.quorumlite --feed audit --idle-timeout 0.5", "");
     assert!(changes.contains(r#""after":{"a":2}"#), "{changes}");

@@ -143,6 +143,8 @@ pub struct Status {
 pub struct FeedInfo {
     /// The feed's name.
     pub name: String,
+    /// The database whose changes the feed records.
+    pub database: String,
     /// The tables that the feed records. It is empty if the feed records all tables.
     pub tables: Vec<String>,
     /// The position of the newest record.

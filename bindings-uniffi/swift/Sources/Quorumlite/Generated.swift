@@ -756,6 +756,8 @@ extension SnapshotProgress {
 public struct FeedInfo: Sendable, Hashable {
     /// The feed's name.
     public let name: String
+    /// The database whose changes the feed records.
+    public let database: String
     /// The tables that the feed records. It is empty if the feed records all tables.
     public let tables: [String]
     /// The position of the newest record.
@@ -782,6 +784,7 @@ public struct FeedInfo: Sendable, Hashable {
 extension FeedInfo {
     init(_ native: QuorumliteFFI.FeedInfo) {
         name = native.name
+        database = native.database
         tables = native.tables
         position = native.position
         acknowledged = native.acknowledged

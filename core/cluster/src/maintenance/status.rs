@@ -203,6 +203,7 @@ impl Reporter {
             paused: feed.is_paused(&self.replica.identity.cluster_hex()),
             error: self.webhooks.error(&feed.name),
             name: feed.name,
+            database: feed.database,
             tables: feed.tables,
             position: feed.position,
             acknowledged: feed.acknowledged,

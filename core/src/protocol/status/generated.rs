@@ -246,6 +246,8 @@ impl From<quorumlite_base::status::SnapshotProgress> for SnapshotProgress {
 pub(crate) struct FeedInfo {
     #[prost(string, tag = "79404326")]
     pub name: String,
+    #[prost(string, tag = "77681486")]
+    pub database: String,
     #[prost(string, repeated, tag = "19266113")]
     pub tables: Vec<String>,
     #[prost(uint64, tag = "77367317")]
@@ -272,6 +274,7 @@ impl From<quorumlite_base::status::FeedInfo> for FeedInfo {
     fn from(from: quorumlite_base::status::FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position,
             acknowledged: from.acknowledged,
@@ -402,6 +405,7 @@ impl From<FeedInfo> for quorumlite_base::status::FeedInfo {
     fn from(from: FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position,
             acknowledged: from.acknowledged,

@@ -726,6 +726,8 @@ internal fun io.quorumlite.ffi.SnapshotProgress.toPublic() = SnapshotProgress(
 public data class FeedInfo(
     /** The feed's name. */
     val name: String,
+    /** The database whose changes the feed records. */
+    val database: String,
     /** The tables that the feed records. It is empty if the feed records all tables. */
     val tables: List<String>,
     /** The position of the newest record. */
@@ -753,6 +755,7 @@ public data class FeedInfo(
 
 internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
     name = name,
+    database = database,
     tables = tables,
     position = position.toLong(),
     acknowledged = acknowledged.toLong(),
