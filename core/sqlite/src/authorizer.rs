@@ -37,7 +37,6 @@ const HARMLESS_PRAGMAS: &[&str] = &[
     "analysis_limit",
     "auto_vacuum",
     "busy_timeout",
-    "cache_size",
     "case_sensitive_like",
     "foreign_keys",
     "journal_mode",

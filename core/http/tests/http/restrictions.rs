@@ -57,6 +57,7 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
             &format!("ATTACH '{}' || '' AS other", file.display()),
             "CREATE VIRTUAL TABLE pages USING sqlite_dbpage",
             "PRAGMA quorumlite_options = '1000 none true -'",
+            "PRAGMA cache_size = -4000000",
             "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0",
         ] {
             for (way, code) in codes(server, sql).await {
