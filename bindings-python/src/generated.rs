@@ -118,6 +118,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "rqlite_defaults", convert::boolean).map(Some)? {
         out = out.rqlite_defaults(v);
     }
+    if let Some(v) = options::get(from, "secure_delete", convert::boolean).map(Some)? {
+        out = out.secure_delete(v);
+    }
     if let Some(v) = options::get(from, "exclusive", convert::boolean).map(Some)? {
         out = out.exclusive(v);
     }

@@ -128,6 +128,7 @@ pub struct Config {
     pub http_hosts: Option<Vec<String>>,
     pub http_stored_values: Option<bool>,
     pub rqlite_defaults: Option<bool>,
+    pub secure_delete: Option<bool>,
     pub exclusive: Option<bool>,
     pub accepted_secrets: Option<Vec<String>>,
     pub max_database_bytes: Option<u64>,
@@ -251,6 +252,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.rqlite_defaults {
             out = out.rqlite_defaults(v);
+        }
+        if let Some(v) = from.secure_delete {
+            out = out.secure_delete(v);
         }
         if let Some(v) = from.exclusive {
             out = out.exclusive(v);

@@ -122,6 +122,10 @@ pub struct Flags {
     /// statements of this handle and of its HTTP server.
     #[arg(long, hide_short_help = true)]
     pub rqlite_defaults: bool,
+    /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
+    /// this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    #[arg(long, hide_short_help = true)]
+    pub secure_delete: bool,
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
     #[arg(long, hide_short_help = true)]
@@ -227,6 +231,9 @@ impl Flags {
         }
         if let Some(v) = self.rqlite_defaults.then_some(true) {
             out = out.rqlite_defaults(v);
+        }
+        if let Some(v) = self.secure_delete.then_some(true) {
+            out = out.secure_delete(v);
         }
         if let Some(v) = self.exclusive.then_some(true) {
             out = out.exclusive(v);

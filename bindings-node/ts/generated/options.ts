@@ -40,6 +40,7 @@ export const OPTIONS = {
     ["httpHosts", "http_hosts", "addresses"],
     ["httpStoredValues", "http_stored_values", "bool"],
     ["rqliteDefaults", "rqlite_defaults", "bool"],
+    ["secureDelete", "secure_delete", "bool"],
     ["exclusive", "exclusive", "bool"],
     ["acceptedSecrets", "accepted_secrets", "addresses"],
     ["maxDatabaseBytes", "max_database_bytes", "bytes"],

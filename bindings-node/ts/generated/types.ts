@@ -187,6 +187,12 @@ export interface NodeOptions {
    */
   rqliteDefaults?: boolean | undefined;
   /**
+   * Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of this
+   * handle and of its HTTP server. A driver's connection needs that PRAGMA instead. Default:
+   * `false`.
+   */
+  secureDelete?: boolean | undefined;
+  /**
    * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open, instead
    * of sharing that process's node. Later processes can still share this one's. Default:
    * `false`.

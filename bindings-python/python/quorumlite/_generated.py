@@ -149,6 +149,9 @@ class Options(TypedDict, total=False):
     rqlite_defaults: bool
     """Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
     statements of this handle and of its HTTP server."""
+    secure_delete: bool
+    """Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the statements of
+    this handle and of its HTTP server. A driver's connection needs that PRAGMA instead."""
     exclusive: bool
     """Makes opening fail with ``CONFIG_IN_USE`` if another process has the directory open,
     instead of sharing that process's node. Later processes can still share this one's."""
@@ -263,6 +266,9 @@ _ARGUMENTS = """
             columns as they are stored, instead of converting them as rqlite does.
         rqlite_defaults: Turns foreign keys off and accepts strings in double quotes, as rqlite
             does, in the statements of this handle and of its HTTP server.
+        secure_delete: Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the
+            statements of this handle and of its HTTP server. A driver's connection needs that
+            PRAGMA instead.
         exclusive: Makes opening fail with ``CONFIG_IN_USE`` if another process has the
             directory open, instead of sharing that process's node. Later processes can still
             share this one's.
@@ -327,6 +333,7 @@ def expand_options(function: _F) -> _F:
         http_hosts: Sequence[str] | None = None,
         http_stored_values: bool = False,
         rqlite_defaults: bool = False,
+        secure_delete: bool = False,
         exclusive: bool = False,
         accepted_secrets: Sequence[str] | None = None,
         max_database_bytes: int | None = None,
@@ -373,6 +380,7 @@ def expand_options(function: _F) -> _F:
             http_hosts=http_hosts,
             http_stored_values=http_stored_values,
             rqlite_defaults=rqlite_defaults,
+            secure_delete=secure_delete,
             exclusive=exclusive,
             accepted_secrets=accepted_secrets,
             max_database_bytes=max_database_bytes,

@@ -15,6 +15,8 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::host;
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
+use quorumlite_sqlite::sqlite_defaults;
 use quorumlite_transport::Security;
 pub use sharing::Ports;
 
@@ -74,8 +76,8 @@ pub struct Config {
     pub(crate) webhooks: WebhookOptions,
     #[doc(hidden)]
     pub http: HttpOptions,
-    #[doc(hidden)]
-    pub rqlite_defaults: bool,
+    rqlite_defaults: bool,
+    secure_delete: bool,
     exclusive: bool,
     #[doc(hidden)]
     pub client_only: bool,
@@ -366,6 +368,13 @@ impl Config {
         self
     }
 
+    /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of this
+    /// handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    pub fn secure_delete(mut self, enabled: bool) -> Self {
+        self.secure_delete = enabled;
+        self
+    }
+
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open, instead
     /// of sharing that process's node. Later processes can still share this one's.
     pub fn exclusive(mut self, exclusive: bool) -> Self {
@@ -456,6 +465,7 @@ impl Config {
                 ..HttpOptions::default()
             },
             rqlite_defaults: false,
+            secure_delete: false,
             exclusive: false,
             client_only: false,
             through_socket: false,
@@ -510,6 +520,13 @@ impl Config {
     pub fn client_only(mut self, client_only: bool) -> Self {
         self.client_only = client_only;
         self
+    }
+
+    /// The settings that these options give to statements.
+    #[doc(hidden)]
+    pub fn settings(&self) -> ConnectionSettings {
+        let settings = self.rqlite_defaults.then(sqlite_defaults).unwrap_or_default();
+        settings.with(ConnectionSetting::SecureDelete, self.secure_delete.then_some(true))
     }
 
     /// Whether these are the options of a dial-out replica.

@@ -16,9 +16,10 @@ const SWITCHES: [(ConnectionSetting, DbConfig); 4] = [
     (ConnectionSetting::LegacyAlterTable, DbConfig::SQLITE_DBCONFIG_LEGACY_ALTER_TABLE),
 ];
 /// Each with its name, and a query for its value.
-const PRAGMAS: [(ConnectionSetting, &str, &str); 2] = [
+const PRAGMAS: [(ConnectionSetting, &str, &str); 3] = [
     (ConnectionSetting::RecursiveTriggers, "recursive_triggers", "PRAGMA recursive_triggers"),
     (ConnectionSetting::CaseSensitiveLike, "case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"),
+    (ConnectionSetting::SecureDelete, "secure_delete", "PRAGMA secure_delete"),
 ];
 
 /// The settings in which the defaults of SQLite and rqlite differ from ours, with their values.
@@ -49,7 +50,7 @@ pub(crate) fn apply(
 
 /// Whether the PRAGMA `sql` may change a setting.
 pub(crate) fn may_change(sql: &str) -> bool {
-    let names = ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1];
+    let names = ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1, PRAGMAS[2].1];
     pragma(sql).is_some_and(|(name, _)| names.contains(&&*name))
 }
 

@@ -25,7 +25,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, Slot};
 use quorumlite_pages::Shared;
-use quorumlite_sqlite::{Pool, sqlite_defaults};
+use quorumlite_sqlite::Pool;
 
 pub(crate) use supervisor::MOVE_PREFIX;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +68,7 @@ struct Defaults {
 
 impl Defaults {
     fn of(config: &Config) -> Defaults {
-        let settings = config.rqlite_defaults.then(sqlite_defaults).unwrap_or_default();
+        let settings = config.settings();
         Defaults { timeout: config.timeout, consistency: config.consistency, settings }
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{check_import_file, check_same_cluster};
-use quorumlite_sqlite::sqlite_defaults;
 
 use super::instance::Instance;
 use super::takeover::{self, Succession};
@@ -38,10 +37,10 @@ pub(super) async fn open(
         _ = node.close().await;
         return Err(error);
     }
-    let settings = config.rqlite_defaults.then(sqlite_defaults);
+    let settings = config.settings();
     Ok(Node::on(
         Backend::remote(node)
-            .with(|sql| (sql.fence, sql.settings) = (fence, settings.unwrap_or(sql.settings))),
+            .with(|sql| (sql.fence, sql.settings) = (fence, settings.or(sql.settings))),
     ))
 }
 

@@ -92,6 +92,19 @@ async fn auto_vacuum_changes_when_it_would_in_sqlite() {
     node.close().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn secure_delete_overwrites_what_a_single_write_deletes() {
+    for is_secure in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::open(Config::new(dir.path()).secure_delete(is_secure)).await.unwrap();
+        script(&node, "CREATE TABLE t(v); INSERT INTO t VALUES ('confidential'), ('other')").await;
+        node.execute("DELETE FROM t WHERE rowid = 1", ()).await.unwrap();
+        node.close().await.unwrap();
+        let file = std::fs::read(dir.path().join(MAIN)).unwrap();
+        assert_eq!(file.windows(7).any(|it| it == b"dential"), !is_secure);
+    }
+}
+
 mod slow {
 
     use super::*;

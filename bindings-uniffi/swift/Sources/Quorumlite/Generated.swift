@@ -210,6 +210,9 @@ public struct Config: Sendable, Hashable {
     /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
     /// statements of this handle and of its HTTP server.
     public var rqliteDefaults: Bool
+    /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
+    /// this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    public var secureDelete: Bool
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
     public var exclusive: Bool
@@ -273,6 +276,7 @@ public struct Config: Sendable, Hashable {
         httpHosts: [String] = [],
         httpStoredValues: Bool = false,
         rqliteDefaults: Bool = false,
+        secureDelete: Bool = false,
         exclusive: Bool = false,
         acceptedSecrets: [String] = [],
         maxDatabaseBytes: UInt64? = nil,
@@ -318,6 +322,7 @@ public struct Config: Sendable, Hashable {
         self.httpHosts = httpHosts
         self.httpStoredValues = httpStoredValues
         self.rqliteDefaults = rqliteDefaults
+        self.secureDelete = secureDelete
         self.exclusive = exclusive
         self.acceptedSecrets = acceptedSecrets
         self.maxDatabaseBytes = maxDatabaseBytes
@@ -366,6 +371,7 @@ public struct Config: Sendable, Hashable {
             httpHosts: httpHosts,
             httpStoredValues: httpStoredValues,
             rqliteDefaults: rqliteDefaults,
+            secureDelete: secureDelete,
             exclusive: exclusive,
             acceptedSecrets: acceptedSecrets,
             maxDatabaseBytes: maxDatabaseBytes,

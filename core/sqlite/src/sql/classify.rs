@@ -39,10 +39,9 @@ pub fn pragma(sql: &str) -> Option<(String, Option<String>)> {
 pub fn setting_of(sql: &str) -> Option<(ConnectionSetting, bool)> {
     let (name, value) = pragma(sql)?;
     let (setting, value) = (ConnectionSetting::named(&name)?, value?);
-    Some((
-        setting,
-        value.parse().map_or(is_one_of(&value, &["on", "yes", "true"]), |n: u64| n != 0),
-    ))
+    let is_on = is_one_of(&value, &["on", "yes", "true"])
+        || setting == ConnectionSetting::SecureDelete && value == "fast";
+    Some((setting, value.parse().map_or(is_on, |n: u64| n != 0)))
 }
 
 /// The first word, after whitespace, comments and empty statements.

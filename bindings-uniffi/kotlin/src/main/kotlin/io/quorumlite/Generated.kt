@@ -230,6 +230,11 @@ public data class Config(
      */
     val rqliteDefaults: Boolean = false,
     /**
+     * Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
+     * this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+     */
+    val secureDelete: Boolean = false,
+    /**
      * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
      * instead of sharing that process's node. Later processes can still share this one's.
      */
@@ -269,7 +274,7 @@ public data class Config(
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -311,6 +316,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     httpHosts = httpHosts.let { addresses(it, "httpHosts") },
     httpStoredValues = httpStoredValues,
     rqliteDefaults = rqliteDefaults,
+    secureDelete = secureDelete,
     exclusive = exclusive,
     acceptedSecrets = acceptedSecrets.let { addresses(it, "acceptedSecrets") },
     maxDatabaseBytes = maxDatabaseBytes?.let { bytes(it, "maxDatabaseBytes") },

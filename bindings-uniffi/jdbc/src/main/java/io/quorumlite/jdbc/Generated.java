@@ -41,6 +41,7 @@ final class Generated {
             "http_hosts",
             "http_stored_values",
             "rqlite_defaults",
+            "secure_delete",
             "exclusive",
             "accepted_secrets",
             "max_database_bytes",

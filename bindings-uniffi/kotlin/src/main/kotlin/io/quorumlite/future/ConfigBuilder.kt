@@ -262,6 +262,13 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(rqliteDefaults = value) }
 
     /**
+     * Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
+     * this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+     */
+    public fun secureDelete(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(secureDelete = value) }
+
+    /**
      * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
      * instead of sharing that process's node. Later processes can still share this one's.
      */
