@@ -60,10 +60,23 @@ internal fun loadLibrary() {
         customPath != null -> load(File(customPath), "-D$LIBRARY_PROPERTY must name a library of this version, built for this machine")
         // On Android the library is in the application's jniLibs.
         Platform.isAndroid() -> {
+            exportTemporaryFolder()
             uniffiEnsureInitialized()
             System.loadLibrary("quorumlite_uniffi")
         }
         else -> loadFromJar(libraryResource(platform(Platform.RESOURCE_PREFIX, memoryMaps())))
+    }
+}
+
+/**
+ * In-memory nodes need TMPDIR. Older versions of Android name the application's cache folder only in
+ * `java.io.tmpdir`. If this fails, opening such a node says what to do.
+ */
+private fun exportTemporaryFolder() {
+    runCatching {
+        Class.forName("android.system.Os")
+            .getMethod("setenv", String::class.java, String::class.java, Boolean::class.javaPrimitiveType)
+            .invoke(null, "TMPDIR", System.getProperty("java.io.tmpdir"), false)
     }
 }
 
