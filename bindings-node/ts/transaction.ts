@@ -22,8 +22,8 @@ let make: (
  * An interactive transaction, passed to the callback of `node.transaction`.
  *
  * It runs on a local snapshot taken at its first statement and sees its own writes. Other writers
- * wait only if it holds the write lock (`TransactionMode`). Statements run in call order. A failed
- * statement leaves the transaction unchanged.
+ * wait only if it holds the write lock (`TransactionMode`). Statements run in call order. After a
+ * failed statement the transaction continues as in SQLite.
  */
 export class Transaction {
   readonly #native: NativeTransaction;

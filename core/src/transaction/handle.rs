@@ -125,8 +125,9 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
-    /// has no effect, unless a trigger or a constraint of the schema says FAIL, and the
-    /// transaction stays open.
+    /// usually has no effect, and the transaction stays open. As in SQLite, it may keep its earlier
+    /// rows after a type error in a STRICT table, or if a trigger or a constraint of the schema
+    /// says FAIL. [`Transaction::execute_batch`] is always atomic.
     pub async fn execute(
         &self,
         sql: impl Into<String>,

@@ -71,7 +71,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         return AsyncRowStream._wrap(await run(self._native.query_stream, sql, params), self)
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:
-        """Run one write. A failed statement leaves the transaction unchanged.
+        """Run one write. After a failed statement the transaction continues as in SQLite.
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.

@@ -66,7 +66,7 @@ class Transaction(Handle[NativeTransaction]):
         return RowStream._wrap(self._native.query_stream(sql, params).wait(), self)
 
     def execute(self, sql: str, params: Params = None) -> TransactionResult:
-        """Run one write. A failed statement leaves the transaction unchanged.
+        """Run one write. After a failed statement the transaction continues as in SQLite.
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.

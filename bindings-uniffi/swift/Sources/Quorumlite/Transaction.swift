@@ -13,8 +13,8 @@ public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
 /// An interactive transaction, passed to the callback of `Node.transaction`.
 ///
 /// It runs locally on a snapshot taken at its first statement. Its writes are
-/// visible only to itself until it commits. A failed statement has no effect. Cancelling a
-/// statement aborts the transaction.
+/// visible only to itself until it commits. After a failed statement it continues as in SQLite.
+/// Cancelling a statement aborts the transaction.
 public final class Transaction: Sendable {
     private let native: NativeTransaction
 

@@ -31,8 +31,8 @@ internal fun TransactionMode.toNative(): io.quorumlite.ffi.TransactionMode =
  * An interactive transaction, passed to the callback of [Node.transaction].
  *
  * It runs locally on a snapshot taken at its first statement. Its writes are
- * visible only to itself until it commits. A failed statement has no effect. Cancelling a statement
- * aborts the transaction.
+ * visible only to itself until it commits. After a failed statement it continues as in SQLite.
+ * Cancelling a statement aborts the transaction.
  */
 public class Transaction internal constructor(private val native: NativeTransaction) {
     internal val direct = Direct(native.directKey(), native)
