@@ -44,6 +44,7 @@ pub struct Config {
     pub http_hosts: Option<Vec<String>>,
     pub http_stored_values: Option<bool>,
     pub rqlite_defaults: Option<bool>,
+    pub secure_delete: Option<bool>,
     pub exclusive: Option<bool>,
     pub accepted_secrets: Option<Vec<String>>,
     pub max_database_bytes: Option<f64>,
@@ -167,6 +168,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.rqlite_defaults {
             out = out.rqlite_defaults(v);
+        }
+        if let Some(v) = from.secure_delete {
+            out = out.secure_delete(v);
         }
         if let Some(v) = from.exclusive {
             out = out.exclusive(v);
@@ -447,6 +451,7 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
 #[napi(object, object_from_js = false, use_nullable = true)]
 pub struct FeedInfo {
     pub name: String,
+    pub database: String,
     pub tables: Vec<String>,
     pub position: f64,
     pub acknowledged: f64,
@@ -463,6 +468,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
     fn from(from: quorumlite::FeedInfo) -> Self {
         Self {
             name: from.name,
+            database: from.database,
             tables: from.tables,
             position: from.position as f64,
             acknowledged: from.acknowledged as f64,

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+use super::serve::Served;
 use super::{outcome, quorumlite, run};
 
 /// Runs a command in `home`.
@@ -46,7 +47,8 @@ fn commands_use_the_chosen_database() {
 
     succeed(home, "backup data/.quorumlite copy.db --database a.db", "");
     succeed(home, "load data/.quorumlite copy.db --replace --database b.db", "");
-    succeed(home, "feeds data/.quorumlite create audit --database b.db", "");
+    let feeds = succeed(home, "feeds data/.quorumlite create audit --database b.db", "");
+    assert!(feeds.starts_with("audit (all tables of b.db): "), "{feeds}");
     succeed(home, "load data/.quorumlite - --database b.db", "INSERT INTO t VALUES (2);");
     let changes = succeed(home, "changes data/.quorumlite --feed audit --idle-timeout 0.5", "");
     assert!(changes.contains(r#""after":{"a":2}"#), "{changes}");
@@ -122,4 +124,28 @@ fn run_refuses_a_directory_of_version_0_2_unchanged() {
     }
     let count = |dir: &Path| fs::read_dir(dir).expect("a directory").count();
     assert_eq!((count(&home.join("data")), count(&old)), (3, 1));
+}
+
+#[test]
+fn run_finds_a_directory_of_version_0_2_anywhere_in_its_places() {
+    let folder = plain_files();
+    let (home, old) = (folder.path(), folder.path().join("data/b.db.quorumlite"));
+    fs::create_dir(&old).expect("a directory");
+    fs::write(old.join("node"), "quorumlite 1\nnode n1\n").expect("a file");
+    for place in ["./", "data/*.db", "**/b.db"] {
+        let (status, _, err) = call(home, &format!("run --database {place} true"), "");
+        assert!(status == Some(2) && err.contains("FORMAT_TOO_OLD"), "{place}: {err}");
+    }
+    assert!(!home.join(".quorumlite").exists() && !home.join("data/.quorumlite").exists());
+    succeed(home, "run --database data/a*.db true", "");
+}
+
+#[test]
+fn the_first_run_uses_a_node_that_serve_has_created() {
+    let folder = plain_files();
+    let home = folder.path();
+    let mut served = Served::start(&home.join("data/a.db.quorumlite"), "--node-id app");
+    served.wait_for("ready");
+    succeed(home, "run --database data/a.db true", "");
+    assert_eq!(succeed(home, "shell data/a.db.quorumlite", "SELECT a FROM t;"), "a.db\n");
 }
