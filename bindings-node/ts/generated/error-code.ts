@@ -481,8 +481,8 @@ export const ErrorCode = {
    */
   CONFIG_BOOT: "CONFIG_BOOT",
   /**
-   * `recover_lost_quorum` was interrupted in this directory, or there is nothing in it to
-   * recover.
+   * `recover_lost_quorum` was interrupted in this directory, there is nothing in it to recover,
+   * or a database is ahead of its log.
    */
   CONFIG_RECOVERY: "CONFIG_RECOVERY",
   /** `reset_clock` was called, but the last command's time is not ahead of the leader's clock. */
@@ -565,7 +565,10 @@ export const ErrorCode = {
   FORBIDDEN_ATTACH: "FORBIDDEN_ATTACH",
   /** The PRAGMA would change a shared connection, or is not allowed from the network. */
   FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
-  /** The statement uses a temporary object outside a session. */
+  /**
+   * The statement uses a temporary object outside a session, or a device with a token combines
+   * one with replicated tables in a transaction that writes.
+   */
   FORBIDDEN_TEMP: "FORBIDDEN_TEMP",
   /** SQL called `load_extension()`. */
   FORBIDDEN_FUNCTION: "FORBIDDEN_FUNCTION",

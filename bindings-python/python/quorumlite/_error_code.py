@@ -383,8 +383,8 @@ class ErrorCode:
     """``boot`` or ``restore`` was interrupted or found other files in the directory; or
     ``boot`` is combined with ``join``, ``peers`` or the learner role."""
     CONFIG_RECOVERY: Final = "CONFIG_RECOVERY"
-    """``recover_lost_quorum`` was interrupted in this directory, or there is nothing in it to
-    recover."""
+    """``recover_lost_quorum`` was interrupted in this directory, there is nothing in it to
+    recover, or a database is ahead of its log."""
     CONFIG_CLOCK: Final = "CONFIG_CLOCK"
     """``reset_clock`` was called, but the last command's time is not ahead of the leader's
     clock."""
@@ -449,7 +449,8 @@ class ErrorCode:
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
     """The PRAGMA would change a shared connection, or is not allowed from the network."""
     FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
-    """The statement uses a temporary object outside a session."""
+    """The statement uses a temporary object outside a session, or a device with a token
+    combines one with replicated tables in a transaction that writes."""
     FORBIDDEN_FUNCTION: Final = "FORBIDDEN_FUNCTION"
     """SQL called ``load_extension()``."""
     FORBIDDEN_STATEMENT: Final = "FORBIDDEN_STATEMENT"

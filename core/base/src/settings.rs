@@ -13,20 +13,17 @@ pub enum ConnectionSetting {
     DqsDdl = 2,
     /// <https://www.sqlite.org/pragma.html#pragma_recursive_triggers>
     RecursiveTriggers = 3,
-    /// <https://www.sqlite.org/pragma.html#pragma_case_sensitive_like>
-    CaseSensitiveLike = 4,
+    /// <https://www.sqlite.org/pragma.html#pragma_secure_delete>
+    SecureDelete = 4,
     /// <https://www.sqlite.org/pragma.html#pragma_legacy_alter_table>
     LegacyAlterTable = 5,
-    /// <https://www.sqlite.org/pragma.html#pragma_secure_delete>
-    SecureDelete = 6,
 }
 
-const PRAGMAS: [(&str, ConnectionSetting); 7] = [
+const PRAGMAS: [(&str, ConnectionSetting); 6] = [
     ("foreign_keys", ConnectionSetting::ForeignKeys),
     ("dqs_dml", ConnectionSetting::DqsDml),
     ("dqs_ddl", ConnectionSetting::DqsDdl),
     ("recursive_triggers", ConnectionSetting::RecursiveTriggers),
-    ("case_sensitive_like", ConnectionSetting::CaseSensitiveLike),
     ("legacy_alter_table", ConnectionSetting::LegacyAlterTable),
     ("secure_delete", ConnectionSetting::SecureDelete),
 ];
@@ -40,7 +37,7 @@ impl ConnectionSetting {
 }
 
 /// The lower of each setting's two bits, which says that it is set. The higher one is its value.
-const IS_SET: u16 = 0b01_01_01_01_01_01_01;
+const IS_SET: u16 = 0b01_01_01_01_01_01;
 
 /// For each [`ConnectionSetting`]: on, off, or (by default) unset, which means the default of the handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

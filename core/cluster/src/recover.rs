@@ -7,6 +7,8 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_log::{Log, LogOptions};
+use quorumlite_pages::Places;
+use quorumlite_pages::store::file_index;
 use quorumlite_system::Database;
 
 use crate::archive::TimelineFile;
@@ -37,7 +39,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let Some(identity) = directory.identity()? else { return Err(nothing_to_recover(path)) };
     quorumlite_sqlite::initialize()?;
     let (database, writer) = Database::open(path)?;
-    let (applied, owner) = (writer.applied().clone(), writer.owner());
+    let (applied, owner, catalog) = (writer.applied().clone(), writer.owner(), writer.catalog()?);
     drop(writer);
     // The database must be durable before the log is purged.
     database.flush()?;
@@ -59,6 +61,16 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     }
     let me = &identity.node_id;
     let last_log_index = summary.last.map_or(0, |last| last.index);
+    let (places, last) = (Places::load(path).map_err(refuse)?, last_log_index.max(applied.index()));
+    if let Some((name, _)) = catalog.iter().find(|(name, _)| file_index(&places, name) > Some(last))
+    {
+        let message = format!(
+            "the node was still catching up, and its log lacks commits that {} has. Recover \
+             another directory, or load that file into a new cluster",
+            places.paths(name).database.display()
+        );
+        return Err(refuse(Error::config("CONFIG_RECOVERY", message)));
+    }
     let listed = summary.members.iter().find(|m| m.node_id == *me);
     let info = MemberInfo {
         address: listed.map(|m| m.info.address.clone()).unwrap_or_default(),

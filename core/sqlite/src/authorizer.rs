@@ -98,6 +98,8 @@ pub struct Access {
     pub tables: BTreeSet<String>,
     /// Whether it names a temporary object. Triggers do not count.
     pub uses_temporary: bool,
+    /// The triggers through which it changes the main database.
+    pub(crate) triggers: BTreeSet<String>,
     /// Whether it changes rows or objects in the main database.
     pub(crate) changes_main: bool,
     pub changes_schema: bool,
@@ -109,8 +111,8 @@ pub(crate) struct Action<'a> {
     pub(crate) first: &'a str,
     pub(crate) second: Option<&'a str>,
     pub(crate) database: &'a str,
-    /// It comes from a trigger or a view.
-    pub(crate) is_indirect: bool,
+    /// The trigger or view that it comes from.
+    pub(crate) accessor: Option<&'a str>,
     /// A running statement is compiling another.
     pub(crate) is_running: bool,
 }
@@ -145,9 +147,10 @@ impl Access {
             (ffi::SQLITE_PRAGMA, _) => self.is_pragma = true,
             _ => {}
         }
-        self.uses_temporary |= action.is_temporary() && !action.is_indirect;
+        self.uses_temporary |= action.is_temporary() && action.accessor.is_none();
         if action.database == "main" && action.changes_rows() {
             self.changes_main = true;
+            self.triggers.extend(action.accessor.map(str::to_owned));
             self.changes_schema |= action.first == "sqlite_master";
         }
         let is_table = action.changes_rows() || action.code == ffi::SQLITE_READ;

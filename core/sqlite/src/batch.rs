@@ -29,6 +29,8 @@ pub struct Request<'a> {
     pub steps: &'a [Step],
     pub origin: Origin,
     pub deadline: Instant,
+    /// How long it may wait for the write lock, if that is less.
+    pub lock_deadline: Instant,
 }
 
 type Results = Result<Vec<ExecuteResult>>;
@@ -56,11 +58,14 @@ impl Connection {
         let mut first = None;
         let mut uses_savepoints = false;
         let deadline = requests.iter().map(|it| it.deadline).min().unwrap_or_else(env::now);
+        let mut lock_deadline =
+            requests.iter().map(|it| it.lock_deadline).fold(deadline, Instant::min);
         'again: loop {
             self.run(
                 "BEGIN IMMEDIATE",
-                &Limits { lock_deadline: deadline, cancel: cancel.clone(), ..Limits::none() },
+                &Limits { lock_deadline, cancel: cancel.clone(), ..Limits::none() },
             )?;
+            lock_deadline = deadline;
             if !uses_savepoints && (deadline <= env::now() || !are_wanted()) {
                 self.roll_back()?;
                 return Err(from_code(ffi::SQLITE_BUSY, "database is locked".into()));

@@ -474,6 +474,16 @@ impl Connection {
         self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
     }
 
+    /// Whether a statement with `access` changes the main database through a temporary trigger.
+    pub fn fires_temporary_trigger(&mut self, access: &Access) -> bool {
+        let sql = "SELECT 1 FROM sqlite_temp_master WHERE type = 'trigger' AND name = ?";
+        !self.hooks.policy.get().0.is_shared()
+            && self.trusted(|this| {
+                let exists = |name| this.sqlite.prepare_cached(sql)?.exists([name]);
+                access.triggers.iter().any(|name| exists(name) != Ok(false))
+            })
+    }
+
     /// Whether `sql` seems to use a table of sqlite-vec, which keeps a part of a row that it has refused.
     pub fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> bool {
         let Ok(access) = self.access(sql, limits) else { return false };

@@ -125,8 +125,8 @@ unsafe extern "C" fn authorize(
         (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy())
     };
     // SAFETY: see the top of the file.
-    let (hooks, [first, second, database]) =
-        (unsafe { hooks(data) }, [first, second, database].map(text));
+    let (hooks, [first, second, database, accessor]) =
+        (unsafe { hooks(data) }, [first, second, database, accessor].map(text));
     let mut access = hooks.access.borrow_mut();
     let action = Action {
         code,
@@ -134,7 +134,7 @@ unsafe extern "C" fn authorize(
         first: first.as_deref().unwrap_or("?"),
         second: second.as_deref(),
         database: database.as_deref().unwrap_or_default(),
-        is_indirect: !accessor.is_null(),
+        accessor: accessor.as_deref(),
         is_running: access.is_none(),
     };
     access.iter_mut().for_each(|access| access.note(&action));

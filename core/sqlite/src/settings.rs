@@ -15,11 +15,11 @@ const SWITCHES: [(ConnectionSetting, DbConfig); 4] = [
     (ConnectionSetting::DqsDdl, DbConfig::SQLITE_DBCONFIG_DQS_DDL),
     (ConnectionSetting::LegacyAlterTable, DbConfig::SQLITE_DBCONFIG_LEGACY_ALTER_TABLE),
 ];
-/// Each with its name, and a query for its value.
-const PRAGMAS: [(ConnectionSetting, &str, &str); 3] = [
-    (ConnectionSetting::RecursiveTriggers, "recursive_triggers", "PRAGMA recursive_triggers"),
-    (ConnectionSetting::CaseSensitiveLike, "case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"),
-    (ConnectionSetting::SecureDelete, "secure_delete", "PRAGMA secure_delete"),
+/// `case_sensitive_like` cannot be one of them: once a connection has run that PRAGMA, it fails to read a
+/// schema with LIKE in an index.
+const PRAGMAS: [(ConnectionSetting, &str); 2] = [
+    (ConnectionSetting::RecursiveTriggers, "recursive_triggers"),
+    (ConnectionSetting::SecureDelete, "secure_delete"),
 ];
 
 /// The settings in which the defaults of SQLite and rqlite differ from ours, with their values.
@@ -40,7 +40,7 @@ pub(crate) fn apply(
     for (setting, switch) in SWITCHES {
         sqlite.set_db_config(switch, is_on(new, setting)).map_err(convert)?;
     }
-    for (setting, name, _) in PRAGMAS {
+    for (setting, name) in PRAGMAS {
         if is_on(old, setting) != is_on(new, setting) {
             sqlite.pragma_update(None, name, is_on(new, setting)).map_err(convert)?;
         }
@@ -50,14 +50,14 @@ pub(crate) fn apply(
 
 /// Whether the PRAGMA `sql` may change a setting.
 pub(crate) fn may_change(sql: &str) -> bool {
-    let names = ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1, PRAGMAS[2].1];
+    let names = ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1];
     pragma(sql).is_some_and(|(name, _)| names.contains(&&*name))
 }
 
 pub(crate) fn read(sqlite: &Connection) -> Result<ConnectionSettings> {
     let switches = SWITCHES.map(|(setting, switch)| (setting, sqlite.db_config(switch)));
-    let pragmas =
-        PRAGMAS.map(|(setting, _, query)| (setting, sqlite.query_row(query, [], |row| row.get(0))));
+    let pragmas = PRAGMAS
+        .map(|(setting, name)| (setting, sqlite.pragma_query_value(None, name, |row| row.get(0))));
     let add = |all: ConnectionSettings, (setting, is_on): (_, rusqlite::Result<bool>)| {
         Ok(all.with(setting, is_on.map_err(convert)?))
     };

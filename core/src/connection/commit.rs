@@ -20,7 +20,13 @@ impl State {
         }
         let has_extensions = self.status.has_extensions;
         let record = self.open.as_ref().and_then(|open| open.record.as_ref());
-        if record.is_some_and(|it| it.has_writes && (it.needs_connection || has_extensions)) {
+        if self.has_token() && record.is_some_and(|it| it.has_writes && it.needs_connection) {
+            _ = self.roll_back();
+            let message = "the leader runs the transactions of a device with a token, so one that writes cannot \
+                           combine temporary and replicated tables. Nothing was applied: use WITH or parameters";
+            return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TEMP", message));
+        } else if record.is_some_and(|it| it.has_writes && (it.needs_connection || has_extensions))
+        {
             self.lock(limits)?;
         }
         let (began, has_lock) = (env::now(), self.has_lock());

@@ -102,8 +102,9 @@ impl Record {
         let has_effect = result.is_ok() || connection.counters().2 != changes;
         self.has_writes |= access.writes_main() && !is_local && has_effect;
         self.changes_schema |= access.changes_schema;
-        self.needs_connection |=
-            access.uses_temporary && (access.writes_main() || !access.tables.is_empty());
+        self.needs_connection |= access.uses_temporary
+            && (access.writes_main() || !access.tables.is_empty())
+            || connection.fires_temporary_trigger(access);
         let step =
             Step { timestamp_us, seed, seen, tables: access.tables.iter().cloned().collect() };
         let counts = result.as_ref().ok().map(|result| result.counts.clone());

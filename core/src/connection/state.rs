@@ -438,7 +438,8 @@ impl State {
             return Ok(None);
         };
         self.status.has_temporary |= access.uses_temporary;
-        self.status.has_extensions |= mentions(&statement.sql, "attach");
+        self.status.has_extensions |= mentions(&statement.sql, "attach")
+            || access.is_pragma && mentions(&statement.sql, "case_sensitive_like");
         if let Some(Open { mode, record: Some(record), .. }) = &self.open {
             let size = check_size(record.bytes + statement.size() + 1024, record.len() + 1);
             if self.has_token() {

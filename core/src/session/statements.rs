@@ -36,6 +36,11 @@ pub(crate) fn execute(
         let message = "a device with a token cannot VACUUM the database: run that on a member";
         return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
     }
+    if state.has_token() && pragma(&statement.sql).is_some_and(|it| it.0 == "case_sensitive_like") {
+        let message = "PRAGMA case_sensitive_like is not available on a device with a token, because the \
+                       leader runs its writes: use GLOB";
+        return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_PRAGMA", message));
+    }
     let run = |state: &mut State, statement| match streams {
         true => state.run_streaming(statement, limits),
         false => state.run(statement, limits).map(|result| (result, None)),

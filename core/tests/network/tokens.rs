@@ -109,6 +109,10 @@ async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     run(&session, "COMMIT").await;
 
     let before = server.content_hash().await.unwrap().hash;
+    // The leader could not validate this read.
+    run(&session, "CREATE TEMP TABLE x(a); BEGIN; SELECT t.a FROM t, x; DELETE FROM t").await;
+    assert_eq!(fails(&session, "COMMIT").await.code(), "FORBIDDEN_TEMP");
+    assert_eq!(fails(&session, "PRAGMA case_sensitive_like = 1").await.code(), "FORBIDDEN_PRAGMA");
     for error in [
         fails(&session, "VACUUM").await,
         device.load(&backup, Default::default()).await.unwrap_err(),

@@ -134,6 +134,10 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
     run(&session, "BEGIN CONCURRENT; DELETE FROM u WHERE a = 41; COMMIT").await;
     assert_eq!(all(&session, "SELECT a FROM t").await, "41 51 61 0");
     assert_eq!(all(&open(&node), "SELECT a FROM u").await, "51 61");
+    run(&session, "CREATE TEMP TRIGGER h AFTER UPDATE ON u BEGIN INSERT INTO u VALUES (7);END")
+        .await;
+    run(&session, "BEGIN CONCURRENT; UPDATE u SET a = 50 WHERE a = 51; COMMIT").await;
+    assert_eq!(all(&open(&node), "SELECT a FROM u").await, "50 61 7");
 }
 
 #[tokio::test(flavor = "multi_thread")]

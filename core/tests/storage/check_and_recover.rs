@@ -154,6 +154,22 @@ async fn a_database_that_the_log_does_not_follow_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn recovery_refuses_a_database_that_is_ahead_of_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, early) = (dir.path().join("node"), dir.path().join("early"));
+    standalone(&path).await;
+    copy_directory(&path, &early);
+    let node = Node::open(Config::new(&path)).await.unwrap();
+    node.execute("CREATE TABLE later(a)", ()).await.unwrap();
+    node.close().await.unwrap();
+    for folder in ["log", "state"] {
+        fs::remove_dir_all(path.join(folder)).unwrap();
+        copy_directory(&early.join(folder), &path.join(folder));
+    }
+    assert_eq!(recover_lost_quorum(&path).unwrap_err().code(), "CONFIG_RECOVERY");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, x)", ()).await.unwrap();

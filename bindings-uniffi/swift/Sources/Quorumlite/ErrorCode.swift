@@ -371,8 +371,8 @@ public enum ErrorCode {
     /// `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
     /// combined with `join`, `peers` or the learner role.
     public static let `configBoot` = "CONFIG_BOOT"
-    /// `recover_lost_quorum` was interrupted in this directory, or there is nothing in it to
-    /// recover.
+    /// `recover_lost_quorum` was interrupted in this directory, there is nothing in it to
+    /// recover, or a database is ahead of its log.
     public static let `configRecovery` = "CONFIG_RECOVERY"
     /// `reset_clock` was called, but the last command's time is not ahead of the leader's
     /// clock.
@@ -435,7 +435,8 @@ public enum ErrorCode {
     public static let `forbiddenAttach` = "FORBIDDEN_ATTACH"
     /// The PRAGMA would change a shared connection, or is not allowed from the network.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
-    /// The statement uses a temporary object outside a session.
+    /// The statement uses a temporary object outside a session, or a device with a token
+    /// combines one with replicated tables in a transaction that writes.
     public static let `forbiddenTemp` = "FORBIDDEN_TEMP"
     /// SQL called `load_extension()`.
     public static let `forbiddenFunction` = "FORBIDDEN_FUNCTION"

@@ -22,8 +22,8 @@ use quorumlite_pages::store::{Found, Store};
 use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
 
-use super::Databases;
 use super::commits::result_of;
+use super::{Databases, load_receipt};
 use crate::consensus::{blocking, codec, fetch_database, with_callback};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -101,10 +101,12 @@ impl Databases {
             found = self.inspect(name).await;
             if let Some((action, fence)) = self.action(&found) {
                 let commit = async |change: Change| {
+                    let receipts = if change.is_chunk { Bytes::new() } else { load_receipt() };
                     let commit = Commit {
                         change: Some(change),
                         keeps_lock: true,
                         fence,
+                        receipts,
                         ..Commit::default()
                     };
                     result_of(&self.submit(&ticket, commit, self.timeout)?).await.map(drop)

@@ -280,7 +280,7 @@ pub fn transaction_receipt(id: Option<ExternalId>, key: Option<Key>) -> Bytes {
     receipts.into()
 }
 
-/// The receipts for the commit of a load, which undoes the writes that have used idempotency keys.
+/// The receipts for the commit of a load, an adoption or a drop, which undoes the writes that have used idempotency keys.
 pub fn load_receipt() -> Bytes {
     codec::encode(&Receipts { forgets_keys: true, ..Receipts::default() })
 }

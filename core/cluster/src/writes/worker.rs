@@ -39,6 +39,8 @@ const MAX_OUTCOME_BYTES: (usize, usize) = (16 << 10, 4 << 20);
 /// How long a write from an outbox may run among others, and alone. Only the second timeout rejects it.
 /// The first is shorter than an attempt, whose job must still be in the queue to run alone.
 const OUTBOX_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
+/// After so long a wait for the lock, a write from an outbox starts again with its whole time.
+const OUTBOX_LOCK_TIME: Duration = Duration::from_secs(1);
 /// How long a write that only records its error waits for the lock, even after its deadline.
 const VERDICT_TIME: Duration = Duration::from_millis(100);
 
@@ -173,6 +175,10 @@ impl<'a> Worker<'a> {
                 steps: &write.steps,
                 origin: write.origin(),
                 deadline: item.deadline,
+                lock_deadline: match write.receipt.outbox {
+                    Some(_) => env::now() + OUTBOX_LOCK_TIME,
+                    None => item.deadline,
+                },
             }
         });
         // No write is running while the lock is being taken.

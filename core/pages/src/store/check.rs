@@ -14,10 +14,7 @@ use crate::writer::Writer;
 /// # Errors
 /// `CORRUPTION_PAGES`; disk errors.
 pub fn check_file(places: &Places, name: &str, is_known: impl Fn(u64) -> bool) -> Result<()> {
-    let paths = places.paths(name);
-    // After a restore, or with new places, the node has yet to move the file.
-    let mut all = [places.private_path(name, "db"), places.unplaced_path(name)].into_iter();
-    let paths = Paths { database: all.find(|it| it.exists()).unwrap_or(paths.database), ..paths };
+    let paths = current_paths(places, name);
     let check = || {
         if !paths.database.exists() {
             return Err(damaged("the file is missing"));
@@ -33,4 +30,17 @@ pub fn check_file(places: &Places, name: &str, is_known: impl Fn(u64) -> bool) -
         let advice = "open the node to repair it from its cluster, or restore a backup";
         error.context(paths.database.display()).with_advice(advice)
     })
+}
+
+/// The log index of the last commit in the file of the database `name`, if the file says that.
+pub fn file_index(places: &Places, name: &str) -> Option<u64> {
+    let paths = Some(current_paths(places, name)).filter(|paths| paths.database.exists())?;
+    Some(Writer::open(&paths, None).ok()?.position()?.index)
+}
+
+/// After a restore, or with new places, the node has yet to move the file.
+fn current_paths(places: &Places, name: &str) -> Paths {
+    let paths = places.paths(name);
+    let mut all = [places.private_path(name, "db"), places.unplaced_path(name)].into_iter();
+    Paths { database: all.find(|it| it.exists()).unwrap_or(paths.database), ..paths }
 }

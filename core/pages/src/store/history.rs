@@ -39,12 +39,15 @@ pub(super) struct Commit {
     pub(super) state: State,
     /// Where the log has its deltas. Empty if this node does not have all of them.
     pub(super) parts: Vec<Part>,
+    /// The first of its entries that this node has. Another node may have only the earlier ones.
+    first_index: Option<u64>,
 }
 
 /// The chunks of a commit that has not come yet.
 struct Upload {
     version: u64,
     parts: Vec<Part>,
+    first_index: u64,
     extended: Instant,
     /// The applied index at the last check, and its time.
     checked: (u64, Instant),
@@ -58,7 +61,8 @@ impl History {
     pub(super) fn record(&mut self, part: Part, change: &Change, may_have: bool) -> bool {
         let state = State { index: part.0, ..change.result() };
         let upload = self.upload.take().filter(|upload| upload.version == state.version);
-        let mut parts = upload.map(|upload| upload.parts).unwrap_or_default();
+        let (mut parts, first_index) =
+            upload.map_or((Vec::new(), part.0), |upload| (upload.parts, upload.first_index));
         // A snapshot may have skipped the first chunks.
         match parts.len() == change.chunks as usize {
             true => parts.push(part),
@@ -66,8 +70,14 @@ impl History {
         }
         if change.is_chunk {
             let (version, extended, idle) = (state.version, env::now(), Duration::ZERO);
-            self.upload =
-                Some(Upload { version, parts, extended, checked: (part.0, extended), idle });
+            self.upload = Some(Upload {
+                version,
+                parts,
+                first_index,
+                extended,
+                checked: (part.0, extended),
+                idle,
+            });
             return false;
         }
         let (version, checksum) = (change.base_version, change.base_checksum);
@@ -75,11 +85,17 @@ impl History {
         let is_missed = self.problem.is_some() && !state.is_independent() && !may_have;
         self.missed_entries =
             if is_missed { self.missed_entries + u32::from(part.1 == 0) } else { 0 };
-        if self.missed_entries > MAX_MISSED_ENTRIES && !self.is_fetching {
+        let is_given_up = self.missed_entries > MAX_MISSED_ENTRIES && !self.is_fetching;
+        if is_given_up {
             base = self.unsynced.drain(..).next().map_or(base, |first| first.base);
             parts.clear();
         }
-        self.push(base, state, parts);
+        self.push(Commit {
+            base,
+            state,
+            parts,
+            first_index: (!is_given_up).then_some(first_index),
+        });
         state.is_independent() && version != 0
     }
 
@@ -94,14 +110,15 @@ impl History {
             self.state = state;
         } else {
             let index = if state.exists() { state.index } else { synced.max(before.index + 1) };
-            self.push(before.position(), State { index, ..state }, Vec::new());
+            let (base, state) = (before.position(), State { index, ..state });
+            self.push(Commit { base, state, parts: Vec::new(), first_index: None });
         }
         true
     }
 
-    fn push(&mut self, base: Position, state: State, parts: Vec<Part>) {
-        self.state = if state.exists() { state } else { State::default() };
-        self.unsynced.push(Commit { base, state, parts });
+    fn push(&mut self, commit: Commit) {
+        self.state = if commit.state.exists() { commit.state } else { State::default() };
+        self.unsynced.push(commit);
     }
 
     /// See `Store::chunks`.
@@ -133,9 +150,8 @@ impl History {
 
     /// The first log index that the file may still need.
     pub(super) fn first_needed(&self) -> Option<u64> {
-        let commits = self.unsynced.iter().map(|commit| &commit.parts);
-        let mut all = commits.chain(self.upload.iter().map(|upload| &upload.parts));
-        all.find_map(|parts| parts.first()).map(|(index, _)| *index)
+        let first = self.unsynced.iter().find_map(|commit| commit.first_index);
+        first.or(self.upload.as_ref().map(|upload| upload.first_index))
     }
 
     /// Whether the last commit can be applied without a repair.
@@ -146,5 +162,22 @@ impl History {
     /// Whether forgetting this history loses nothing.
     pub(super) fn is_empty(&self) -> bool {
         !self.state.exists() && self.unsynced.is_empty() && self.upload.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_keeps_the_rest_of_a_commit_whose_first_chunks_a_snapshot_has_skipped() {
+        let state =
+            Some(State { id: 1, version: 2, page_size: 4096, page_count: 9, ..State::default() });
+        let last = Change { state, base_version: 1, chunks: 4, ..Change::default() };
+        let mut history = History::default();
+        history.record((7, 0), &Change { is_chunk: true, chunks: 3, ..last.clone() }, false);
+        assert_eq!(history.first_needed(), Some(7));
+        history.record((8, 0), &last, false);
+        assert_eq!(history.first_needed(), Some(7));
     }
 }

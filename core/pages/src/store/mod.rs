@@ -33,7 +33,7 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
 pub use self::backup::{BACKUP_MAGIC, Restoration};
-pub use self::check::check_file;
+pub use self::check::{check_file, file_index};
 pub use self::external::Found;
 use self::history::History;
 pub use self::maintenance::stored_synced_index;

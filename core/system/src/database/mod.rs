@@ -220,8 +220,7 @@ impl Database {
     /// # Errors
     /// `CONFIG_FEED_UNKNOWN`, `CONFIG_FEED_LOST`; `REPLICA_DAMAGED`; disk errors.
     pub fn feed_records(&self, name: &str, after: u64, max_bytes: usize) -> Result<Vec<Record>> {
-        self.check_usable()?;
-        self.0.feeds.read(&self.0.rows, name, after, max_bytes).map_err(|e| self.fail(e))?
+        self.read(|| self.0.feeds.read(&self.0.rows, name, after, max_bytes))?
     }
 
     /// Checks a lock guard, or an acknowledgement that must not be repeated.
@@ -239,9 +238,17 @@ impl Database {
     /// # Errors
     /// `REPLICA_DAMAGED`; disk errors.
     pub fn used_key(&self, database: &str, key: &Key, now_us: i64) -> Result<Option<Error>> {
+        Ok(self.read(|| key.answer(&self.0.rows, database, now_us))?.and_then(Result::err))
+    }
+
+    /// Runs `read`, and again if an image that was being installed may have made it fail.
+    fn read<T>(&self, read: impl Fn() -> Result<T>) -> Result<T> {
         self.check_usable()?;
-        let answer = key.answer(&self.0.rows, database, now_us).map_err(|e| self.fail(e))?;
-        Ok(answer.and_then(Result::err))
+        let again = |_| {
+            let _flushing = self.0.flushing.lock();
+            read()
+        };
+        read().or_else(again).map_err(|error| self.fail(error))
     }
 
     /// Blocks the writer, as a slow disk would, until the result is dropped.

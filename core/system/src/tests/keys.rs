@@ -86,24 +86,18 @@ fn a_full_table_evicts_only_keys_of_a_minimum_age() {
 }
 
 #[test]
-fn a_load_or_a_drop_frees_the_keys_of_its_database() {
+fn a_load_frees_the_keys_of_its_database() {
     let receipts = Receipts { forgets_keys: true, ..Receipts::default() }.encode_to_vec().into();
-    let changes =
-        vec![Change { base_version: 1, state: Some(State::default()), ..Change::default() }];
-    for commits in
-        [Commits { receipts, ..Commits::default() }, Commits { changes, ..Commits::default() }]
-    {
-        let mut r = Replica::new();
-        for name in ["other", "main"] {
-            r.name = name;
-            assert!(runs(&mut r, 1, "k"));
-        }
-        r.commit(commits);
-        r.reopen();
-        assert!(runs(&mut r, 1, "k") && !runs(&mut r, 1, "k"));
-        r.name = "other";
-        assert!(!runs(&mut r, 1, "k"));
+    let mut r = Replica::new();
+    for name in ["other", "main"] {
+        r.name = name;
+        assert!(runs(&mut r, 1, "k"));
     }
+    r.commit(Commits { receipts, ..Commits::default() });
+    r.reopen();
+    assert!(runs(&mut r, 1, "k") && !runs(&mut r, 1, "k"));
+    r.name = "other";
+    assert!(!runs(&mut r, 1, "k"));
 }
 
 #[test]

@@ -89,9 +89,7 @@ impl Writer {
         }
         let Receipts { receipts, forgets_keys, .. } =
             Receipts::decode(receipts).map_err(|_| unreadable(index))?;
-        let replaces =
-            |it: &Change| !it.is_chunk && it.base_version != 0 && it.result().is_independent();
-        if forgets_keys || changes.iter().any(replaces) {
+        if forgets_keys {
             keys::forget(rows, &database, index);
         }
         for receipt in receipts {

@@ -490,8 +490,8 @@ public object ErrorCode {
      */
     public const val CONFIG_BOOT: String = "CONFIG_BOOT"
     /**
-     * `recover_lost_quorum` was interrupted in this directory, or there is nothing in it to
-     * recover.
+     * `recover_lost_quorum` was interrupted in this directory, there is nothing in it to
+     * recover, or a database is ahead of its log.
      */
     public const val CONFIG_RECOVERY: String = "CONFIG_RECOVERY"
     /**
@@ -576,7 +576,10 @@ public object ErrorCode {
     public const val FORBIDDEN_ATTACH: String = "FORBIDDEN_ATTACH"
     /** The PRAGMA would change a shared connection, or is not allowed from the network. */
     public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
-    /** The statement uses a temporary object outside a session. */
+    /**
+     * The statement uses a temporary object outside a session, or a device with a token
+     * combines one with replicated tables in a transaction that writes.
+     */
     public const val FORBIDDEN_TEMP: String = "FORBIDDEN_TEMP"
     /** SQL called `load_extension()`. */
     public const val FORBIDDEN_FUNCTION: String = "FORBIDDEN_FUNCTION"
