@@ -2,7 +2,6 @@
 
 use quorumlite_base::error::Error;
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_pages::proto::{Change, State};
 
 use super::*;
 use crate::Key;

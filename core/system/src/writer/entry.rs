@@ -7,7 +7,7 @@ use prost::Message;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Rows;
-use quorumlite_pages::proto::{Change, State};
+use quorumlite_pages::proto::State;
 
 use super::Writer;
 use crate::outcome::{self, CommandResult};
