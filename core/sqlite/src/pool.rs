@@ -14,6 +14,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
+use quorumlite_pages::MAIN;
 use quorumlite_vfs::{Mount, Options};
 use rusqlite::limits::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -106,8 +107,18 @@ impl Pool {
     pub fn take(self: &Arc<Self>, database: &str, scope: Scope, origin: Origin) -> Result<Pooled> {
         let options = Options { consistency: Consistency::None, ..Options::default() };
         let idle = self.take_idle(database);
-        let mut connection =
-            idle.map_or_else(|| Connection::open(&self.mount, database, options), Ok)?;
+        let open = || {
+            let mut connection = Connection::open(&self.mount, database, options)?;
+            // The same connection serves every call while they do not overlap, so one large cache is enough.
+            if database == MAIN
+                && self.running() <= 1
+                && self.holders.available_permits() + 1 >= MAX_HOLDERS
+            {
+                _ = connection.run("PRAGMA cache_size = -16384", &Limits::none());
+            }
+            Result::Ok(connection)
+        };
+        let mut connection = idle.map_or_else(open, Ok)?;
         *connection.native().options() = options;
         Ok(self.lend(connection, scope, origin))
     }

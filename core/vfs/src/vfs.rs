@@ -4,10 +4,11 @@
 //! SQLite calls its methods with the registered pointer, and with valid strings and buffers. All unsafe
 //! code here relies on that.
 
+use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::Path;
 use std::ptr::{null, null_mut};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorumlite_base::error::Error;
@@ -148,8 +149,24 @@ fn path_of(bytes: &[u8]) -> Option<&Path> {
 /// # Safety
 /// As for [`find`].
 unsafe fn is_private(name: *const c_char) -> bool {
+    thread_local! {
+      /// The last database that was found. With a rollback journal, SQLite asks twice for each transaction.
+      static LAST: RefCell<(Vec<u8>, Weak<Mount>)> = const { RefCell::new((Vec::new(), Weak::new())) };
+    }
     // SAFETY: see above.
-    unsafe { find(name, "-wal").or_else(|| find(name, "-journal")).is_some() }
+    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) }.to_bytes());
+    let Some(path) = path.and_then(|it| it.strip_suffix(b"-wal").or(it.strip_suffix(b"-journal")))
+    else {
+        return false;
+    };
+    let is_last = |(last, mount): &(Vec<u8>, Weak<Mount>)| last == path && mount.strong_count() > 0;
+    // A connection may close while its thread ends.
+    if LAST.try_with(|last| is_last(&last.borrow())) == Ok(true) {
+        return true;
+    }
+    let Some((mount, _)) = path_of(path).and_then(Mount::find) else { return false };
+    _ = LAST.try_with(|last| last.replace((path.to_vec(), Arc::downgrade(&mount))));
+    true
 }
 
 unsafe extern "C" fn open(
