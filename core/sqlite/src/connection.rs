@@ -474,13 +474,14 @@ impl Connection {
         self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
     }
 
-    /// Whether a statement with `access` changes the main database through a temporary trigger.
-    pub fn fires_temporary_trigger(&mut self, access: &Access) -> bool {
-        let sql = "SELECT 1 FROM sqlite_temp_master WHERE type = 'trigger' AND name = ?";
+    /// Whether a statement with `access` depends on a temporary object in a way that compiling does not
+    /// show: it changes the main database through such a trigger, or reads no column of such a table.
+    pub fn hides_temporary(&mut self, access: &Access) -> bool {
+        let sql = "SELECT 1 FROM sqlite_temp_master WHERE name = ? COLLATE NOCASE";
         !self.hooks.policy.get().0.is_shared()
             && self.trusted(|this| {
                 let exists = |name| this.sqlite.prepare_cached(sql)?.exists([name]);
-                access.triggers.iter().any(|name| exists(name) != Ok(false))
+                access.triggers.iter().chain(&access.tables).any(|name| exists(name) != Ok(false))
             })
     }
 

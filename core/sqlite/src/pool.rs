@@ -157,12 +157,22 @@ impl Pool {
             (self.clone(), database.to_owned(), limits.cancel.on_drop());
         let result = env::blocking::run(move || {
             let run = || loop {
-                let mut pooled = pool.take_shared(&database, read.origin, &limits)?;
-                pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
-                match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
-                    Err(error)
-                        if error.code() == "DATABASE_REPLACED" && env::now() < limits.deadline => {}
-                    result => return result,
+                let may_wait = pool.running() > 1;
+                let result =
+                    pool.take(&database, Scope::Query, read.origin).and_then(|mut pooled| {
+                        pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
+                        work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error))
+                    });
+                match result.as_ref().map_err(Error::code) {
+                    _ if env::now() >= limits.deadline => return result,
+                    Err("DATABASE_REPLACED") => {}
+                    // The connection of another query will become free.
+                    Err("TOO_MANY_OPEN_FILES") if may_wait => {
+                        pool.lacks_files.store(true, Relaxed);
+                        limits.cancel.reason().map_or(Ok(()), Err)?;
+                        env::block_for(Duration::from_millis(2));
+                    }
+                    _ => return result,
                 }
             };
             let result = run();
@@ -233,26 +243,6 @@ impl Pool {
     fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
         let hash = FixedState::default().hash_one(sql);
         (&self.quick[hash as usize % self.quick.len()], hash)
-    }
-
-    /// If the process has no descriptors for another connection, this waits for that of another query.
-    fn take_shared(
-        self: &Arc<Self>,
-        database: &str,
-        origin: Origin,
-        limits: &Limits,
-    ) -> Result<Pooled> {
-        loop {
-            let may_wait = self.running() > 1 && env::now() < limits.deadline;
-            match self.take(database, Scope::Query, origin) {
-                Err(error) if may_wait && error.code() == "TOO_MANY_OPEN_FILES" => {
-                    self.lacks_files.store(true, Relaxed);
-                    limits.cancel.reason().map_or(Ok(()), Err)?;
-                    env::block_for(Duration::from_millis(2));
-                }
-                taken => return taken,
-            }
-        }
     }
 
     fn take_idle(&self, database: &str) -> Option<Connection> {

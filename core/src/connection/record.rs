@@ -104,7 +104,7 @@ impl Record {
         self.changes_schema |= access.changes_schema;
         self.needs_connection |= access.uses_temporary
             && (access.writes_main() || !access.tables.is_empty())
-            || connection.fires_temporary_trigger(access);
+            || connection.hides_temporary(access);
         let step =
             Step { timestamp_us, seed, seen, tables: access.tables.iter().cloned().collect() };
         let counts = result.as_ref().ok().map(|result| result.counts.clone());

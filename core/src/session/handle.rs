@@ -208,7 +208,8 @@ impl Session {
             && node.position() >= self.options.after)
             .then_some(())?;
         let settings = self.connection.try_call(|state| {
-            Some(state.opened().map_or(self.options.settings, |it| it.settings()))
+            let settings = state.opened().map_or(self.options.settings, |it| it.settings());
+            state.failed_commit.is_none().then_some(settings)
         })?;
         Some(statement.clone().with_settings(settings))
     }

@@ -127,7 +127,11 @@ fn error_after_damage(dir: &Path, damage: impl FnOnce(&Path)) -> (Error, i64) {
     let runtime = runtime();
     let data = dir.join("data");
     let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
-    runtime.block_on(write(&node, 50)).unwrap();
+    runtime.block_on(write(&node, 49)).unwrap();
+    // Until its first sync, a missing database would be built again from the log.
+    runtime.block_on(node.close()).unwrap();
+    let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
+    runtime.block_on(write(&node, 1)).unwrap();
     damage(&data);
     let mut acknowledged = 50;
     let error = eventually_sync("the node stops", || match runtime.block_on(write(&node, 1)) {

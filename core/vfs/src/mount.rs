@@ -10,6 +10,7 @@ use std::{fmt, io};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::fork::ForkGuard;
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::{Mutex, RwLock};
 use quorumlite_pages::proto::request::Call;
@@ -24,6 +25,7 @@ const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
 /// Has the [`Options`], separated by spaces.
 const OPTIONS_VARIABLE: &str = "QUORUMLITE_VFS_OPTIONS";
 
+/// This and [`Mount::others`] are locked only with a [`ForkGuard`].
 static MOUNTS: RwLock<Vec<Weak<Mount>>> = RwLock::new(Vec::new());
 
 /// How the connections of a process use the node.
@@ -103,6 +105,7 @@ impl Mount {
     /// The places cannot be read.
     pub fn open(dir: &Path) -> Result<Arc<Mount>> {
         let places = Places::load(dir)?;
+        let _no_fork = ForkGuard::new();
         let mut mounts = MOUNTS.write();
         mounts.retain(|mount| mount.strong_count() > 0);
         if let Some(mount) = mounts.iter().filter_map(Weak::upgrade).find(|it| it.places == places)
@@ -125,7 +128,7 @@ impl Mount {
 
     /// The path at which the VFS opens the database `name`.
     pub fn path(&self, name: &str) -> PathBuf {
-        let path = self.places.paths(name).database;
+        let (path, _no_fork) = (self.places.paths(name).database, ForkGuard::new());
         if self.places.name_of(&path).is_none() && !self.others.read().contains_key(&path) {
             self.others.write().insert(path.clone(), name.to_owned());
         }
@@ -152,6 +155,7 @@ impl Mount {
 
     /// Opens the mount that the environment names, for good. Without one, this process must have a node.
     pub(crate) fn require_any() -> Result<()> {
+        let _no_fork = ForkGuard::new();
         match std::env::var_os(DIRECTORY_VARIABLE) {
             Some(dir) => Mount::open(Path::new(&dir)).map(std::mem::forget),
             None if MOUNTS.read().iter().any(|mount| mount.strong_count() > 0) => Ok(()),
@@ -190,6 +194,7 @@ impl Mount {
 
     /// The mount and the name of the database at `path`, which must be resolved.
     pub(crate) fn find(path: &Path) -> Option<(Arc<Mount>, String)> {
+        let _no_fork = ForkGuard::new();
         MOUNTS.read().iter().filter_map(Weak::upgrade).find_map(|mount| {
             let other = || mount.others.read().get(path).cloned();
             let name = mount.places.name_of(path).or_else(other)?;

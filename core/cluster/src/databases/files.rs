@@ -63,7 +63,11 @@ impl Databases {
             match self.reconcile(name, deadline).await {
                 Ok(()) if env::now() < deadline + self.timeout => {}
                 Ok(()) => return Err(quorumlite_pages::Error::Locked.into()),
-                Err(e) if e.retryable() && env::now() < deadline => {
+                Err(e)
+                    if e.retryable()
+                        && e.code() != "TOO_MANY_OPEN_FILES"
+                        && env::now() < deadline =>
+                {
                     env::sleep(RETRY_INTERVAL).await
                 }
                 Err(e) => return Err(e),
@@ -173,6 +177,8 @@ impl Databases {
 
     /// Fetches the file of `name`, which has the problem `error`.
     async fn repair(&self, name: &str, error: Error) -> Result<()> {
+        // The whole data directory may have been moved.
+        self.replica.consensus.database().check_files()?;
         let owned = name.to_owned();
         if self.on_store(move |store| store.reject(&owned)).await? {
             return Ok(());

@@ -34,6 +34,8 @@ pub(crate) struct LeaseTable {
     pub(super) instance: u64,
     state: Mutex<State>,
     changed: watch::Sender<()>,
+    /// The databases for which this leader is running single writes.
+    pub(crate) executing: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -72,8 +74,9 @@ struct Queued {
 
 impl LeaseTable {
     pub(super) fn new(replica: &Arc<Replica>) -> LeaseTable {
-        let (instance, (state, changed)) = (env::random::u64().unwrap_or(0), Default::default());
-        LeaseTable { replica: replica.clone(), instance, state, changed }
+        let (instance, (state, changed, executing)) =
+            (env::random::u64().unwrap_or(0), Default::default());
+        LeaseTable { replica: replica.clone(), instance, state, changed, executing }
     }
 
     /// Replaces the leases of the sender, and waits briefly for their status to change.
@@ -103,6 +106,7 @@ impl LeaseTable {
                 if state.remove_nodes(|node| expires && node.expiry <= env::now()) {
                     self.changed.send_replace(());
                 }
+                self.executing.lock().iter().for_each(|name| state.promote(name, self.instance));
                 state.has_caught_up |= consensus.database().applied_term() >= Some(term);
                 state.grace = state.grace.filter(|began| self.awaits_reports(&state, *began));
                 let statuses: Vec<_> = request
@@ -220,6 +224,15 @@ impl State {
                 if is_granted { 0 } else { queue.len() },
                 Queued { instance, id: lease.id, is_granted },
             );
+        }
+    }
+
+    /// Makes `instance` the next holder. The leader writes for all nodes, so it gets every second turn.
+    fn promote(&mut self, database: &str, instance: u64) {
+        if let Some(queue) = self.queues.get_mut(database)
+            && let Some(at @ 2..) = queue.iter().position(|it| it.instance == instance)
+        {
+            queue.make_contiguous()[1..=at].rotate_right(1);
         }
     }
 

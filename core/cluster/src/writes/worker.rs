@@ -191,8 +191,11 @@ impl<'a> Worker<'a> {
             cancel,
         });
         let (requests, queue) = (requests.collect::<Vec<_>>(), self.queue);
+        let executing = &self.databases.lease_table.executing;
+        executing.lock().insert(queue.name.clone());
         let results =
             connection.run_batch(&requests, &self.cancel, &position, || queue.is_batch_wanted());
+        executing.lock().remove(&queue.name);
         self.queue.leave(self.generation).then_some(results)
     }
 

@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::ptr::null_mut;
 
 use bytes::Bytes;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
-use quorumlite_base::host::folder::{TrackedPath, as_replaced};
+use quorumlite_base::host::folder::{TrackedPath, as_replaced, replaced};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, ffi};
 
@@ -85,11 +87,26 @@ impl File {
     }
 
     /// # Errors
-    /// `STORAGE_REPLACED` if the file was removed, moved or replaced.
+    /// `STORAGE_REPLACED` if the file was removed, moved or replaced, or its descriptor was closed.
     pub(crate) fn check_path(&self) -> Result<()> {
-        self.tracked.check().map_err(|error| {
+        self.tracked.check().and_then(|()| self.check_descriptor()).map_err(|error| {
             as_replaced(&error).unwrap_or_else(|| disk_error("find", self.tracked.path(), error))
         })
+    }
+
+    /// SQLite does not reveal its descriptor, but that of another file will hardly report the same size.
+    fn check_descriptor(&self) -> io::Result<()> {
+        let (mut file, mut size, path) = (null_mut::<ffi::sqlite3_file>(), -1, self.tracked.path());
+        // SAFETY: the connection is open, and so is the file to which this operation returns a pointer.
+        unsafe {
+            let (operation, argument) = (ffi::SQLITE_FCNTL_FILE_POINTER, (&raw mut file).cast());
+            ffi::sqlite3_file_control(self.conn.handle(), c"main".as_ptr(), operation, argument);
+            (*(*file).pMethods).xFileSize.map(|size_of| size_of(file, &raw mut size));
+        }
+        match u64::try_from(size) == Ok(files::len(path)?) {
+            true => Ok(()),
+            false => Err(io::Error::other(replaced(path))),
+        }
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {

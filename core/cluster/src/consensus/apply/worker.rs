@@ -52,7 +52,7 @@ pub(crate) struct Progress {
 }
 
 impl ApplyLoop {
-    pub(crate) fn run(mut self) {
+    pub(crate) fn run(&mut self) {
         self.measure_space();
         let mut next = None;
         while let Some(work) = next.take().or_else(|| self.next_work()) {

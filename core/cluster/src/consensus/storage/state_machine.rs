@@ -82,7 +82,7 @@ impl StateMachine {
         let failure = ApplyFailure(Arc::new(watch::Sender::new(None)));
         let (pages, is_closing) =
             (PageApplier::open(dir, &writer, log)?, Arc::<AtomicBool>::default());
-        let apply = ApplyLoop {
+        let mut apply = ApplyLoop {
             writer,
             database: database.clone(),
             pages: pages.clone(),
@@ -94,6 +94,7 @@ impl StateMachine {
             progress: Default::default(),
         };
         let (panicking, store) = (failure.clone(), pages.store.clone());
+        // The channels close only after the failure is set, so that their receivers find the cause.
         let run = move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| apply.run())) {
                 panicking.set(panicked("the apply thread", &*panic));
