@@ -267,6 +267,8 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 
     /// Records how far the database is durable, which is how far the log may be purged.
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        // `apply` has only queued its entries.
+        self.request(Work::State).await.map_err(storage_error)?;
         let applied = self.flush().await.map_err(storage_error)?;
         self.snapshot_built.store(true, Ordering::Release);
         let meta = snapshot_meta(&applied).map_err(storage_error)?;
