@@ -116,7 +116,7 @@ impl Pool {
             {
                 _ = connection.run("PRAGMA cache_size = -16384", &Limits::none());
             }
-            Result::Ok(connection)
+            Ok::<_, Error>(connection)
         };
         let mut connection = idle.map_or_else(open, Ok)?;
         *connection.native().options() = options;
