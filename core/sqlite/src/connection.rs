@@ -132,6 +132,7 @@ impl Connection {
     /// `Unavailable` if the node or the file cannot be reached.
     pub fn open(mount: &Arc<Mount>, database: &str, options: Options) -> Result<Connection> {
         initialize()?;
+        mount.is_open().then_some(()).ok_or_else(Error::closed)?;
         let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, database == MAIN);
         let path = mount.path(database);

@@ -91,7 +91,7 @@ impl Pool {
     /// Closes the idle connections now, and the others when they return.
     pub fn close(&self) {
         let idle = self.idle.lock().take();
-        drop(idle);
+        idle.inspect(|_| self.mount.close());
     }
 
     /// Waits for the right to keep a connection between calls.

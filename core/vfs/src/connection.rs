@@ -100,6 +100,7 @@ pub(crate) enum Refusal {
 
 impl Connection {
     pub(crate) fn new(mount: Arc<Mount>, name: String) -> Connection {
+        mount.users.fetch_add(1, SeqCst);
         Connection {
             paths: mount.places.paths(&name),
             options: mount.options,
@@ -601,6 +602,7 @@ impl Drop for Connection {
         self.leave_parent();
         self.snapshot = Snapshot::default();
         _ = self.call(Call::Close(Empty {}));
+        self.mount.close();
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
@@ -49,6 +50,8 @@ pub struct Mount {
     /// The databases outside the places that have been asked for, by path.
     others: RwLock<BTreeMap<PathBuf, String>>,
     cache: PerProcess<Mutex<Cache>>,
+    /// The connections, and the results of [`Mount::open`] that are not closed.
+    pub(crate) users: AtomicUsize,
 }
 
 /// What the connections of a process share, to save descriptors.
@@ -99,7 +102,7 @@ impl FromStr for Options {
 
 impl Mount {
     /// The mount of the data directory `dir`, which must be canonical. The VFS uses it for as long as
-    /// the result or a connection lives.
+    /// a connection lives, or the result lives and is not [closed](Mount::close).
     ///
     /// # Errors
     /// The places cannot be read.
@@ -110,15 +113,26 @@ impl Mount {
         mounts.retain(|mount| mount.strong_count() > 0);
         if let Some(mount) = mounts.iter().filter_map(Weak::upgrade).find(|it| it.places == places)
         {
+            mount.users.fetch_add(1, SeqCst);
             return Ok(mount);
         }
         let is_named = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|named| named == dir);
         let options = std::env::var(OPTIONS_VARIABLE).ok().filter(|_| is_named);
         let options = options.and_then(|text| text.parse().ok()).unwrap_or_default();
         let (others, cache) = (RwLock::new(BTreeMap::new()), PerProcess::new());
-        let mount = Arc::new(Mount { places, options, others, cache });
+        let mount = Arc::new(Mount { places, options, others, cache, users: 1.into() });
         mounts.insert(0, Arc::downgrade(&mount));
         Ok(mount)
+    }
+
+    /// Undoes one [`Mount::open`], so that a closed node's files are plain ones for this process again.
+    pub fn close(&self) {
+        self.users.fetch_sub(1, SeqCst);
+    }
+
+    /// Whether the VFS uses this.
+    pub fn is_open(&self) -> bool {
+        self.users.load(SeqCst) > 0
     }
 
     /// Makes connections try `connector` before the socket. A forked child does not inherit it.
@@ -195,7 +209,7 @@ impl Mount {
     /// The mount and the name of the database at `path`, which must be resolved.
     pub(crate) fn find(path: &Path) -> Option<(Arc<Mount>, String)> {
         let _no_fork = ForkGuard::new();
-        MOUNTS.read().iter().filter_map(Weak::upgrade).find_map(|mount| {
+        MOUNTS.read().iter().filter_map(Weak::upgrade).filter(|it| it.is_open()).find_map(|mount| {
             let other = || mount.others.read().get(path).cloned();
             let name = mount.places.name_of(path).or_else(other)?;
             Some((mount, name))

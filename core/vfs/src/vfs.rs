@@ -159,7 +159,9 @@ unsafe fn is_private(name: *const c_char) -> bool {
     else {
         return false;
     };
-    let is_last = |(last, mount): &(Vec<u8>, Weak<Mount>)| last == path && mount.strong_count() > 0;
+    let is_last = |(last, mount): &(Vec<u8>, Weak<Mount>)| {
+        last == path && mount.upgrade().is_some_and(|it| it.is_open())
+    };
     // A connection may close while its thread ends.
     if LAST.try_with(|last| is_last(&last.borrow())) == Ok(true) {
         return true;

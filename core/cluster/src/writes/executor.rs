@@ -11,6 +11,7 @@ use quorumlite_base::env::{self, InjectedBug, threads};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::{MAIN, check_name};
+use quorumlite_sqlite::timed_out;
 use quorumlite_system::CommandResult;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::task::TaskTracker;
@@ -161,7 +162,8 @@ impl Executor {
         writes: Arc<[Identified]>,
         deadline: Instant,
     ) -> Result<Answer> {
-        if let Err(error) = self.limits.admit(&writes, deadline).await {
+        let has_time = if env::now() < deadline { Ok(()) } else { Err(timed_out()) };
+        if let Err(error) = has_time.and(self.limits.admit(&writes, deadline).await) {
             return Ok(Answer { failure: Some(error), ..Answer::default() });
         }
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
