@@ -29,6 +29,8 @@ export class DatabaseSync extends driver.DatabaseSync {
     const name = source instanceof Uint8Array ? Buffer.from(source).toString() : source;
     const where = name instanceof Node ? name : check.path(name, "path") || ":memory:";
     const acquire = () => new NodeFile(where, options, options?.readOnly === true);
+    // Invalid options must fail before the node opens, because nothing could release it then.
+    new driver.DatabaseSync(":memory:", { ...options, open: false });
     const file = acquire();
     super(file.path, { ...options, open: false });
     [this.#acquire, this.#path, this.#file] = [acquire, file.path, file];

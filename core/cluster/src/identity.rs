@@ -12,6 +12,7 @@ use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
 use quorumlite_system::{Database, FeatureVersions};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traffic};
+use sha2::{Digest, Sha256};
 
 use crate::config::Config;
 use crate::consensus::{Addresses, DirectoryId};
@@ -404,4 +405,11 @@ pub(crate) fn load_identity(
         return Err(Error::config("CONFIG_TOKEN", message));
     }
     Ok(identity)
+}
+
+/// What the cluster uses for a device's client ID or idempotency key. A device can read those of
+/// others in its replica, and could otherwise use them first to suppress their writes.
+pub(crate) fn scoped_id(device_id: u64, id: &[u8]) -> [u8; 16] {
+    let hash = Sha256::digest([b"quorumlite device", &device_id.to_be_bytes()[..], id].concat());
+    std::array::from_fn(|i| hash[i])
 }

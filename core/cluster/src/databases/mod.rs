@@ -25,7 +25,7 @@ mod written;
 
 use self::written::Tracker;
 use crate::consensus::{blocking, codec};
-use crate::devices::scoped_id;
+use crate::identity::scoped_id;
 use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
 use bytes::Bytes;

@@ -9,9 +9,9 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::token::{Device, Rights};
 use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
 use quorumlite_system::{Action, Key};
-use sha2::{Digest, Sha256};
 
 use crate::consensus::codec::{decode, encode, malformed};
+use crate::identity::scoped_id;
 use crate::proto::{self, Method};
 use crate::writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
 
@@ -139,13 +139,6 @@ fn scope(device: &Device, id: Option<RequestId>, on_client: OnClient<'_>) -> Res
     let client = u128::from_be_bytes(scoped_id(device.id, &id.client().to_be_bytes()));
     // Clients with the same high half share one limit on stored results.
     Ok(RequestId { client_high: device.id, client_low: client as u64, ..id })
-}
-
-/// What the cluster uses for a device's client ID or idempotency key. A device can read those of
-/// others in its replica, and could otherwise use them first to suppress their writes.
-pub(crate) fn scoped_id(device_id: u64, id: &[u8]) -> [u8; 16] {
-    let hash = Sha256::digest([b"quorumlite device", &device_id.to_be_bytes()[..], id].concat());
-    std::array::from_fn(|i| hash[i])
 }
 
 /// First counts the parts of the request without allocating,

@@ -6,5 +6,5 @@ mod authorize;
 mod tokens;
 
 pub(crate) use access::DeviceAccess;
-pub(crate) use authorize::{read_only_token, scoped_id};
+pub(crate) use authorize::read_only_token;
 pub use tokens::Tokens;
