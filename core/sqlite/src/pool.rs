@@ -51,6 +51,8 @@ pub struct Pool {
     holders: Arc<Semaphore>,
     /// The connections have used up the descriptors of the process.
     lacks_files: AtomicBool,
+    /// Held by the query that gets the next connection then.
+    turn: Mutex<()>,
     /// The hashes of SQL texts that were [`QUICK`].
     quick: [AtomicU64; 512],
 }
@@ -75,6 +77,7 @@ impl Pool {
             queries,
             holders,
             lacks_files: AtomicBool::new(false),
+            turn: Mutex::default(),
             quick,
         })
     }
@@ -110,13 +113,14 @@ impl Pool {
         let open = || {
             let mut connection = Connection::open(&self.mount, database, options)?;
             // The same connection serves every call while they do not overlap, so one large cache is enough.
-            if database == MAIN
-                && self.running() <= 1
-                && self.holders.available_permits() + 1 >= MAX_HOLDERS
-            {
-                _ = connection.run("PRAGMA cache_size = -16384", &Limits::none());
+            let is_alone =
+                self.running() <= 1 && self.holders.available_permits() + 1 >= MAX_HOLDERS;
+            let kibibytes = if database == MAIN && is_alone { 16_384 } else { 2000 };
+            // This also opens the files. The caller's statement meets any other error again.
+            match connection.run(&format!("PRAGMA cache_size = -{kibibytes}"), &Limits::none()) {
+                Err(error) if error.code() == "TOO_MANY_OPEN_FILES" => Err(error),
+                _ => Ok(connection),
             }
-            Ok::<_, Error>(connection)
         };
         let mut connection = idle.map_or_else(open, Ok)?;
         *connection.native().options() = options;
@@ -157,22 +161,12 @@ impl Pool {
             (self.clone(), database.to_owned(), limits.cancel.on_drop());
         let result = env::blocking::run(move || {
             let run = || loop {
-                let may_wait = pool.running() > 1;
-                let result =
-                    pool.take(&database, Scope::Query, read.origin).and_then(|mut pooled| {
-                        pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
-                        work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error))
-                    });
-                match result.as_ref().map_err(Error::code) {
-                    _ if env::now() >= limits.deadline => return result,
-                    Err("DATABASE_REPLACED") => {}
-                    // The connection of another query will become free.
-                    Err("TOO_MANY_OPEN_FILES") if may_wait => {
-                        pool.lacks_files.store(true, Relaxed);
-                        limits.cancel.reason().map_or(Ok(()), Err)?;
-                        env::block_for(Duration::from_millis(2));
-                    }
-                    _ => return result,
+                let mut pooled = pool.take_shared(&database, read.origin, &limits)?;
+                pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
+                match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
+                    Err(error)
+                        if error.code() == "DATABASE_REPLACED" && env::now() < limits.deadline => {}
+                    result => return result,
                 }
             };
             let result = run();
@@ -243,6 +237,28 @@ impl Pool {
     fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
         let hash = FixedState::default().hash_one(sql);
         (&self.quick[hash as usize % self.quick.len()], hash)
+    }
+
+    /// If the process has no descriptors for another connection, the queries take turns to wait for one.
+    fn take_shared(
+        self: &Arc<Self>,
+        database: &str,
+        origin: Origin,
+        limits: &Limits,
+    ) -> Result<Pooled> {
+        let mut turn = None;
+        loop {
+            turn = turn.or_else(|| self.lacks_files.load(Relaxed).then(|| self.turn.lock()));
+            let may_wait = self.running() > 1 && env::now() < limits.deadline;
+            match self.take(database, Scope::Query, origin) {
+                Err(error) if may_wait && error.code() == "TOO_MANY_OPEN_FILES" => {
+                    self.lacks_files.store(true, Relaxed);
+                    limits.cancel.reason().map_or(Ok(()), Err)?;
+                    env::block_for(Duration::from_millis(2));
+                }
+                taken => return taken,
+            }
+        }
     }
 
     fn take_idle(&self, database: &str) -> Option<Connection> {

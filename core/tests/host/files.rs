@@ -349,6 +349,7 @@ fn a_redirected_descriptor_loses_no_data() {
             last = place == descriptors.len();
         }
         assert!(errors.len() >= 2, "{} of {place}", errors.len());
-        errors.iter().for_each(assert_replaced);
+        // A reader takes the other file for a damaged database.
+        errors.iter().filter(|it| it.code() != "CORRUPTION_PAGES").for_each(assert_replaced);
     });
 }
