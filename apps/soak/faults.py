@@ -146,8 +146,8 @@ def partition(run, victim):
 def full_disk(run, victim):
     """Takes all free space of one machine, and any that the node frees, until it has paused."""
     # docs/runbooks/full-disk.md
-    run.allow([victim], "", ["SQLITE_FULL", "TIMEOUT"])
-    run.allow([victim], "django", ["SQLITE_IOERR"])  # A driver's form of TIMEOUT.
+    run.allow([victim], "", ["SQLITE_FULL", *NO_MAJORITY])
+    run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])  # A driver's forms of those.
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 
@@ -171,6 +171,7 @@ def flipped_bit(run, victim):
     """Flips a bit of one value in the database file, and reads that row until it is repaired."""
     # docs/runbooks/damaged-replica.md
     run.allow([victim], "", ["SQLITE_IOERR_DATA", "CORRUPTION_PAGES"])
+    run.allow([victim], "django", ["SQLITE_IOERR"])  # A driver's form of SNAPSHOT_LOST.
     number = random.randint(1, run.deployment.rows)
     reference, path = f"old-{number:09}", victim.directory / DATABASE
 

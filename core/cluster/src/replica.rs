@@ -230,6 +230,11 @@ impl Replica {
         if let Some(refusal) = self.identity.build_refusal() {
             return refusal;
         }
+        if self.consensus.disk_hangs() {
+            let message = "this node cannot follow a leader, because its disk is full or does not answer: \
+                           free disk space, or use another node";
+            return Error::new(ErrorKind::Unavailable, "NO_LEADER", message);
+        }
         let voters: Vec<_> = self.consensus.membership.voter_ids();
         Error::new(
             ErrorKind::Unavailable,

@@ -144,7 +144,7 @@ impl Pool {
         .await
     }
 
-    /// As [`Pool::query`], for any `work` that only reads. It runs again if the database was replaced.
+    /// As [`Pool::query`], for any `work` that only reads. It runs again if the database was replaced or repaired.
     pub async fn inspect<T: Send + 'static>(
         self: &Arc<Self>,
         database: &str,
@@ -165,7 +165,8 @@ impl Pool {
                 pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
                 match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
                     Err(error)
-                        if error.code() == "DATABASE_REPLACED" && env::now() < limits.deadline => {}
+                        if matches!(error.code(), "DATABASE_REPLACED" | "SNAPSHOT_LOST")
+                            && env::now() < limits.deadline => {}
                     result => return result,
                 }
             };

@@ -13,6 +13,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind};
 use quorumlite_base::sync::{Condvar, Mutex};
+use quorumlite_sqlite::timed_out;
 use quorumlite_system::CommandResult;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -329,6 +330,11 @@ impl State {
                     .for_each(|(job, item)| _ = job.verdicts.insert(item.place.1, error.clone()));
             }
             Ending::Retry(error) if !self.is_closed => {
+                // A caller of a single write has no transaction to run again.
+                let error = match error.kind() {
+                    ErrorKind::Conflict => timed_out().with_advice(error.message()),
+                    _ => error,
+                };
                 jobs.filter(|job| job.deadline <= now)
                     .for_each(|job| job.answer.failure = Some(error.clone()));
             }
