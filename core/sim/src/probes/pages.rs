@@ -15,13 +15,16 @@ const TRANSACTIONS: usize = 8;
 
 /// Checks both databases on every node, and that each node can write.
 pub fn check_all() {
-    let check = |_, _| async {
-        let check = |database| {
-            Client::connect(database).and_then(|it| it.read_and_append().and(it.verify()))
-        };
-        tokio::task::spawn_blocking(move || allow(check(0).and(check(1)))).await.ok()?
-    };
-    world().all_with_devices().for_each(|machine| liveness::retry_until(machine, BOUND, check));
+    async fn check(database: usize) -> Option<()> {
+        let check =
+            move || Client::connect(database).and_then(|it| it.read_and_append().and(it.verify()));
+        tokio::task::spawn_blocking(move || allow(check())).await.ok()?
+    }
+    // One at a time, since each statement takes several round trips on a link too slow for read leases.
+    for machine in world().all_with_devices() {
+        liveness::retry_until(machine, BOUND, |_, _| check(0));
+        liveness::retry_until(machine, BOUND, |_, _| check(1));
+    }
 }
 
 /// No fault may be active or recent. On slow links and disks, an early lock is rightly given up.
@@ -38,7 +41,8 @@ pub fn check_locks() {
         all.into_iter().map(|thread| thread.join().expect("it does not panic")).sum()
     });
     let total = plan.machines * THREADS * TRANSACTIONS;
-    require!(failures * 10 <= total, "{failures} of {total} transactions have failed");
+    // A quarter as many readers begin with the same statement, and each may spoil one prediction.
+    require!(failures * 4 <= total, "{failures} of {total} transactions have failed");
 
     note!("A READER HAS AN EARLY LOCK");
     scope(|threads| {

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::liveness::{self, BOUND};
 use crate::identity::name;
+use crate::plan::Workload;
 use crate::trace::{broken, note, require};
 use crate::workloads::{Client, counter, tally};
 use crate::world::world;
@@ -73,7 +74,10 @@ fn check_commits_on(machine: usize) {
         first.and(second)
     });
     let result = result.unwrap_or_else(|| broken!("a transaction on {} hangs", name(machine)));
-    if let Err(error) = result {
+    // That workload makes commits fail on purpose, and so those of the lock's next holders.
+    let may_conflict =
+        world().plan.workloads.contains(&Workload::Unique) && !world().is_quiescing();
+    if let Some(error) = result.err().filter(|it| !may_conflict || it.code() != "COMMIT_CONFLICT") {
         broken!("a transaction on {} fails with {}: {error}", name(machine), error.code())
     }
 }
