@@ -144,7 +144,8 @@ impl Pool {
         .await
     }
 
-    /// As [`Pool::query`], for any `work` that only reads. It runs again if the database was replaced or repaired.
+    /// As [`Pool::query`], for any `work` that only reads. It runs again if its connection could not
+    /// keep its files.
     pub async fn inspect<T: Send + 'static>(
         self: &Arc<Self>,
         database: &str,
@@ -165,8 +166,10 @@ impl Pool {
                 pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
                 match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
                     Err(error)
-                        if matches!(error.code(), "DATABASE_REPLACED" | "SNAPSHOT_LOST")
-                            && env::now() < limits.deadline => {}
+                        if matches!(
+                            error.code(),
+                            "DATABASE_REPLACED" | "SNAPSHOT_LOST" | "TOO_MANY_OPEN_FILES"
+                        ) && env::now() < limits.deadline => {}
                     result => return result,
                 }
             };

@@ -170,5 +170,6 @@ async fn the_cluster_continues_without_a_member_whose_disk_fails() {
     running.join_all().await;
     let (told, silent) = (told.load(Ordering::Relaxed), silent.load(Ordering::Relaxed));
     println!("a disk failed under a member {} times, {silent} times silently", told + silent);
-    assert!(told > silent);
+    // Only a fault of the log or the system database stops a node.
+    assert!(told > 0);
 }

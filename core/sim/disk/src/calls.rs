@@ -508,6 +508,24 @@ unsafe extern "C" fn pwrite64(
     unsafe { write_file(fd, data, len, Some(offset as u64)) }
 }
 
+/// This and the next would bypass the recording. `std::io::copy` then uses `write`.
+#[unsafe(no_mangle)]
+extern "C" fn copy_file_range(
+    _: c_int,
+    _: *mut off64_t,
+    _: c_int,
+    _: *mut off64_t,
+    _: size_t,
+    _: u32,
+) -> ssize_t {
+    fail(libc::ENOSYS) as ssize_t
+}
+
+#[unsafe(no_mangle)]
+extern "C" fn sendfile64(_: c_int, _: c_int, _: *mut off64_t, _: size_t) -> ssize_t {
+    fail(libc::ENOSYS) as ssize_t
+}
+
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fsync(fd: c_int) -> c_int {
     sync_file(fd, libc::SYS_fsync)
