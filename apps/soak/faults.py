@@ -148,6 +148,7 @@ def full_disk(run, victim):
     # docs/runbooks/full-disk.md
     run.allow([victim], "", ["SQLITE_FULL", *NO_MAJORITY])
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])  # A driver's forms of those.
+    run.allow([victim], "write", ["SQLITE_BUSY"])  # As during a partition.
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 

@@ -178,15 +178,11 @@ impl LeaseTable {
             .map(|it| it.node_id.clone())
     }
 
-    /// Ends the leases of a node that has lost a connection, unless it renews them at once. The
-    /// connection may be an old one, which it had given up during a partition.
+    /// Ends the leases of a node that has closed a connection. If it is alive, it reports them again.
     pub(crate) fn disconnected(&self, node_id: &str) {
-        for node in self.state.lock().nodes.values_mut().filter(|node| node.node_id == node_id) {
-            // This makes its waiting request return.
-            node.sequence = node.sequence.saturating_add(1);
-            node.expiry = node.expiry.min(env::now() + GRACE_TIME);
+        if self.state.lock().remove_nodes(|node| node.node_id == node_id) {
+            self.changed.send_replace(());
         }
-        self.changed.send_replace(());
     }
 }
 
@@ -262,9 +258,6 @@ impl State {
         let gone: Vec<_> =
             self.nodes.iter().filter(|(_, node)| is_gone(node)).map(|(id, _)| *id).collect();
         for instance in &gone {
-            if let Some(node) = self.nodes.get(instance).filter(|node| !node.leases.is_empty()) {
-                tracing::info!(node_id = node.node_id, "a silent node has lost its write locks");
-            }
             for (id, database) in
                 self.nodes.remove(instance).into_iter().flat_map(|node| node.leases)
             {

@@ -127,7 +127,10 @@ impl Databases {
         let mut all = self.locks.all();
         let before = all.len();
         all.retain(|_, lock| {
-            if lock.is_recalled() && self.replica.consensus.disk_hangs() {
+            // A leader still commits while its disk hangs, and its commits would win against the next holder's.
+            let is_stuck =
+                self.replica.consensus.disk_hangs() && env::since(lock.moved.0) >= 3 * STALL_TIME;
+            if lock.is_recalled() && is_stuck {
                 lock.lease = None;
                 self.locks.leases_changed.notify_one();
             } else if lock.is_recalled() {

@@ -31,7 +31,7 @@ pub(crate) struct LogSummary {
     pub term: u64,
     /// The latest membership in the log or the database.
     pub members: Vec<MemberEntry>,
-    /// The checksums that its commits give their databases.
+    /// The checksums of the databases before and after its commits.
     pub checksums: BTreeSet<u64>,
     /// For each database that it creates, replaces or drops, the index of the last such entry.
     pub renewed: BTreeMap<String, u64>,
@@ -109,6 +109,8 @@ fn read_all(
                         let states =
                             commits.changes.iter().filter(|it| !it.is_chunk).map(Change::result);
                         summary.checksums.extend(states.clone().map(|state| state.checksum));
+                        // After a power cut, a file may be at the state before the first commit.
+                        summary.checksums.extend(commits.changes.iter().map(|it| it.base_checksum));
                         let renewals = states.filter(|state| state.is_independent());
                         summary
                             .renewed
