@@ -28,6 +28,8 @@ const QUICK: Duration = Duration::from_micros(200);
 const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 /// Larger values, in bytes, can make a single instruction slow.
 const MAX_INLINE_BYTES: i32 = 16 << 10;
+/// A query whose connection fails runs at most this often, since it may have no deadline.
+const MAX_ATTEMPTS: u32 = 10;
 /// The limit on transactions and streams. Each may block a thread, of which Tokio has 512.
 const MAX_HOLDERS: usize = 256;
 
@@ -161,7 +163,9 @@ impl Pool {
         let (pool, database, _on_drop) =
             (self.clone(), database.to_owned(), limits.cancel.on_drop());
         let result = env::blocking::run(move || {
-            let run = || loop {
+            let mut attempts = 0;
+            let mut run = || loop {
+                attempts += 1;
                 let mut pooled = pool.take_shared(&database, read.origin, &limits)?;
                 pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
                 match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
@@ -169,7 +173,8 @@ impl Pool {
                         if matches!(
                             error.code(),
                             "DATABASE_REPLACED" | "SNAPSHOT_LOST" | "TOO_MANY_OPEN_FILES"
-                        ) && env::now() < limits.deadline => {}
+                        ) && attempts < MAX_ATTEMPTS
+                            && env::now() < limits.deadline => {}
                     result => return result,
                 }
             };
