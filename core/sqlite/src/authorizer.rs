@@ -48,6 +48,10 @@ const HARMLESS_PRAGMAS: &[&str] = &[
     "wal_checkpoint",
 ];
 
+/// They only tune a connection, but could exhaust the machine. Scripts often start with them.
+const TUNING_PRAGMAS: &[&str] =
+    &["cache_size", "cache_spill", "locking_mode", "mmap_size", "temp_store", "threads"];
+
 /// Who has sent the SQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Origin {
@@ -238,6 +242,13 @@ impl Action<'_> {
             _ => return Ok(()),
         };
         Err(Error::new(ErrorKind::Forbidden, code, message))
+    }
+
+    /// Whether the statement succeeds without any effect, instead of being refused.
+    pub(crate) fn is_ignored(&self, scope: Scope, origin: Origin) -> bool {
+        (self.code, scope, origin) == (ffi::SQLITE_PRAGMA, Scope::Script, Origin::Http)
+            && self.second.is_some()
+            && is_one_of(self.first, TUNING_PRAGMAS)
     }
 
     fn check_pragma(&self, scope: Scope) -> Result<()> {

@@ -139,6 +139,9 @@ unsafe extern "C" fn authorize(
     };
     access.iter_mut().for_each(|access| access.note(&action));
     let (scope, origin) = hooks.policy.get();
+    if action.is_ignored(scope, origin) {
+        return ffi::SQLITE_IGNORE;
+    }
     let refusal = action.check(scope, origin).map_err(|error| hooks.failure.replace(Some(error)));
     // Compiling has no other limit on its time.
     if refusal.is_err() || code == ffi::SQLITE_SELECT && hooks.should_stop() {

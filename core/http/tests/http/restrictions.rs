@@ -57,7 +57,6 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
             &format!("ATTACH '{}' || '' AS other", file.display()),
             "CREATE VIRTUAL TABLE pages USING sqlite_dbpage",
             "PRAGMA quorumlite_options = '1000 none true -'",
-            "PRAGMA cache_size = -4000000",
             "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0",
         ] {
             for (way, code) in codes(server, sql).await {
@@ -68,13 +67,12 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
         for (way, code) in codes(server, "SELECT count(*) FROM sqlite_dbpage").await {
             assert_ne!(code, "", "{way}");
         }
-        // Dumps of virtual tables need it.
-        for (way, code) in codes(server, "PRAGMA writable_schema = ON").await {
-            assert_eq!(
-                code,
-                if way.starts_with("/db/load") { "" } else { "FORBIDDEN_PRAGMA" },
-                "{way}"
-            );
+        // Dumps of virtual tables need the first, and a script ignores the second.
+        for sql in ["PRAGMA writable_schema = ON", "PRAGMA cache_size = -4000000"] {
+            for (way, code) in codes(server, sql).await {
+                let expected = if way.starts_with("/db/load") { "" } else { "FORBIDDEN_PRAGMA" };
+                assert_eq!(code, expected, "{way}");
+            }
         }
         // Within a transaction, SQLite refuses it first.
         for (way, code) in codes(server, &format!("VACUUM INTO '{}'", file.display())).await {
