@@ -207,8 +207,7 @@ impl Queue {
     pub(super) fn finish(&self, items: &[Item], ending: Ending) -> usize {
         let mut state = self.state.lock();
         let answers = state.settle(items, ending);
-        // Some callers may not return.
-        let expected = state.jobs.len() + answers.len() - answers.len() / 8;
+        let expected = state.jobs.len() + answers.len();
         drop(state);
         answers.into_iter().for_each(|job| _ = job.reply.send(job.answer));
         expected

@@ -29,7 +29,7 @@ use super::queue::{Ending, Item, Queue, Running};
 use crate::databases::Databases;
 use crate::replica::Replica;
 
-/// A batch lingers for at most half the time of the last one, and this.
+/// A batch lingers for at most one and a half times the duration of the last one, and this.
 const MAX_LINGER: Duration = Duration::from_millis(5);
 /// The pause before a batch runs again grows by the first value each time, up to the second.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -80,7 +80,7 @@ impl<'a> Worker<'a> {
                 _ => _ = self.connection.take_if(|connection| connection.roll_back().is_err()),
             }
             let expected = self.queue.finish(&items, ending);
-            linger = (env::now() + (env::since(begun) / 2).min(MAX_LINGER), expected);
+            linger = (env::now() + (env::since(begun) * 3 / 2).min(MAX_LINGER), expected);
             if retries {
                 env::block_for(delay);
             }
