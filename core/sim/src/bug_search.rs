@@ -53,11 +53,12 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
     let runs = |workload| plan.workloads.contains(&workload);
     let can_fail_over = plan.machines >= 3;
     let loses_disk = plan.member_fault == Some(MemberFault::EmptyDisk);
+    // A node that lags then gets a snapshot, which replaces its system database and skips old entries.
+    let purges = plan.faults.contains(&Fault::Purge) || plan.faults.contains(&Fault::Snapshot);
+    let flips_bits = plan.member_fault == Some(MemberFault::BitFlip);
     match bug {
         IgnoreFailedSync | ReadAfterFailure => injects(Fault::DiskFailure),
-        KeepLeadingAfterRestart => {
-            can_fail_over && (injects(Fault::PowerCut) || injects(Fault::DiskFailure))
-        }
+        IgnoreNewAddress => can_fail_over && injects(Fault::Move) && !plan.faults_during_bootstrap,
         NeverResume => injects(Fault::DiskFull),
         ReadIndexWithoutQuorum => can_fail_over && injects(Fault::Isolation),
         ForgetEarlierLeader => can_fail_over && injects(Fault::LaggingLeader),
@@ -76,21 +77,27 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         SkipGuardCheck | IgnoreGates => runs(Workload::Locks),
         AnswerBeforeCommit => can_fail_over && injects(Fault::LateBatch),
         KeepStuckWrite => plan.checks_write_lock && plan.member_fault.is_none(),
-        ForgetSession | StaleSessionIndex | UncountedRefusal => runs(Workload::Counter),
+        ForgetSession | StaleSessionIndex => runs(Workload::Counter),
+        UncountedRefusal => can_fail_over && runs(Workload::Counter) && plan.workloads.len() <= 2,
         AcknowledgeDirtyRead | SkipReceiptCheck => runs(Workload::Unique),
         StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
         LeaseNeverExpires => can_fail_over && plan.checks_write_lock && plan.member_fault.is_none(),
-        CatchUpWithLock | RetryLockAtOnce => plan.sickness == Some(Sickness::FollowerDisk),
+        CatchUpWithLock => plan.sickness == Some(Sickness::FollowerDisk),
+        RetryLockAtOnce => {
+            let is_fast = plan.sync.max(plan.apply) <= Duration::from_millis(2);
+            is_fast && plan.sickness == Some(Sickness::FollowerDisk)
+        }
         SlowLeaderKeepsLeading => plan.sickness == Some(Sickness::LeaderDisk),
         SuspendedClientKeepsLock => plan.sickness == Some(Sickness::SuspendedClient),
         NeverPurge | LeakEntries => injects(Fault::Purge),
         TransferIntoLiveFile => can_fail_over && injects(Fault::Snapshot),
         BootstrapWithoutPeers => loses_disk && plan.initial_peers > 1,
-        SkipPageChecksum | TruncateDamagedLog | NeverRepair => {
-            plan.member_fault == Some(MemberFault::BitFlip)
+        SkipPageChecksum => {
+            flips_bits && !(purges || plan.has_places || plan.faults_during_bootstrap)
         }
+        TruncateDamagedLog | NeverRepair => flips_bits,
         EmptyNodeVotes => loses_disk,
-        RejoinedNodeCampaigns => loses_disk && plan.initial_peers == 1,
+        RejoinedNodeCampaigns => plan.begins_alone() && !purges,
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
         RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
         LoseChange | SkipAcknowledgementCheck => runs(Workload::Feed),

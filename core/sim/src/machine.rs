@@ -75,7 +75,7 @@ impl Machine {
             running: None,
             disk: Default::default(),
             down_until: rng::millis(0..=rng::pick(&[0, 100, 1000])),
-            holds: 0,
+            holds: u32::from(machine > 0 && plan.begins_alone()),
             starts: 0,
             has_opened: false,
             has_new_build: !plan.is_upgraded || machine >= plan.machines,

@@ -115,6 +115,15 @@ impl Plan {
         }
         plan
     }
+
+    /// Whether the first machine writes a long log as the only member, which it replays if it loses
+    /// its disk.
+    pub fn begins_alone(&self) -> bool {
+        self.member_fault == Some(MemberFault::EmptyDisk)
+            && self.initial_peers == 1
+            && !self.faults_during_bootstrap
+            && self.apply <= Duration::from_millis(2)
+    }
 }
 
 fn one_in(random: &mut Rng, times: usize) -> bool {
@@ -283,9 +292,9 @@ impl MemberFault {
 pub enum Sickness {
     /// A follower and the devices need snapshots while every node has a read transaction open.
     LongReads,
-    /// A follower's disk answers once a second, or hangs.
+    /// A follower's disk answers once or a few times a second, or hangs.
     FollowerDisk,
-    /// The same for the leader.
+    /// The leader's disk answers once a second, or hangs.
     LeaderDisk,
     /// All disks answer once a second.
     AllDisks,

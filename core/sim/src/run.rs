@@ -43,6 +43,9 @@ impl Run {
         std::thread::spawn(supervisor::run);
         note!("seed {}: {:?}", self.seed, world.plan);
 
+        if world.plan.begins_alone() {
+            nemesis::begin_alone();
+        }
         if !world.plan.faults_during_bootstrap {
             liveness::check();
             if world.plan.checks_write_lock {

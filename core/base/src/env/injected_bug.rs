@@ -44,8 +44,6 @@ bugs! {
     ApplyBeforeCommit,
     /// There is no pre-vote.
     SkipPreVote,
-    /// A restarted leader keeps leading in the same term.
-    KeepLeadingAfterRestart,
     /// Responses time out when the next heartbeat is due.
     ImpatientHeartbeats,
     /// A linearizable read is answered without the barrier.
@@ -136,7 +134,7 @@ bugs! {
     StaleForwardedIndex,
     /// The metrics omit synchronous reads that were refused.
     UncountedRefusal,
-    /// A node stays paused after space is freed.
+    /// A database stays unusable after space is freed.
     NeverResume,
     /// The checksums of the system database are not verified.
     SkipPageChecksum,

@@ -40,6 +40,10 @@ impl Store {
         recent: &[Entry],
     ) -> Result<()> {
         self.check_available(file)?;
+        if InjectedBug::NeverResume.is_active() {
+            let problem = database.history.lock().problem.clone();
+            problem.filter(|error| error.code() == "SQLITE_FULL").map_or(Ok(()), Err)?;
+        }
         file.used = Some(env::now());
         match self.replay(database, file, recent) {
             Ok(()) => {

@@ -23,14 +23,20 @@ pub async fn check_stopped(node: &Node) {
     }
 }
 
-/// Makes a synchronous read that fails, and checks that this is counted. `None` if the node is closed.
+/// Makes a synchronous read that fails, and one with a staleness limit that no follower meets. Checks
+/// that each error is counted. `None` if the node is closed.
 pub fn check_counted(node: &Node) -> Option<()> {
-    let before = read_errors(node)?;
-    if let Err(error) =
-        node.try_query_blocking(&"SELECT * FROM missing".into(), &ReadOptions::default())
-    {
-        let after = read_errors(node)?;
-        require!(after > before, "{} does not count {}", current_node(), error.code());
+    let fresh = ReadOptions {
+        consistency: Some(Consistency::None),
+        max_staleness: Some(Duration::ZERO),
+        ..Default::default()
+    };
+    for (sql, options) in [("SELECT * FROM missing", ReadOptions::default()), ("SELECT 1", fresh)] {
+        let before = read_errors(node)?;
+        if let Err(error) = node.try_query_blocking(&sql.into(), &options) {
+            let after = read_errors(node)?;
+            require!(after > before, "{} does not count {}", current_node(), error.code());
+        }
     }
     Some(())
 }

@@ -30,9 +30,10 @@ pub fn flip() {
         }
     };
     if [".system", "main.db"].contains(&file) {
-        // The system database keeps the result under its key. Both are otherwise in no file yet.
+        // The system database keeps a result of up to 4 KiB under its key. Both are otherwise in no
+        // file yet.
         admin_call(machine, "store a known value", |node| async move {
-            let sql = "REPLACE INTO ballast VALUES (9, ?) RETURNING bytes";
+            let sql = "REPLACE INTO ballast VALUES (9, ?) RETURNING substr(bytes, 1, 3000)";
             let options = WriteOptions { key: Some("known".to_owned()), timeout: None };
             node.execute_with(Statement::new(sql, params!["~".repeat(12_000)]), options).await?;
             let session = node.session(SessionOptions::default())?;
@@ -50,14 +51,21 @@ pub fn flip() {
         let mut this = world().machine(machine);
         this.has_flipped_bits = true;
         let Some(bytes) = this.disk.0.edit(file).filter(|bytes| !bytes.is_empty()) else { return };
-        let aimed = match file {
-            ".log" => first_sealed_frame(bytes),
-            _ => bytes.chunks(1024).position(|part| part == [b'~'; 1024]).map(|part| part * 1024),
+        let known =
+            (0..bytes.len()).step_by(1024).filter(|at| bytes[*at..].starts_with(&[b'~'; 1024]));
+        let mut aimed: Vec<usize> = match file {
+            ".log" => first_sealed_frame(bytes).into_iter().collect(),
+            // It may have a second copy under the request ID, which it soon forgets.
+            ".system" => known.collect(),
+            _ => known.take(1).collect(),
         };
-        must_rejoin = file == ".log" && aimed.is_some();
-        let at = aimed.filter(|_| must_rejoin || !rng::one_in(3));
-        let at = at.unwrap_or_else(|| rng::below(bytes.len()));
-        bytes[at] ^= 1 << rng::below(8);
+        must_rejoin = file == ".log" && !aimed.is_empty();
+        if aimed.is_empty() || !must_rejoin && rng::one_in(3) {
+            aimed = vec![rng::below(bytes.len())];
+        }
+        for at in aimed {
+            bytes[at] ^= 1 << rng::below(8);
+        }
     });
     liveness::retry_until(machine, liveness::BOUND, read_known_value);
     liveness::check();

@@ -3,7 +3,8 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorumlite::VoterPolicy;
+use quorumlite::simulation::Observed;
+use quorumlite::{Consistency, VoterPolicy};
 use quorumlite_sim_disk::model::{Disk, Loss};
 
 use super::admin::{TIMEOUT, admin_call, is_healthy};
@@ -15,7 +16,11 @@ use crate::plan::MemberFault;
 use crate::probes::liveness;
 use crate::rng;
 use crate::trace::note;
-use crate::world::world;
+use crate::workloads::Client;
+use crate::world::{EventFilter, world};
+
+/// The most entries that Raft sends in one message.
+const MAX_APPEND_ENTRIES: usize = 300;
 
 impl MemberFault {
     pub(super) fn inject(self) {
@@ -82,6 +87,30 @@ fn swap_disk(machine: usize, other: &mut (Disk, Option<Loss>)) {
     invariants().forget(machine);
 }
 
+/// Lets the other machines start only when the first has more entries than fit into one message.
+pub fn begin_alone() {
+    liveness::check_on(&[0]);
+    world().call(0, liveness::BOUND, |node| async move {
+        let client = Client::new(0, node);
+        for _ in 0..MAX_APPEND_ENTRIES {
+            // Each appends an empty entry, so the log stays too small to be purged.
+            client.read("SELECT 1", Consistency::Strong).await;
+        }
+    });
+    world().all_with_devices().skip(1).for_each(|machine| world().machine(machine).holds -= 1);
+}
+
+/// Isolates `machine` for longer than an election takes, as soon as it has the beginning of the log.
+/// After [`begin_alone`], the first machine is the only voter there.
+fn interrupt_replay(machine: usize) {
+    let replays: EventFilter =
+        |what| matches!(what, Observed::Appended { entry, .. } if entry.index == 1);
+    if world().wait_for_event(replays, TIMEOUT * 3) == Some(machine) {
+        world().count("interrupted-replays");
+        links::isolate(machine, TIMEOUT);
+    }
+}
+
 fn empty_disk() {
     if !world().wait_until(TIMEOUT, is_healthy) {
         return;
@@ -93,7 +122,9 @@ fn empty_disk() {
         sleep(fault_duration() / 10);
         swap_disk(machine, &mut other);
     });
-    if rng::one_in(3) {
+    if machine == 0 && world().plan.begins_alone() {
+        interrupt_replay(machine);
+    } else if rng::one_in(3) {
         links::isolate(machine, fault_duration());
     }
     // An operator mounts the old volume by mistake, and later corrects that.

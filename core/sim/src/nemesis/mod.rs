@@ -16,6 +16,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 pub use bit_flips::edit_database;
+pub use members::begin_alone;
 pub use processes::blackout;
 pub use read_leases::disturb_holder;
 pub use scenarios::interrupt_holder;

@@ -29,6 +29,8 @@ use crate::world::world;
 
 /// How often a slow disk answers.
 const SLOW_DISK_PERIOD: Duration = Duration::from_secs(1);
+/// A follower whose disk answers this often could delay the others in each period.
+const UNEVEN_DISK_PERIOD: Duration = Duration::from_millis(400);
 /// Another voter leads this long after the leader's disk began to hang or to be slow.
 const HANDOVER_TIME: Duration = Duration::from_secs(5);
 /// Longer than it takes to notice a suspended client.
@@ -46,6 +48,7 @@ impl Sickness {
         let period = rng::pick(&[SLOW_DISK_PERIOD, FAULT_TIME + HANDOVER_TIME]);
         match self {
             Sickness::LongReads => read_beside_snapshots(follower),
+            Sickness::FollowerDisk if rng::one_in(3) => uneven_disk(follower),
             Sickness::FollowerDisk => slow_disk(follower, period, Duration::ZERO),
             Sickness::LeaderDisk => slow_disk(leader, period, HANDOVER_TIME),
             Sickness::AllDisks => slow_all_disks(leader),
@@ -63,6 +66,15 @@ fn slow_disk(sick: usize, period: Duration, grace: Duration) {
     scope(|threads| {
         threads.spawn(|| freeze_disks(&[sick], period, grace + FAULT_TIME));
         before.check_kept(grace, || sound_majority::check_named(sick));
+    });
+}
+
+/// The others need not name a member that is only this slow.
+fn uneven_disk(sick: usize) {
+    let before = Rate::measure(sick);
+    scope(|threads| {
+        threads.spawn(|| freeze_disks(&[sick], UNEVEN_DISK_PERIOD, FAULT_TIME));
+        before.check_kept(Duration::ZERO, || ());
     });
 }
 

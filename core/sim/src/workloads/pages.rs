@@ -196,7 +196,10 @@ impl Client {
     /// While the node has the database open, plain SQLite can read it and cannot write it.
     fn use_plain_sqlite(&self) {
         let machine = caller();
-        let is_sound = world().status(machine).is_some_and(|it| it.database_warning.is_none());
+        // Every node warns that no place covers `main`, unless it has a worse problem.
+        let is_harmless = |warning: String| warning.contains("which no --database");
+        let is_sound =
+            world().status(machine).is_some_and(|it| it.database_warning.is_none_or(is_harmless));
         let has_faults = {
             let machine = world().machine(machine);
             machine.has_flipped_bits || machine.has_disk_failed()

@@ -125,7 +125,7 @@ impl ApplyLoop {
     }
 
     fn is_paused(&self) -> bool {
-        let waits = |at| env::now() < at || InjectedBug::NeverResume.is_active();
+        let waits = |at| env::now() < at;
         self.progress.retry_at.is_some_and(waits) || self.database.health().check_sound().is_err()
     }
 
