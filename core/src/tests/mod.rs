@@ -17,6 +17,7 @@ mod sessions;
 mod status;
 mod streams;
 mod tokens;
+mod write_lock;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
 //! Read routing, session positions, and cancellation of forwarded reads.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
@@ -7,7 +9,9 @@ use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::MemberChange;
 
 use super::{TEST_TIMEOUT, at, close, cluster, member};
-use crate::{Config, Consistency, Node, ReadOptions, Statement, TransactionOptions};
+use crate::{
+    Config, Consistency, Error, ErrorKind, Node, ReadOptions, Statement, TransactionOptions,
+};
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT count(*) FROM n";
@@ -75,6 +79,25 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
     assert_eq!(read.await.unwrap().unwrap_err().code(), "CLOSED");
     wait_for_running(leader, 0).await;
     close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_whose_connection_fails_runs_at_most_ten_times() {
+    let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
+    for (failures, expected) in [(9, Ok(())), (10, Err("SNAPSHOT_LOST"))] {
+        let attempts = Arc::new(AtomicU32::new(0));
+        let counted = attempts.clone();
+        let read = node.backend.inspect(move |_, _| {
+            if counted.fetch_add(1, Ordering::Relaxed) < failures {
+                return Err(Error::new(ErrorKind::Conflict, "SNAPSHOT_LOST", "injected by a test"));
+            }
+            Ok(())
+        });
+        let result = read.await;
+        assert_eq!(result.as_ref().copied().map_err(Error::code), expected);
+        assert_eq!(attempts.load(Ordering::Relaxed), 10);
+    }
+    node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

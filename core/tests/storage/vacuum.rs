@@ -3,7 +3,7 @@
 use quorumlite::{Config, Consistency, Node, WriteOptions, params};
 
 use crate::support::files::{MAIN, dump};
-use crate::support::sessions::connect;
+use crate::support::sessions::{connect, run};
 use crate::support::{Cluster, equal_content, eventually, integer, query};
 
 const FILL: &str = "CREATE TABLE t AS \
@@ -71,6 +71,20 @@ async fn vacuum_waits_for_transactions_and_reports_sqlite_errors() {
     let copy = Node::open(Config::new(":memory:").boot(&path)).await.unwrap();
     assert_eq!(number(&copy, "SELECT * FROM t").await, 7);
     copy.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotency_keys_outlast_a_change_of_the_page_size() {
+    let node = Node::open(Config::new(":memory:")).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let options = WriteOptions { key: Some("once".into()), timeout: None };
+    let write = || node.execute_with("INSERT INTO t VALUES (1)".into(), options.clone());
+    let first = write().await.unwrap();
+    run(&connect(&node).await, "PRAGMA page_size = 8192; VACUUM").await;
+    assert_eq!(write().await.unwrap(), first);
+    assert_eq!(number(&node, "SELECT count(*) FROM t").await, 1);
+    assert_eq!(number(&node, "PRAGMA page_size").await, 8192);
+    node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

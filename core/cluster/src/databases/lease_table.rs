@@ -276,3 +276,32 @@ impl State {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: u64 = 9;
+
+    /// Makes `instance` give up its earlier lease, and ask for the lease `id`.
+    fn ask(state: &mut State, instance: u64, id: u64) {
+        let lease = DatabaseLease { database: "main".to_owned(), id, ..DatabaseLease::default() };
+        let leases = vec![lease];
+        state.update(&LeasesRequest { instance, sequence: id, leases, ..LeasesRequest::default() });
+    }
+
+    #[test]
+    fn the_leader_gets_every_second_turn_and_the_others_keep_their_order() {
+        let (mut state, mut holders) = (State::default(), Vec::new());
+        for instance in [1, 2, 3, LEADER] {
+            ask(&mut state, instance, 1);
+        }
+        for id in 2..10 {
+            state.promote("main", LEADER);
+            let holder = state.queues["main"][0].instance;
+            holders.push(holder);
+            ask(&mut state, holder, id);
+        }
+        assert_eq!(holders, [1, LEADER, 2, LEADER, 3, LEADER, 1, LEADER]);
+    }
+}

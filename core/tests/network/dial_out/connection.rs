@@ -1,8 +1,9 @@
 //! Requests through a member, and the loss of the connection.
 
-use quorumlite::{EventKind, ReadOptions};
+use quorumlite::{EventKind, ReadOptions, SessionOptions};
 
 use super::*;
+use crate::support::sessions::fails;
 use crate::support::{Cluster, TEST_TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,6 +75,28 @@ async fn an_offline_replica_opens_reads_and_reports_its_state() {
     assert_eq!(local_count(&phone).await, 2);
     phone.resume().await.unwrap();
     site.finish(phone).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offline_replica_does_not_wait_for_the_write_lock() {
+    let site = Site::start(|config| config).await;
+    site.open_replica().await.close().await.unwrap();
+    site.proxy.set_blocked(true);
+    let phone = site.open_replica().await;
+    let refusal = async || {
+        // Only the request for the lock needs the network.
+        let (consistency, timeout) = (Some(Consistency::None), Some(10 * TEST_TIMEOUT));
+        let options = SessionOptions { consistency, timeout, ..Default::default() };
+        let session = phone.session(options).unwrap();
+        session.execute("BEGIN", ()).await.unwrap();
+        let write = fails(&session, "INSERT INTO t VALUES (1)");
+        tokio::time::timeout(TEST_TIMEOUT, write).await.expect("it does not wait")
+    };
+    assert_eq!(refusal().await.code(), "OFFLINE");
+    phone.suspend().await.unwrap();
+    assert_eq!(refusal().await.code(), "SUSPENDED");
+    phone.close().await.unwrap();
+    site.server.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
