@@ -121,3 +121,20 @@ async fn many_writes_that_expire_behind_a_transaction_share_few_entries() {
     assert_eq!(count(leader).await, 0);
     cluster.close().await;
 }
+
+mod slow {
+    use quorumlite::ErrorKind;
+
+    use super::*;
+
+    /// The follower sends the write again after 5 s, and that copy waits behind the first.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_runaway_write_that_is_forwarded_twice_reports_a_timeout() {
+        let cluster = Cluster::start().await;
+        cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+        let error = run_away(&cluster.nodes[1], Duration::from_secs(8)).await;
+        assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
+        assert_eq!(count(&cluster.nodes[0]).await, 0);
+        cluster.close().await;
+    }
+}

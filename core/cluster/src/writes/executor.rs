@@ -85,12 +85,16 @@ impl Executor {
         Attempt { deadline, read_lease, is_first }: Attempt,
     ) -> Result<Vec<CommandResult>> {
         let term = self.databases.decider.current_term().await?;
-        let Answer { mut results, mut has_lookups, failure } = match self.check_exists(database) {
-            _ if writes.is_empty() => Answer::default(),
-            Ok(()) => self.enqueue(database, writes.clone(), deadline).await?,
-            Err(error) if check_name(database).is_err() => return Err(error),
-            Err(error) => Answer { failure: Some(error), ..Answer::default() },
-        };
+        let Answer { mut results, mut has_lookups, failure, is_copy } =
+            match self.check_exists(database) {
+                _ if writes.is_empty() => Answer::default(),
+                Ok(()) => self.enqueue(database, writes.clone(), deadline).await?,
+                Err(error) if check_name(database).is_err() => return Err(error),
+                Err(error) => Answer { failure: Some(error), ..Answer::default() },
+            };
+        // A copy has waited for itself, and not for other writes.
+        let failure =
+            failure.map(|it| if is_copy && it.code() == "SQLITE_BUSY" { timed_out() } else { it });
         if let Some(error) = failure.map(|error| self.databases.retry_elsewhere(error)) {
             let (rest, has_effect) = (&writes[results.len()..], !results.is_empty());
             if error.effect() == Effect::Unknown
@@ -108,8 +112,8 @@ impl Executor {
                 // A write from an outbox waits for the lock and for disk space, however long that takes.
                 ErrorKind::Busy | ErrorKind::Timeout if rest[0].receipt.outbox.is_some() => false,
                 ErrorKind::Busy => !is_first || has_key,
-                // No time is left for a commit. A sender of several copies reports an unknown outcome.
-                ErrorKind::Timeout => has_key,
+                // Little time is left for a commit. Without it, a sender of several copies reports an unknown outcome.
+                ErrorKind::Timeout => has_key || is_copy,
                 kind => kind == ErrorKind::Config,
             };
             if must_record {

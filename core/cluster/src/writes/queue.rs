@@ -71,6 +71,8 @@ pub(super) struct Answer {
     pub(super) has_lookups: bool,
     /// Why the others have none.
     pub(super) failure: Option<Error>,
+    /// The job arrived while an earlier attempt was running one of its writes.
+    pub(super) is_copy: bool,
 }
 
 /// One write of a batch.
@@ -133,6 +135,13 @@ impl Item {
     }
 }
 
+impl Running {
+    /// `None` while the lock is being taken.
+    fn current(&self) -> Option<&Item> {
+        self.items.get(self.position.load(Ordering::Relaxed))
+    }
+}
+
 impl Queue {
     pub(super) fn new(name: &str) -> Queue {
         let state = Mutex::new(State { generation: Some(0), ..State::default() });
@@ -145,8 +154,12 @@ impl Queue {
     }
 
     /// Returns whether the caller must start to watch the queue.
-    pub(super) fn push(&self, job: Job) -> bool {
+    pub(super) fn push(&self, mut job: Job) -> bool {
         let mut state = self.state.lock();
+        let running = state.running.as_ref().and_then(Running::current);
+        job.answer.is_copy = running
+            .and_then(|item| item.write().receipt.id)
+            .is_some_and(|id| job.writes.iter().any(|write| write.receipt.id == Some(id)));
         state.jobs.push_back(job);
         let (is_due, is_unwatched) =
             (state.jobs.len() == state.wanted, state.is_active.replace(true).is_none());
@@ -218,9 +231,8 @@ impl Queue {
     /// [`Queue::expire`] then answers that write.
     pub(super) fn abandon_stuck(&self) -> Option<(ThreadId, u64)> {
         let mut state = self.state.lock();
-        let Running { items, position, .. } = state.running.as_ref()?;
         let is_stuck = |item: &&Item| env::now() > item.deadline + STUCK_TIME;
-        let item = items.get(position.load(Ordering::Relaxed)).filter(is_stuck)?.clone();
+        let item = state.running.as_ref()?.current().filter(is_stuck)?.clone();
         let Running { items, thread, cancel, .. } =
             state.running.take_if(|_| !InjectedBug::KeepStuckWrite.is_active())?;
         cancel.cancel();
@@ -238,8 +250,8 @@ impl Queue {
     /// The device that uses the write lock now. It also answers for the commit, unless a later write is seen.
     pub(super) fn sample_device(&self) -> Option<u64> {
         let mut state = self.state.lock();
-        if let Some(Running { items, position, .. }) = &state.running {
-            let item = items.get(position.load(Ordering::Relaxed));
+        if let Some(running) = &state.running {
+            let item = running.current();
             state.device = item.and_then(|item| Some(item.write().receipt.device.as_ref()?.id));
         }
         state.device

@@ -92,7 +92,11 @@ impl Refusals {
             for (refusal, results) in group.into_iter().zip(results) {
                 let results = results.into_iter().map(|it| it.map_err(at_index)).collect();
                 // A commit also confirms the lookups before it.
-                _ = refusal.reply.send(Answer { results, has_lookups: index == 0, failure: None });
+                _ = refusal.reply.send(Answer {
+                    results,
+                    has_lookups: index == 0,
+                    ..Answer::default()
+                });
             }
             break;
         }
