@@ -186,6 +186,20 @@ impl Replica {
         }
     }
 
+    /// Whether no other node has this node's data.
+    pub(crate) fn has_only_copy(&self) -> bool {
+        !self.is_dial_out() && self.consensus.membership.others().next().is_none()
+    }
+
+    /// An error if this node is quarantined, and has no other member to repair itself from.
+    pub(crate) fn beyond_repair(&self) -> Option<Error> {
+        let error = self.consensus.database().health().check_sound().err()?;
+        // A node that is joining does not know the members yet.
+        (self.has_only_copy() && self.consensus.leadership.is_leader()).then(|| {
+            error.with_advice("no other node has a copy, so restore a backup").with_retryable(false)
+        })
+    }
+
     /// Records a removal reported in a ping response.
     pub(crate) fn record_membership(&self, pong: &proto::PingResponse) {
         let Some(known) = pong.membership else { return };
@@ -314,7 +328,7 @@ impl Replica {
     /// Waits until this node's files and its system database have the log up to `index`.
     pub async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<()> {
         if *self.consensus.apply.applied().borrow() < index
-            && let Some(e) = self.removed()
+            && let Some(e) = self.removed().or_else(|| self.beyond_repair())
         {
             return Err(e);
         }

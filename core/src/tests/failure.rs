@@ -348,3 +348,21 @@ async fn a_delayed_heartbeat_does_not_reset_staleness() {
     heartbeat(new).await;
     assert!(consensus.reads.staleness().unwrap() <= since.elapsed());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_do_not_wait_for_a_repair_that_no_node_can_provide() {
+    let node = Node::open(Config::new(":memory:").timeout(10 * TEST_TIMEOUT)).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let session = node.session(Default::default()).unwrap();
+    let health = node.core_for_test().consensus.database().health();
+    health.update(|condition| condition.damage = Some("injected by a test".to_owned()));
+    let writes = async {
+        let single = node.execute(INSERT, params![1]).await.map(drop);
+        [single, session.execute(INSERT, params![2]).await.map(drop)]
+    };
+    for result in tokio::time::timeout(TEST_TIMEOUT, writes).await.expect("they do not wait") {
+        let error = result.unwrap_err();
+        assert_eq!((error.code(), error.maybe_applied()), ("REPLICA_DAMAGED", false), "{error}");
+    }
+    node.close().await.unwrap();
+}

@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorumlite::{Config, Consistency, Node, Result, WriteOptions};
 
 use crate::support::files::{MAIN, SYSTEM, flip_bit};
-use crate::support::{Cluster, equal_content, eventually, integer, query};
+use crate::support::sessions::fails;
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
 
 /// Changes one row on a sound replica, and none on a damaged one.
 const WRITE: &str = "INSERT INTO seen SELECT 1 FROM t WHERE v = 'sentinel 0' RETURNING n";
@@ -121,6 +122,34 @@ async fn the_only_copy_is_refused_and_kept_until_the_right_file_is_back() {
 
     flip(&file);
     let node = Node::open(config).await.unwrap();
+    assert_eq!(node.execute(WRITE, ()).await.unwrap().rows.len(), 1);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_do_not_wait_for_an_only_copy_that_cannot_be_opened() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path()).timeout(10 * TEST_TIMEOUT);
+    let node = Node::open(config.clone()).await.unwrap();
+    fill(&node).await;
+    node.close().await.unwrap();
+    // Permissions would not stop root.
+    let wal = dir.path().join(format!("{MAIN}-wal"));
+    _ = fs::remove_file(&wal);
+    fs::create_dir(&wal).unwrap();
+
+    let node = Node::open(config).await.unwrap();
+    let session = node.session(Default::default()).unwrap();
+    let calls =
+        async { [node.execute(WRITE, ()).await.unwrap_err(), fails(&session, WRITE).await] };
+    for error in tokio::time::timeout(TEST_TIMEOUT, calls).await.expect("they do not wait") {
+        assert_eq!(
+            (error.code(), error.maybe_applied()),
+            ("DATABASE_UNAVAILABLE", false),
+            "{error}"
+        );
+    }
+    fs::remove_dir(&wal).unwrap();
     assert_eq!(node.execute(WRITE, ()).await.unwrap().rows.len(), 1);
     node.close().await.unwrap();
 }

@@ -103,7 +103,8 @@ impl Decider {
         let (consensus, database) = (&self.replica.consensus, self.replica.consensus.database());
         self.replica.check_running()?;
         if database.health().get().is_paused() {
-            return Err(not_ready("the leader is not applying the log at the moment"));
+            let paused = || not_ready("the leader is not applying the log at the moment");
+            return Err(self.replica.beyond_repair().unwrap_or_else(paused));
         }
         let term = consensus.leadership.leading_term()?;
         if database.applied_term() < Some(term) {

@@ -34,6 +34,8 @@ const SCAN_SHARE: u32 = 50;
 /// A file that nobody has opened is left alone for this long, because it may still be changing.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// How long the only copy of a database is tried again after the file system has reported an error.
+const DISK_ERROR_TIME: Duration = Duration::from_secs(1);
 /// This node may take this long to catch up with one that asks for pages.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -50,6 +52,7 @@ impl Databases {
     /// # Errors
     /// `CORRUPTION_PAGES` if no node has a sound copy; why it could not be adopted or repaired in time.
     pub(super) async fn open(self: &Arc<Self>, name: &str, deadline: Instant) -> Result<Opened> {
+        let mut failing_since = None;
         loop {
             if let Ok(Found::Ready(opened)) = self.inspect(name).await {
                 return Ok(opened);
@@ -63,6 +66,15 @@ impl Databases {
             match self.reconcile(name, deadline).await {
                 Ok(()) if env::now() < deadline + self.timeout => {}
                 Ok(()) => return Err(quorumlite_pages::Error::Locked.into()),
+                // No other node can take over, and the caller may have no deadline.
+                Err(e)
+                    if is_disk_error(&e)
+                        && self.replica.has_only_copy()
+                        && env::since(*failing_since.get_or_insert_with(env::now))
+                            >= DISK_ERROR_TIME =>
+                {
+                    return Err(e.with_retryable(false));
+                }
                 Err(e)
                     if e.retryable()
                         && e.code() != "TOO_MANY_OPEN_FILES"
@@ -162,17 +174,13 @@ impl Databases {
                 Some((Action::Adopt(true), active?))
             }
             Ok(Found::Changed { was_sealed, .. })
-                if *was_sealed && self.has_only_copy()
+                if *was_sealed && self.replica.has_only_copy()
                     || InjectedBug::AdoptChangedFile.is_active() =>
             {
                 Some((Action::Adopt(true), None))
             }
             _ => None,
         }
-    }
-
-    fn has_only_copy(&self) -> bool {
-        !self.replica.is_dial_out() && self.replica.consensus.membership.others().next().is_none()
     }
 
     /// Fetches the file of `name`, which has the problem `error`.
@@ -185,7 +193,7 @@ impl Databases {
         }
         let (target, progress) = ((name, 0), &|_, _| {});
         let fetched = match self.replica.uplink.as_ref().map(|uplink| uplink.connection()) {
-            _ if self.has_only_copy() => return Err(self.explain(error)),
+            _ if self.replica.has_only_copy() => return Err(self.explain(error)),
             Some(Some(member)) => fetch_database(&self.store, target, &[&*member], progress).await,
             Some(None) => Err(self.replica.no_leader()),
             None => {
@@ -209,7 +217,7 @@ impl Databases {
 
     /// Adds what the user can do about the problem `error`.
     pub(super) fn explain(&self, error: Error) -> Error {
-        match (error.kind(), self.has_only_copy()) {
+        match (error.kind(), self.replica.has_only_copy()) {
             (ErrorKind::Corruption, true) => error.with_advice(format_args!(
                 "no other node has a copy, and nothing was changed. Put the right file back or restore a \
                  backup. To continue with the files as they are, stop the application and move {} away",
@@ -313,4 +321,9 @@ impl Databases {
             .await?
             .map(|response| codec::encode(&response))
     }
+}
+
+/// Whether the file system has refused an operation. A file that is locked or being copied has no such cause.
+fn is_disk_error(error: &Error) -> bool {
+    error.code() == "DATABASE_UNAVAILABLE" && std::error::Error::source(error).is_some()
 }
