@@ -1,5 +1,5 @@
-//! Building blocks for drivers: those that open a node's [`file`] with a real SQLite driver, and those that
-//! adapt a [`Session`](crate::Session). Applications do not need this module.
+//! Building blocks for drivers: those that open a node's [`file()`] with a real SQLite driver, and those
+//! that adapt a [`Session`](crate::Session). Applications do not need this module.
 
 mod generated;
 mod linger;

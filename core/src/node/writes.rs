@@ -45,8 +45,8 @@ impl Node {
     /// - `Forbidden` if the statement needs a [session](Node::session), such as ATTACH or BEGIN.
     /// - `Busy` if a transaction held the write lock for too long, or the statement exceeds 16 MiB.
     /// - `Unavailable` if there is no leader or no quorum.
-    /// - `Timeout` if the deadline passed. Check [`Error::maybe_applied`] before you retry, or use
-    ///   an [idempotency key](WriteOptions::key).
+    /// - `Timeout` if the deadline passed. Check [`maybe_applied`](crate::Error::maybe_applied)
+    ///   before you retry, or use an [idempotency key](WriteOptions::key).
     pub async fn execute(
         &self,
         sql: impl Into<String>,
