@@ -69,6 +69,8 @@ function project(t) {
     "sqlite",
     "pages",
     "vfs",
+    "changes",
+    "system",
     "cluster",
     "http",
     "cli",

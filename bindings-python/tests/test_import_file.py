@@ -119,7 +119,7 @@ def test_concurrent_processes_repeat_a_killed_import(tmp_path: Path) -> None:
     """
     command = [sys.executable, "-c", script]
     with subprocess.Popen(command, cwd=tmp_path) as killed:
-        until((tmp_path / "n/quorumlite.boot/state").exists)
+        until((tmp_path / "n/quorumlite.boot").exists)
         killed.kill()
     processes = [subprocess.Popen(command, cwd=tmp_path) for _ in range(3)]
     assert [process.wait() for process in processes] == [0, 0, 0]

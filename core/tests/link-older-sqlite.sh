@@ -2,7 +2,7 @@
 # Usage: link-older-sqlite.sh DIR BUILD_COMMAND...
 #
 # Creates DIR/upgrade: the test in upgrade.rs, linked with the SQLite of an older libsqlite3-sys.
-# Run it from the repository's root, so that .cargo/config.toml gives both builds the same flags.
+# Run it from the repository's root.
 set -eu
 dir=$1
 shift

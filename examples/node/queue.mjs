@@ -15,7 +15,7 @@ await node.executeScript(`
   CREATE INDEX IF NOT EXISTS job_due ON job(due);
   CREATE TABLE IF NOT EXISTS result(job INTEGER PRIMARY KEY, square INTEGER)`);
 
-/** One statement, so no two workers get the same job. The time is the log's: no worker's clock counts. */
+/** One statement, so no two workers get the same job. It runs on the leader, and uses its clock. */
 async function take() {
   const { rows } = await node.execute(sql`
     UPDATE job SET attempt = attempt + 1, due = unixepoch() + ${LEASE_SECONDS}

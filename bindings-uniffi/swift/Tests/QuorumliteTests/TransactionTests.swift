@@ -133,7 +133,7 @@ final class TransactionTests: NodeTestCase {
         let node = try await standalone()
         try await createCounter(node)
         // More transactions than permits: each must release its permit when cancelled.
-        for i in 0...16 * max(4, ProcessInfo.processInfo.activeProcessorCount) {
+        for i in 0..<257 {
             let (begun, begin) = AsyncStream.makeStream(of: Void.self)
             let task = Task {
                 defer { begin.finish() }

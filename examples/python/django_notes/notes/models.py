@@ -21,7 +21,7 @@ class Note(models.Model):
     tags = models.ManyToManyField(Tag, blank=True)
 
     class Meta:
-        """Regular expressions are the same on all nodes, so a constraint may use them."""
+        """The database itself refuses a blank title."""
 
         constraints = [
             models.CheckConstraint(condition=models.Q(title__regex=r"\S"), name="title_not_blank")

@@ -141,7 +141,7 @@ internal class TransactionTest {
         standalone(dir) { node ->
             createCounter(node)
             // More transactions than permits: each must release its permit when cancelled.
-            repeat(16 * Runtime.getRuntime().availableProcessors().coerceAtLeast(4) + 1) { i ->
+            repeat(257) { i ->
                 val begun = CompletableDeferred<Unit>()
                 val job =
                     launch(Dispatchers.Default) {
