@@ -125,8 +125,8 @@ impl ApplyLoop {
     }
 
     fn is_paused(&self) -> bool {
-        let waits = |at| env::now() < at;
-        self.progress.retry_at.is_some_and(waits) || self.database.health().check_sound().is_err()
+        self.progress.retry_at.is_some_and(|at| env::now() < at)
+            || self.database.health().check_sound().is_err()
     }
 
     /// Applies the deferred entries from the log, unless applying is still paused.
