@@ -209,6 +209,10 @@ impl Databases {
             if self.locks.change(&group.name, |lock| lock.is_recalled()) {
                 self.locks.delays.lock().record(Duration::ZERO, env::since(begun), env::now());
             }
+            if !has_caught_up {
+                // The next holder here would keep the other nodes waiting for the same entry.
+                self.locks.delays.lock().missed_index = index;
+            }
             let seen =
                 if has_skipped { Err(TryRecvError::Closed) } else { watch.applied.try_recv() };
             applied = seen.clone().ok();

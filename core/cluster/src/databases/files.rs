@@ -108,8 +108,9 @@ impl Databases {
         if self.action(&found).is_some() {
             let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
             let request = Lock { is_early: false, wait_us };
-            let ticket =
-                self.lock(name, (self.locks.next_number(), None), request, deadline).await?;
+            let ticket = self
+                .lock(name, (self.locks.next_number(), None), request, (deadline, deadline))
+                .await?;
             let ticket = ticket.ok_or(quorumlite_pages::Error::Locked)?;
             if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
                 _ = result_of(&predecessor).await;

@@ -46,13 +46,14 @@ pub(super) struct Session {
 }
 
 impl Databases {
-    /// Waits for the write lock of `name`.
+    /// Waits for the write lock of `name`. If the request is a repeated one, `first_deadline` is that of
+    /// the first.
     pub(super) async fn lock(
         &self,
         name: &str,
         (number, thread): (u64, Option<ThreadId>),
         Lock { is_early, wait_us }: Lock,
-        deadline: Instant,
+        (deadline, first_deadline): (Instant, Instant),
     ) -> Result<Option<Ticket>> {
         let patience = Patience {
             is_early,
@@ -75,16 +76,23 @@ impl Databases {
             let Some(ticket) = ticket else {
                 // "Database is locked" would hide the reason. But a busy handler outlasts an election.
                 let has_timed_out = wait_us == 0 && env::now() >= deadline;
-                return match self.locks.refusal.lock().clone() {
+                let refusal = self.locks.refusal.lock().clone();
+                return match refusal {
                     _ if is_early => Ok(None),
                     Some(refusal) => Err(refusal),
                     None if has_timed_out && !self.replica.is_connected() => {
                         Err(self.replica.no_leader())
                     }
+                    None if has_timed_out => {
+                        let missed = self.locks.delays.lock().missed_index;
+                        self.replica.wait_applied(missed, deadline).await.map(|()| None)
+                    }
                     None => Ok(None),
                 };
             };
-            let limit = deadline.max(env::now() + self.timeout);
+            // The waits for the lock and for catching up share one timeout, unless a busy handler outlasts it.
+            let allowed = if begun < first_deadline { self.timeout / 8 } else { self.timeout };
+            let limit = first_deadline.max(env::now() + allowed);
             let missed = match self.catch_up(ticket, env::since(begun), limit).await {
                 Ok(ticket) => return Ok(ticket),
                 Err(_) if is_early => return Ok(None),
@@ -304,9 +312,11 @@ impl Session {
             Some(ticket) => ticket,
             None => {
                 let number = *self.place.get_or_insert_with(|| databases.locks.next_number());
-                self.lock_deadline = self.lock_deadline.max(Some(deadline));
-                let locked = databases.lock(name, (number, self.thread), request, deadline).await;
-                let may_wait = Some(env::now()) < self.lock_deadline;
+                let first = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
+                self.lock_deadline = Some(first);
+                let locked =
+                    databases.lock(name, (number, self.thread), request, (deadline, first)).await;
+                let may_wait = env::now() < first;
                 let ticket = match locked {
                     Err(error) if error.code() == "NO_LEADER" && may_wait => None,
                     locked => locked?,
