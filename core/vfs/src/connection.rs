@@ -31,6 +31,8 @@ use crate::snapshot::Snapshot;
 const EARLY_ATTEMPTS: u32 = 3;
 /// A transaction does not begin if the files are replaced this often meanwhile.
 const BEGIN_ATTEMPTS: u32 = 100;
+/// How long a connection that is being opened waits for the node.
+const OPENING_TIME: Duration = Duration::from_secs(1);
 const CACHE_WORDS: usize = 512;
 const HEADER_BYTES: usize = 100;
 
@@ -153,8 +155,17 @@ impl Connection {
         Ok(is_stale)
     }
 
+    /// Reads the header for a connection that SQLite is opening, or gives zeros. The first transaction
+    /// reads it again and reports any error, so only that one waits for the whole timeout.
+    pub(crate) fn guess_header(&mut self, offset: u64, buffer: &mut [u8]) {
+        let timeout = self.options.timeout;
+        self.options.timeout = timeout.min(OPENING_TIME);
+        self.peek(offset, buffer).unwrap_or_else(|_| buffer.fill(0));
+        self.options.timeout = timeout;
+    }
+
     /// Reads the header of the database as this node has it, outside a transaction.
-    pub(crate) fn peek(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+    fn peek(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
         let read = self.begin(Consistency::None, false).and_then(|()| self.read(offset, buffer));
         self.end_read();
         read

@@ -109,8 +109,8 @@ impl DatabaseFile {
 
     pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Status {
         if self.level == ffi::SQLITE_LOCK_NONE {
-            // SQLite reads the page size when it opens the file. Its first transaction reports any error.
-            self.connection.peek(offset, buffer).unwrap_or_else(|_| buffer.fill(0));
+            // SQLite reads the page size when it opens the file.
+            self.connection.guess_header(offset, buffer);
         } else {
             self.require_snapshot()?;
             let read = self.dirty.read(offset, buffer, |offset, buffer| {
