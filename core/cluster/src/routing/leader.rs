@@ -198,11 +198,11 @@ impl Router {
                     last = e;
                 }
             }
-            let now = env::now();
-            if now >= deadline {
+            watch.changed(deadline.min(env::now() + pause)).await;
+            // An attempt without time would only replace the cause with a timeout.
+            if env::now() >= deadline {
                 return Err(if *unknown { maybe_applied(last.message()) } else { last });
             }
-            watch.changed(deadline.min(now + pause)).await;
             pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
