@@ -137,9 +137,13 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     nodes[0].execute("INSERT INTO t(x) VALUES (randomblob(3 << 20))", ()).await.unwrap();
     let reason = || nodes[2].status().unwrap().not_serving.filter(|it| it.contains("disk is full"));
     eventually("the follower reports its disk", || async { reason() }).await;
-    nodes[1].members().await.unwrap();
-    let status = nodes[1].status().unwrap();
-    assert!(status.space_warning.unwrap().starts_with("on n2, the disk is full"));
+    // The answer to an earlier ping may arrive last.
+    let status = eventually("another member reports it", || async {
+        nodes[1].members().await.unwrap();
+        let status = nodes[1].status().unwrap();
+        status.space_warning.as_ref()?.starts_with("on n2, the disk is full").then_some(status)
+    })
+    .await;
     assert!(status.failover_warning.unwrap().contains("n2"));
     assert!(nodes[1].metrics_text().unwrap().contains("failures_tolerated{node=\"n1\"} 0"));
 
@@ -168,13 +172,17 @@ async fn a_leader_whose_wal_cannot_grow_hands_over_and_fails_no_write() {
     reader.execute("BEGIN", ()).await.unwrap();
     reader.execute("SELECT count(*) FROM t", ()).await.unwrap();
     let mut filler = fs::File::create(dir.path().join("0/filler")).unwrap();
-    for _ in 0..20 {
+    // The node resumes whenever it has freed some space, until the filler has taken that too.
+    let is_paused = |it: quorumlite::Status| {
+        it.state == "follower" && it.not_serving.is_some_and(|it| it.contains("disk is full"))
+    };
+    let mut updates = 0;
+    while updates < 20 || !is_paused(nodes[0].status().unwrap()) {
+        assert!(updates < 200, "the node has not paused");
         std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
         nodes[1].execute("UPDATE t SET id = id + 1", ()).await.unwrap();
+        updates += 1;
     }
-    let status = nodes[0].status().unwrap();
-    assert_eq!(status.state, "follower");
-    assert!(status.not_serving.unwrap().contains("disk is full"));
 
     drop(reader);
     disks[0].set("size=200m", 0).unwrap();
@@ -183,7 +191,7 @@ async fn a_leader_whose_wal_cannot_grow_hands_over_and_fails_no_write() {
     })
     .await;
     let id = query(&nodes[0], "SELECT id FROM t", Consistency::Linearizable).await;
-    assert_eq!(integer(&id.unwrap()), 21);
+    assert_eq!(integer(&id.unwrap()), 1 + updates);
     close(&nodes).await;
 }
 
