@@ -56,6 +56,8 @@ test("a lost quorum is recovered", async (t) => {
   const second = await open(join(base, "n2"), { nodeId: "n2", listen: b, join: [a], ...options });
   await second.execute("CREATE TABLE t(x)");
   await second.execute("INSERT INTO t VALUES (1)");
+  // It is a learner, which may not have the write yet.
+  await second.query("SELECT * FROM t", [], { consistency: "linearizable" });
   const { clusterId } = second.status();
   await Promise.all([first.close(), second.close()]);
   const recovery = await recoverLostQuorum(join(base, "n2"));

@@ -57,6 +57,8 @@ def test_a_lost_quorum_is_recovered(tmp_path, free_port):
     )
     second.execute("CREATE TABLE t(x)")
     second.execute("INSERT INTO t VALUES (1)")
+    # It is a learner, which may not have the write yet.
+    second.query("SELECT * FROM t", consistency="linearizable")
     old = second.status().cluster_id
     first.close()
     second.close()

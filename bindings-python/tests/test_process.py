@@ -288,8 +288,10 @@ def test_a_directory_that_is_moved_stops_the_node(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "n", max_log_bytes=4 << 20) as node:
         node.execute("CREATE TABLE t(a)")
         (tmp_path / "n").rename(tmp_path / "moved")
-        with pytest.raises(quorumlite.Error, match="STORAGE_REPLACED"):
+        # The write notices it, or fails because the node already has.
+        with pytest.raises(quorumlite.Error, match="was removed, moved or replaced") as e:
             write()
+        assert e.value.code in ("STORAGE_REPLACED", "NODE_STOPPED")
     # The failed write may have been applied.
     assert count(tmp_path / "moved") - written in (0, 1)
 
