@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorumlite_base::error::Error;
+use quorumlite_base::host::disk;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_pages::resolve;
 use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_vfs};
@@ -242,11 +243,15 @@ fn open_database(
     let mut file =
         Box::new(DatabaseFile::new(Connection::new(mount, name), dir, has(c"immutable")));
     // Applications expect the file from now on. Another node may have created it a moment ago.
-    let is_there = path.is_file()
-        || flags & ffi::SQLITE_OPEN_CREATE != 0 && create().is_ok()
-        || file.exists()
-        || path.is_file();
-    is_there.then_some(file).ok_or(ffi::SQLITE_CANTOPEN)
+    let creates = flags & ffi::SQLITE_OPEN_CREATE != 0 && !path.is_file();
+    let failure = creates.then(create).and_then(|created| created.err()?.raw_os_error());
+    if path.is_file() || file.exists() || path.is_file() {
+        Ok(file)
+    } else if failure.is_some_and(disk::is_too_many_files) {
+        Err(report(&path, &disk::too_many_files("cannot create the file"), ffi::SQLITE_CANTOPEN))
+    } else {
+        Err(ffi::SQLITE_CANTOPEN)
+    }
 }
 
 unsafe extern "C" fn delete(vfs: *mut sqlite3_vfs, name: *const c_char, syncs: c_int) -> c_int {

@@ -347,7 +347,9 @@ pub(super) fn is_write(method: Method) -> bool {
 
 /// Whether the same request may succeed if it is tried again now.
 pub(crate) fn is_transient(e: &Error) -> bool {
-    e.kind() == ErrorKind::Unavailable && e.retryable() && e.code() != "TOO_MANY_OPEN_FILES"
+    e.kind() == ErrorKind::Unavailable
+        && e.retryable()
+        && !matches!(e.code(), "TOO_MANY_OPEN_FILES" | "INTERNAL_THREADS")
 }
 
 /// Turns the leader's shutdown or failure into a retryable error.
