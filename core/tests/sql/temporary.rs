@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use quorumlite::{
     BackupOptions, Config, Consistency, ErrorKind, LoadOptions, Node, Session, SessionOptions,
     Statement, Value, params,
@@ -206,7 +205,9 @@ async fn statements_on_temporary_tables_can_be_stopped() {
     let (_dir, node, session) = standalone().await;
     run(&session, "CREATE TEMP TABLE x(a); BEGIN; INSERT INTO x VALUES (1)").await;
 
-    assert!(session.execute(ENDLESS, ()).now_or_never().is_none());
+    // After only one poll, the call may still be waiting for the connection, and then cancels nothing.
+    let endless = tokio::time::timeout(Duration::from_millis(200), session.execute(ENDLESS, ()));
+    assert!(endless.await.is_err());
     assert_eq!(code(&session, "COMMIT").await, "CANCELLED");
     assert_eq!(all(&session, "SELECT count(*) FROM x").await, "0");
 
