@@ -30,8 +30,10 @@ const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 const MAX_INLINE_BYTES: i32 = 16 << 10;
 /// A query whose connection fails runs at most this often, since it may have no deadline.
 const MAX_ATTEMPTS: u32 = 10;
-/// The only running query waits this many times 2 ms for descriptors.
-const MAX_WAITS_ALONE: u32 = 100;
+/// A query that lacks descriptors pauses for this long, and at most this often unless it is waiting for
+/// the connection of another query.
+const DESCRIPTOR_WAIT: Duration = Duration::from_millis(2);
+const MAX_DESCRIPTOR_WAITS: u32 = 100;
 /// The limit on transactions and streams. Each may block a thread, of which Tokio has 512.
 const MAX_HOLDERS: usize = 256;
 
@@ -171,15 +173,16 @@ impl Pool {
                 let mut pooled = pool.take_shared(&database, read.origin, &limits)?;
                 pooled.set_timeout(limits.deadline.saturating_duration_since(env::now()));
                 match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
-                    // Another query will release some.
+                    // Another query may release some, unless it fails in the same way.
                     Err(error)
                         if error.code() == "TOO_MANY_OPEN_FILES"
                             && pool.running() > 1
-                            && env::now() < limits.deadline
-                            && limits.cancel.reason().is_none() =>
+                            && attempts <= MAX_DESCRIPTOR_WAITS
+                            && env::now() < limits.deadline =>
                     {
                         pool.lacks_files.store(true, Relaxed);
-                        attempts -= 1;
+                        drop(pooled);
+                        env::block_for(DESCRIPTOR_WAIT);
                     }
                     Err(error)
                         if matches!(
@@ -272,12 +275,12 @@ impl Pool {
             turn = turn.or_else(|| self.lacks_files.load(Relaxed).then(|| self.turn.lock()));
             // Connections that are being closed, and the node's own work, release descriptors soon.
             waits_alone += u32::from(self.running() <= 1);
-            let may_wait = waits_alone <= MAX_WAITS_ALONE && env::now() < limits.deadline;
+            let may_wait = waits_alone <= MAX_DESCRIPTOR_WAITS && env::now() < limits.deadline;
             match self.take(database, Scope::Query, origin) {
                 Err(error) if may_wait && error.code() == "TOO_MANY_OPEN_FILES" => {
                     self.lacks_files.store(true, Relaxed);
                     limits.cancel.reason().map_or(Ok(()), Err)?;
-                    env::block_for(Duration::from_millis(2));
+                    env::block_for(DESCRIPTOR_WAIT);
                 }
                 taken => return taken,
             }
