@@ -2,7 +2,7 @@
 //! its failure does not affect the others.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
@@ -12,13 +12,15 @@ use rusqlite::ffi;
 
 use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, Outcome};
-use crate::error::{deferred_violation, from_code, locate};
+use crate::error::{deferred_violation, locate};
 use crate::hooks::timed_out;
 use crate::sql::{Verb, after_blanks, mentions};
 use crate::step::Step;
 
 /// The limit on the rows that one request returns, in bytes. It is below the limit of a message.
 const MAX_RESULT_BYTES: usize = 16 << 20;
+/// Taking a write lock that is free never lasts this long.
+const LOCK_WAIT: Duration = Duration::from_millis(2);
 /// SQLite has no other way to reset `changes()`.
 const CHANGE_NOTHING: &str = "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0";
 
@@ -29,8 +31,6 @@ pub struct Request<'a> {
     pub steps: &'a [Step],
     pub origin: Origin,
     pub deadline: Instant,
-    /// How long it may wait for the write lock, if that is less.
-    pub lock_deadline: Instant,
 }
 
 type Results = Result<Vec<ExecuteResult>>;
@@ -39,36 +39,34 @@ impl Connection {
     /// Takes the write lock and runs `requests` in order. `running` gets the position of the current one.
     /// The transaction stays open, and the results, whose index is 0, hold only if it commits.
     ///
-    /// There is at least one result. Requests without one have had no effect, and belong in the next batch.
+    /// Requests without a result have had no effect, and belong in the next batch. After a wait for the lock
+    /// there is no result at all, and the lock is kept: meanwhile some callers may have given up, and others
+    /// arrived. The caller must choose the requests again at once, or roll back.
     ///
     /// If a timeout of the first request has ended the transaction, that is the only result, and no
     /// transaction is open. Its caller has no time left to wait for the lock again.
     ///
     /// # Errors
-    /// `Busy` if the lock is not free by the earliest deadline, or `are_wanted` says then that a caller has
-    /// given up; a failure of this node. Nothing has been done then.
+    /// `Busy` if the lock is not free by the earliest deadline; a failure of this node. Nothing has been
+    /// done then.
     pub fn run_batch(
         &mut self,
         mut requests: &[Request<'_>],
         cancel: &Cancel,
         running: &AtomicUsize,
-        are_wanted: impl Fn() -> bool,
     ) -> Result<Vec<Results>> {
         // The error of the first request, if that has rolled the whole transaction back.
         let mut first = None;
-        let mut uses_savepoints = false;
-        let deadline = requests.iter().map(|it| it.deadline).min().unwrap_or_else(env::now);
-        let mut lock_deadline =
-            requests.iter().map(|it| it.lock_deadline).fold(deadline, Instant::min);
+        // Without savepoints, a failed request costs the lock. That is too much if it had to be waited for.
+        let mut uses_savepoints = self.in_transaction();
+        let lock_deadline = requests.iter().map(|it| it.deadline).min().unwrap_or_else(env::now);
         'again: loop {
-            self.run(
-                "BEGIN IMMEDIATE",
-                &Limits { lock_deadline, cancel: cancel.clone(), ..Limits::none() },
-            )?;
-            lock_deadline = deadline;
-            if !uses_savepoints && (deadline <= env::now() || !are_wanted()) {
-                self.roll_back()?;
-                return Err(from_code(ffi::SQLITE_BUSY, "database is locked".into()));
+            if !self.in_transaction() {
+                let (asked, cancel) = (env::now(), cancel.clone());
+                self.run("BEGIN IMMEDIATE", &Limits { lock_deadline, cancel, ..Limits::none() })?;
+                if !uses_savepoints && env::since(asked) >= LOCK_WAIT {
+                    return Ok(Vec::new());
+                }
             }
             let (mut results, mut bytes) = (Vec::from_iter(first.clone().map(Err)), 0);
             while let Some(request) =

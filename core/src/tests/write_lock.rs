@@ -1,13 +1,11 @@
 //! The limits on how long the write lock is kept, and waited for.
 
-use std::sync::atomic::AtomicUsize;
-use std::time::Instant;
+use std::time::Duration;
 
-use quorumlite_pages::MAIN;
-use quorumlite_sqlite::{Origin, Request, Scope};
+use tokio::time::sleep;
 
 use super::{TEST_TIMEOUT, close, cluster};
-use crate::{Cancel, Config, Consistency, Node, SessionOptions, Statement};
+use crate::{Config, Consistency, ErrorKind, Node, SessionOptions};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_lock() {
@@ -41,28 +39,42 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
     close(nodes).await;
 }
 
-/// A write from an outbox would otherwise spend its time on waiting, and be rejected for a timeout.
+/// Another node gets its turn whenever the leader gives up the lock, so a batch must need only one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_stops_waiting_at_its_lock_deadline() {
+async fn writes_that_have_waited_for_the_lock_share_one_turn_although_some_fail() {
     let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
-    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let options = SessionOptions { idle_timeout: 10 * TEST_TIMEOUT, ..Default::default() };
-    let holder = node.session(options).unwrap();
-    holder.execute("BEGIN IMMEDIATE", ()).await.unwrap();
-    let pool = node.backend.sql().pool.clone();
-    let batch = tokio::task::spawn_blocking(move || {
-        let mut connection = pool.take(MAIN, Scope::Write, Origin::Application).unwrap();
-        let statements = [Statement::from("INSERT INTO t VALUES (1)")];
-        let request = Request {
-            statements: &statements,
-            steps: &[],
-            origin: Origin::Application,
-            deadline: Instant::now() + 2 * TEST_TIMEOUT,
-            lock_deadline: Instant::now(),
-        };
-        connection.run_batch(&[request], &Cancel::new(), &AtomicUsize::new(0), || true).map(drop)
-    });
-    let ended = tokio::time::timeout(TEST_TIMEOUT, batch).await.expect("it stops waiting");
-    assert_eq!(ended.unwrap().unwrap_err().code(), "SQLITE_BUSY");
+    node.execute("CREATE TABLE t(a UNIQUE)", ()).await.unwrap();
+    let [first, next] = [(); 2].map(|()| node.session(SessionOptions::default()).unwrap());
+    first.execute("BEGIN IMMEDIATE", ()).await.unwrap();
+    let waiters = async |count| {
+        while node.status().unwrap().write_lock_waiters < count {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let later = async |sql| {
+        waiters(1).await;
+        node.execute(sql, ()).await
+    };
+    let rival = async {
+        waiters(1).await;
+        next.execute("BEGIN IMMEDIATE", ()).await.unwrap();
+        let counted = next.execute("SELECT count(*) FROM t", ()).await.unwrap();
+        next.execute("ROLLBACK", ()).await.unwrap();
+        counted.rows().get(0).unwrap()[0].as_i64()
+    };
+    let release = async {
+        waiters(2).await;
+        sleep(Duration::from_millis(50)).await;
+        first.execute("ROLLBACK", ()).await.unwrap();
+    };
+    let (_, repeated, _, seen, ()) = tokio::join!(
+        node.execute("INSERT INTO t VALUES (1)", ()),
+        later("INSERT INTO t VALUES (1)"),
+        later("INSERT INTO t VALUES (2)"),
+        rival,
+        release
+    );
+    assert_eq!(repeated.unwrap_err().kind(), ErrorKind::Constraint);
+    assert_eq!(seen, Some(2));
     node.close().await.unwrap();
 }

@@ -262,7 +262,8 @@ impl Databases {
             )
         });
         let shared_damage = self.replica.file_faults.findings.borrow().shared_damage.clone();
-        shared_damage.or(unplaced).or_else(|| self.store.notice())
+        let warnings = [shared_damage, self.store.notice(), unplaced];
+        warnings.into_iter().flatten().reduce(|all, next| format!("{all}. Also, {next}"))
     }
 }
 

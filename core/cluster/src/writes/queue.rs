@@ -19,8 +19,6 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::messages::{Identified, MAX_GROUP_BYTES, MAX_GROUP_WRITES, limit_result};
 
-/// The thread ends, and closes its connection, after this long without a write.
-const IDLE_TIME: Duration = Duration::from_secs(5);
 /// A write that still runs this long after its deadline is stuck in one of SQLite's instructions.
 const STUCK_TIME: Duration = Duration::from_millis(200);
 
@@ -170,11 +168,11 @@ impl Queue {
         is_unwatched
     }
 
-    /// Waits for the next batch. Until the time in `linger`, it waits for that many jobs. Returns `None`
-    /// if the thread should end.
-    pub(super) fn take(&self, generation: u64, linger: (Instant, usize)) -> Option<Vec<Item>> {
+    /// Takes the next batch. For each of `waits` in turn, it first waits until that time for that many jobs.
+    /// Returns `None` if there is no job then, or the thread has been abandoned.
+    pub(super) fn take(&self, generation: u64, waits: [(Instant, usize); 2]) -> Option<Vec<Item>> {
         let mut state = self.state.lock();
-        for (until, wanted) in [linger, (env::now() + IDLE_TIME, 1)] {
+        for (until, wanted) in waits {
             state.jobs.retain(|job| !job.reply.is_closed());
             state.wanted = wanted.min(MAX_GROUP_WRITES);
             while state.jobs.len() < state.wanted && !state.is_closed && env::now() < until {
@@ -201,12 +199,6 @@ impl Queue {
     /// Lets [`Queue::abandon_stuck`] see what SQLite runs, until [`Queue::leave`].
     pub(super) fn enter(&self, running: Running) {
         self.state.lock().running = Some(running);
-    }
-
-    /// Whether all callers of the current batch still wait for it.
-    pub(super) fn is_batch_wanted(&self) -> bool {
-        let state = self.state.lock();
-        state.jobs.iter().take(state.taken).all(|job| !job.reply.is_closed())
     }
 
     /// Returns false if the thread has been abandoned. It must then leave the batch alone.
@@ -413,7 +405,7 @@ mod tests {
     }
 
     fn take(queue: &Queue) -> Vec<Item> {
-        queue.take(0, (env::now(), 0)).unwrap()
+        queue.take(0, [(env::now(), 0); 2]).unwrap()
     }
 
     #[test]

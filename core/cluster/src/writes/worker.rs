@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
@@ -29,6 +29,8 @@ use super::queue::{Ending, Item, Queue, Running};
 use crate::databases::Databases;
 use crate::replica::Replica;
 
+/// The thread ends, and closes its connection, after this long without a write.
+const IDLE_TIME: Duration = Duration::from_secs(5);
 /// A batch lingers for at most one and a half times the duration of the last one, and this.
 const MAX_LINGER: Duration = Duration::from_millis(5);
 /// The pause before a batch runs again grows by the first value each time, up to the second.
@@ -39,8 +41,6 @@ const MAX_OUTCOME_BYTES: (usize, usize) = (16 << 10, 4 << 20);
 /// How long a write from an outbox may run among others, and alone. Only the second timeout rejects it.
 /// The first is shorter than an attempt, whose job must still be in the queue to run alone.
 const OUTBOX_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
-/// After so long a wait for the lock, a write from an outbox starts again with its whole time.
-const OUTBOX_LOCK_TIME: Duration = Duration::from_secs(1);
 /// How long a write that only records its error waits for the lock, even after its deadline.
 const VERDICT_TIME: Duration = Duration::from_millis(100);
 
@@ -67,7 +67,7 @@ impl<'a> Worker<'a> {
     /// Returns when the queue is idle, or this thread has been abandoned.
     pub(super) fn run(&mut self) {
         let (mut linger, mut delay) = ((env::now(), 0), Duration::ZERO);
-        while let Some(mut items) = self.queue.take(self.generation, linger) {
+        while let Some(mut items) = self.take(linger) {
             let begun = env::now();
             let Some(ending) = self.run_batch(&mut items) else { return };
             let retries = matches!(ending, Ending::Retry(_));
@@ -82,11 +82,25 @@ impl<'a> Worker<'a> {
             let expected = self.queue.finish(&items, ending);
             linger = (env::now() + (env::since(begun) * 3 / 2).min(MAX_LINGER), expected);
             if retries {
-                env::block_for(delay);
+                env::block_for(delay.saturating_sub(env::since(begun)));
             }
             delay =
                 if retries { (delay + RETRY_DELAYS.0).min(RETRY_DELAYS.1) } else { Duration::ZERO };
         }
+    }
+
+    /// Waits for the next batch, unless the last one has only got the lock and left it to this one.
+    fn take(&mut self, linger: (Instant, usize)) -> Option<Vec<Item>> {
+        if let Some(connection) = self.connection.as_mut().filter(|it| it.in_transaction()) {
+            self.queue.expire(None);
+            let items = self.queue.take(self.generation, [(env::now(), 0); 2]);
+            if items.is_some() {
+                return items;
+            } else if connection.roll_back().is_err() {
+                self.connection = None;
+            }
+        }
+        self.queue.take(self.generation, [linger, (env::now() + IDLE_TIME, 1)])
     }
 
     /// Runs the first of `items`, and removes the others. Returns `None` if the thread is abandoned.
@@ -175,10 +189,6 @@ impl<'a> Worker<'a> {
                 steps: &write.steps,
                 origin: write.origin(),
                 deadline: item.deadline,
-                lock_deadline: match write.receipt.outbox {
-                    Some(_) => env::now() + OUTBOX_LOCK_TIME,
-                    None => item.deadline,
-                },
             }
         });
         // No write is running while the lock is being taken.
@@ -193,8 +203,7 @@ impl<'a> Worker<'a> {
         let (requests, queue) = (requests.collect::<Vec<_>>(), self.queue);
         let executing = &self.databases.lease_table.executing;
         executing.lock().insert(queue.name.clone());
-        let results =
-            connection.run_batch(&requests, &self.cancel, &position, || queue.is_batch_wanted());
+        let results = connection.run_batch(&requests, &self.cancel, &position);
         executing.lock().remove(&queue.name);
         self.queue.leave(self.generation).then_some(results)
     }
@@ -205,7 +214,11 @@ impl<'a> Worker<'a> {
         items: &[Item],
         mut results: Vec<CommandResult>,
     ) -> Result<Vec<CommandResult>, Ending> {
-        let Some(connection) = self.connection.as_mut().filter(|_| !items.is_empty()) else {
+        if items.is_empty() {
+            // Lookups have answered the writes for which the lock was taken, if it was.
+            self.connection.take_if(|connection| connection.roll_back().is_err());
+        }
+        let Some(connection) = self.connection.as_mut().filter(|_| !results.is_empty()) else {
             return Ok(results);
         };
         let mut receipts =
