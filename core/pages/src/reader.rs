@@ -81,6 +81,12 @@ impl Reader {
         Err(Error::Locked)
     }
 
+    /// The position of the last snapshot, unless the WAL has changed since. This needs no
+    /// system call, and does not protect any page.
+    pub fn unchanged_position(&self) -> Option<Position> {
+        Some(self.last.filter(|last| self.files.index.header() == Some(last.header))?.position)
+    }
+
     /// Moves the current snapshot to the last commit if `accepts` agrees, and returns whether it did.
     /// `accepts` gets that commit's position, and the numbers of the pages that may have changed.
     ///

@@ -395,3 +395,36 @@ async fn the_errors_of_a_stream() {
     assert!(stream.next().await.is_none());
     node.close().await.unwrap();
 }
+
+/// Such a read locks its snapshot only when it needs a page that is not cached, here that of `b`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_on_the_callers_thread_never_mixes_cached_pages_with_a_later_commit() {
+    const BOTH: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 500000) \
+                        SELECT (SELECT v FROM a) + (SELECT 0 * count(*) FROM n) - (SELECT v FROM b)";
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(&dir).await;
+    node.execute_script(
+        "CREATE TABLE a AS SELECT 0 AS v; CREATE TABLE b AS SELECT 0 AS v",
+        WriteOptions::default(),
+    )
+    .await
+    .unwrap();
+    for attempt in 0.. {
+        assert!(attempt < 100, "no commit has come in the middle of the read");
+        let change = || ["UPDATE a SET v = v + 1", "UPDATE b SET v = v + 1"].map(Statement::from);
+        node.execute_batch(change()).await.unwrap();
+        node.query("SELECT v FROM a", ()).await.unwrap();
+        let reader = node.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            reader.try_query_blocking(&BOTH.into(), &local(TEST_TIMEOUT)).unwrap()
+        });
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        node.execute_batch(change()).await.unwrap();
+        match read.await.unwrap() {
+            Some(rows) => assert_eq!(integer(&rows), 0),
+            None => break,
+        }
+    }
+    assert_eq!(integer(&node.query(BOTH, ()).await.unwrap()), 0);
+    node.close().await.unwrap();
+}

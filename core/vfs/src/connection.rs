@@ -44,6 +44,8 @@ pub(crate) struct Connection {
     pub(crate) client: Client,
     /// Transactions write without the lock, and their commits are discarded.
     pub(crate) is_speculative: bool,
+    /// See [`crate::Native::set_lazy`].
+    pub(crate) is_lazy: bool,
     pub(crate) attachment: Attachment,
     /// The log index of the last commit.
     committed: u64,
@@ -107,6 +109,7 @@ impl Connection {
             paths: mount.places.paths(&name),
             options: mount.options,
             is_speculative: false,
+            is_lazy: false,
             attachment: Attachment::default(),
             committed: 0,
             mount,
@@ -206,7 +209,7 @@ impl Connection {
         if grant.is_some() && self.has_moved() {
             return Ok(false);
         }
-        match self.snapshot.begin(self.id) {
+        match self.snapshot.begin(self.id, self.is_lazy) {
             Err(quorumlite_pages::Error::NotOpen) => return Ok(false),
             begun => begun?,
         }
@@ -348,7 +351,7 @@ impl Connection {
             self.open(false)?;
         }
         let state = self.snapshot.state;
-        let begun = self.snapshot.begin(self.id);
+        let begun = self.snapshot.begin(self.id, false);
         if self.snapshot.state.version != self.version {
             self.snapshot.end();
             self.snapshot.state = state;

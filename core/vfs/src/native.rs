@@ -52,6 +52,12 @@ impl Native {
         self.connection().client.never_blocks = !may_block;
     }
 
+    /// Whether a read delays the lock on its snapshot until it needs a page that SQLite has not cached, which
+    /// saves most reads two system calls. It fails with `SNAPSHOT_LOST` if there was a commit until then.
+    pub fn set_lazy(&mut self, is_lazy: bool) {
+        self.connection().is_lazy = is_lazy;
+    }
+
     /// Sets the receipts of the next commit. If they `are_required`, it goes to the log even without pages.
     pub fn attach(&mut self, receipts: Bytes, are_required: bool) {
         let attachment = &mut self.connection().attachment;

@@ -39,16 +39,20 @@ impl Snapshot {
         self.is_pinned
     }
 
-    /// Pins the last commit in the files of the database `id`.
-    pub(crate) fn begin(&mut self, id: u64) -> Result<()> {
+    /// Takes the last commit in the files of the database `id`, and pins it. If it `is_lazy` and that commit
+    /// was also the previous snapshot, the caller must begin again before it reads a page.
+    pub(crate) fn begin(&mut self, id: u64, is_lazy: bool) -> Result<()> {
         self.pending.clear();
         (self.state, self.kept) = (State::default(), None);
+        let mut unchanged = None;
         if let Some((reader, _)) = &mut self.reader {
-            let Position { index, version, checksum } = reader.begin()?;
+            unchanged = (is_lazy && !self.is_pinned).then(|| reader.unchanged_position()).flatten();
+            let Position { index, version, checksum } =
+                unchanged.map_or_else(|| reader.begin(), Ok)?;
             let Shape { page_size, page_count } = reader.shape();
             self.state = State { id, version, checksum, index, page_size, page_count };
         }
-        self.is_pinned = true;
+        self.is_pinned = unchanged.is_none();
         Ok(())
     }
 
