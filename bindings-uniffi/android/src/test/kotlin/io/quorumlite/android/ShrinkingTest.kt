@@ -1,11 +1,13 @@
 package io.quorumlite.android
 
 import io.quorumlite.LogLevel
+import io.quorumlite.Migration
 import io.quorumlite.Quorumlite
 import io.quorumlite.QuorumliteException
 import io.quorumlite.blocking.Connection
 import io.quorumlite.todo.TodoServer
 import java.util.concurrent.CountDownLatch
+import kotlinx.coroutines.runBlocking
 import org.junit.Assert.assertEquals
 import org.junit.Assert.assertThrows
 import org.junit.Test
@@ -25,6 +27,9 @@ class ShrinkingTest {
     fun nativeCodeCallsBack() {
         val logged = CountDownLatch(1)
         Quorumlite.startLogging(LogLevel.INFO) { logged.countDown() }
-        TodoServer().use { logged.await() }
+        TodoServer().use { server ->
+            runBlocking { server.node.migrate(listOf(Migration(1, "logged", "CREATE TABLE t(a)"))) }
+            logged.await()
+        }
     }
 }
