@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
 use quorumlite_base::address::split_address;
@@ -55,6 +55,9 @@ use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::writes::Writes;
+
+/// How long suspending waits until this node has applied its own writes.
+const SUSPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts, owns and stops the components of one open data directory.
 ///
@@ -383,7 +386,10 @@ impl ClusterCore {
     pub async fn suspend(&self) {
         let _ordered = self.lifecycle.lock().await;
         let _no_lease = self.read_lease.give_up().await;
-        self.consensus.leadership.step_down().await;
+        // A write returns before this node has applied it, and local reads would wait for it until `resume`.
+        let written = self.replica.session_index().load(Ordering::Acquire);
+        let applied = self.replica.wait_applied(written, env::now() + SUSPEND_TIMEOUT);
+        _ = tokio::join!(applied, self.consensus.leadership.step_down());
         self.announcement.lock().take();
         // Both take effect at the first poll, so a cancelled call leaves no mixed state.
         let server = self.replica.server.as_ref().map(|server| server.set_suspended(true));

@@ -132,6 +132,26 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn suspending_waits_until_local_reads_include_the_nodes_own_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let follower = &nodes[1];
+    let held = follower.core_for_test().consensus.database().pause_apply();
+    let written = follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let suspend = async {
+        follower.suspend().await.unwrap();
+        follower.status().unwrap().applied_index
+    };
+    let release = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        drop(held);
+    };
+    assert!(tokio::join!(suspend, release).0 >= written.index);
+    follower.resume().await.unwrap();
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_sees_the_conflicting_row() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
