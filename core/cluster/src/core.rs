@@ -386,10 +386,13 @@ impl ClusterCore {
     pub async fn suspend(&self) {
         let _ordered = self.lifecycle.lock().await;
         let _no_lease = self.read_lease.give_up().await;
+        let deadline = env::now() + SUSPEND_TIMEOUT;
+        self.consensus.leadership.step_down().await;
         // A write returns before this node has applied it, and local reads would wait for it until `resume`.
-        let written = self.replica.session_index().load(Ordering::Acquire);
-        let applied = self.replica.wait_applied(written, env::now() + SUSPEND_TIMEOUT);
-        _ = tokio::join!(applied, self.consensus.leadership.step_down());
+        if !self.replica.client.is_suspended() {
+            let written = self.replica.session_index().load(Ordering::Acquire);
+            _ = self.replica.wait_applied(written, deadline).await;
+        }
         self.announcement.lock().take();
         // Both take effect at the first poll, so a cancelled call leaves no mixed state.
         let server = self.replica.server.as_ref().map(|server| server.set_suspended(true));

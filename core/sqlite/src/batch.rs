@@ -19,7 +19,7 @@ use crate::step::Step;
 
 /// The limit on the rows that one request returns, in bytes. It is below the limit of a message.
 const MAX_RESULT_BYTES: usize = 16 << 20;
-/// Taking a write lock that is free never lasts this long.
+/// Taking the write lock counts as a wait if it lasts this long.
 const LOCK_WAIT: Duration = Duration::from_millis(2);
 /// SQLite has no other way to reset `changes()`.
 const CHANGE_NOTHING: &str = "INSERT INTO quorumlite_conditions(name) SELECT 0 WHERE 0";
@@ -39,9 +39,9 @@ impl Connection {
     /// Takes the write lock and runs `requests` in order. `running` gets the position of the current one.
     /// The transaction stays open, and the results, whose index is 0, hold only if it commits.
     ///
-    /// Requests without a result have had no effect, and belong in the next batch. After a wait for the lock
-    /// there is no result at all, and the lock is kept: meanwhile some callers may have given up, and others
-    /// arrived. The caller must choose the requests again at once, or roll back.
+    /// Requests without a result have had no effect, and belong in the next batch. If it must wait before the
+    /// first request, there is no result at all, and the lock is kept: meanwhile some callers may have given
+    /// up, and others arrived. The caller must choose the requests again at once, or roll back.
     ///
     /// If a timeout of the first request has ended the transaction, that is the only result, and no
     /// transaction is open. Its caller has no time left to wait for the lock again.

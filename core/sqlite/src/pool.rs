@@ -224,13 +224,13 @@ impl Pool {
         let _permit = self.queries.try_acquire().ok()?;
         let mut pooled = self.lend(self.take_idle(database)?, Scope::Query, read.origin);
         pooled.native().set_may_block(false);
-        pooled.native().set_lazy(true);
+        pooled.native().begin_lazily();
         let limit_values = |bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes).ok();
         let usual = if may_be_slow { None } else { limit_values(MAX_INLINE_BYTES) };
         let result = self.run(&mut pooled, statement, settings, &limits);
         usual.map(|bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes));
         pooled.native().set_may_block(true);
-        pooled.native().set_lazy(false);
+        pooled.native().end_lazily().then_some(())?;
         let is_final = |error: &Error| {
             may_be_slow
                 && matches!(

@@ -130,7 +130,7 @@ impl Node {
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at
     /// `session` on a node that has caught up, at `acknowledged` under a read lease, and in the owner's
     /// process at `weak` on the leader or at `linearizable` on a single node. A connection must be idle.
-    /// On `None`, call [`Node::query_with`].
+    /// A commit during the read can also cause `None`. Then call [`Node::query_with`].
     ///
     /// # Errors
     /// As [`Node::query`].

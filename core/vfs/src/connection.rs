@@ -44,8 +44,9 @@ pub(crate) struct Connection {
     pub(crate) client: Client,
     /// Transactions write without the lock, and their commits are discarded.
     pub(crate) is_speculative: bool,
-    /// See [`crate::Native::set_lazy`].
+    /// See [`crate::Native::begin_lazily`].
     pub(crate) is_lazy: bool,
+    pub(crate) has_lost_snapshot: bool,
     pub(crate) attachment: Attachment,
     /// The log index of the last commit.
     committed: u64,
@@ -110,6 +111,7 @@ impl Connection {
             options: mount.options,
             is_speculative: false,
             is_lazy: false,
+            has_lost_snapshot: false,
             attachment: Attachment::default(),
             committed: 0,
             mount,
@@ -209,7 +211,7 @@ impl Connection {
         if grant.is_some() && self.has_moved() {
             return Ok(false);
         }
-        match self.snapshot.begin(self.id, self.is_lazy) {
+        match self.snapshot.begin(self.id, std::mem::take(&mut self.is_lazy)) {
             Err(quorumlite_pages::Error::NotOpen) => return Ok(false),
             begun => begun?,
         }
@@ -354,7 +356,7 @@ impl Connection {
         let begun = self.snapshot.begin(self.id, false);
         if self.snapshot.state.version != self.version {
             self.snapshot.end();
-            self.snapshot.state = state;
+            (self.snapshot.state, self.has_lost_snapshot) = (state, true);
             begun?;
             return Err(Error::new(
                 ErrorKind::Conflict,

@@ -52,10 +52,19 @@ impl Native {
         self.connection().client.never_blocks = !may_block;
     }
 
-    /// Whether a read delays the lock on its snapshot until it needs a page that SQLite has not cached, which
-    /// saves most reads two system calls. It fails with `SNAPSHOT_LOST` if there was a commit until then.
-    pub fn set_lazy(&mut self, is_lazy: bool) {
-        self.connection().is_lazy = is_lazy;
+    /// Makes the next transaction delay the lock on its snapshot until it needs a page that SQLite has not
+    /// cached, which saves most reads two system calls. [`Native::end_lazily`] must follow.
+    pub fn begin_lazily(&mut self) {
+        let connection = self.connection();
+        (connection.is_lazy, connection.has_lost_snapshot) = (true, false);
+    }
+
+    /// Returns false if a commit came before that lock. The result of the statement is then invalid even if it
+    /// has succeeded: `PRAGMA integrity_check`, for example, reports pages that it could not read as damaged.
+    pub fn end_lazily(&mut self) -> bool {
+        let connection = self.connection();
+        connection.is_lazy = false;
+        !connection.has_lost_snapshot
     }
 
     /// Sets the receipts of the next commit. If they `are_required`, it goes to the log even without pages.
