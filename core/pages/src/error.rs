@@ -14,6 +14,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub enum Error {
     /// A call on this file failed. After a lack of space, the writer can try again.
     Io(PathBuf, io::Error),
+    /// The disk has failed to store the names in this folder. A later sync may succeed without them.
+    FolderSync(PathBuf, io::Error),
     /// Another program is writing to the database, another writer has it open, or a lock was
     /// briefly busy. The call can be repeated.
     Locked,
@@ -37,6 +39,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Error::Io(path, error) => write!(f, "cannot use {}: {error}", path.display()),
+            Error::FolderSync(path, error) => write!(f, "cannot sync {}: {error}", path.display()),
             Error::Locked => f.write_str("another program has locked the database"),
             Error::NotOpen => f.write_str("no node has the database open"),
             Error::NotADatabase => f.write_str("the file is not a SQLite database"),
@@ -52,7 +55,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
-            Error::Io(_, error) => Some(error),
+            Error::Io(_, error) | Error::FolderSync(_, error) => Some(error),
             _ => None,
         }
     }
@@ -65,6 +68,7 @@ impl From<Error> for error::Error {
             Error::Io(_, e) if Cause::of(e) == Cause::TooManyFiles => {
                 (ErrorKind::Unavailable, "TOO_MANY_OPEN_FILES")
             }
+            Error::FolderSync(..) => (ErrorKind::Unavailable, "STORAGE_FAILED"),
             Error::NotADatabase => (ErrorKind::Sql, "SQLITE_NOTADB"),
             Error::Io(..) | Error::Locked | Error::NotOpen => {
                 (ErrorKind::Unavailable, "DATABASE_UNAVAILABLE")
@@ -76,6 +80,10 @@ impl From<Error> for error::Error {
             Error::Io(_, cause) => {
                 converted.with_advice(Cause::of(&cause).advice()).with_source(cause)
             }
+            Error::FolderSync(_, cause) => converted
+                .with_advice("this node has stopped: fix the disk, then open its directory again")
+                .with_retryable(false)
+                .with_source(cause),
             _ => converted,
         }
     }

@@ -1,10 +1,11 @@
 //! The four files of a database: [`Paths`] names them, and [`Files`] has them open.
 
-use quorumlite_base::host::files::sync_foreign_dir;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::files::sync_foreign_dir;
 use quorumlite_base::host::system;
 
 use crate::checksum_file::ChecksumFile;
@@ -34,9 +35,18 @@ impl Paths {
     pub(crate) fn sync_folders(&self) -> Result<()> {
         let mut folders = vec![self.database.parent(), self.checksums.parent()];
         folders.dedup();
-        let sync = |folder: &Path| sync_foreign_dir(folder).map_err(at(folder));
-        folders.into_iter().flatten().try_for_each(sync)
+        folders.into_iter().flatten().try_for_each(sync_folder)
     }
+}
+
+/// Makes the names in `folder` durable.
+pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
+    sync_foreign_dir(folder).map_err(|error| match Cause::of(&error) {
+        Cause::Other if error.kind() != io::ErrorKind::NotFound => {
+            Error::FolderSync(folder.to_owned(), error)
+        }
+        _ => at(folder)(error),
+    })
 }
 
 pub(crate) struct Files {

@@ -66,7 +66,7 @@ pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     // The log has all that the pages need, so the node opens their files again and repeats the work.
     let pages = path.starts_with("databases")
         || path.to_string_lossy().starts_with(MAIN)
-        || path == Path::new("");
+        || path == Path::new("") && (doing == CLOSING || !matches!(fault, Fault::Sync(_)));
     // The same holds for the last flush of the system database.
     let last_flush = doing == CLOSING && path.starts_with("state");
     // SQLite syncs the directory before its first file sync and ignores the result. We have already

@@ -15,6 +15,7 @@ use openraft::metrics::RaftServerMetrics;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind};
 use quorumlite_log::Log;
+use quorumlite_pages::store::Store;
 use quorumlite_system::Database;
 use tokio::sync::watch;
 
@@ -31,6 +32,7 @@ pub(crate) struct Failure {
     applying: watch::Receiver<Option<Error>>,
     log: Log,
     database: Database,
+    store: Arc<Store>,
     /// The error that stopped any other task.
     other: Arc<watch::Sender<Option<Error>>>,
     other_rx: watch::Receiver<Option<Error>>,
@@ -41,12 +43,13 @@ impl Failure {
         mut applying: watch::Receiver<Option<Error>>,
         log: Log,
         database: Database,
+        store: Arc<Store>,
     ) -> Failure {
         if applying.borrow().is_some() {
             applying.mark_changed();
         }
         let (other, other_rx) = watch::channel(None);
-        Failure { applying, log, database, other: Arc::new(other), other_rx }
+        Failure { applying, log, database, store, other: Arc::new(other), other_rx }
     }
 
     /// The most specific cause, if this node has failed. Every request calls this, so it takes no
@@ -60,6 +63,7 @@ impl Failure {
         read(&self.applying)
             .or_else(|| self.log.error())
             .or_else(|| self.database.failure())
+            .or_else(|| self.store.failure())
             .or_else(|| read(&self.other_rx))
     }
 

@@ -119,7 +119,12 @@ impl Consensus {
         let incoming = SnapshotReceiver::new(dir.join("incoming"))?;
         let (machine, apply_thread) = tracing::info_span!("apply", node = node_id)
             .in_scope(|| StateMachine::start(dir, database.clone(), writer, &log))?;
-        let failure = Failure::new(machine.failure(), log.clone(), database.clone());
+        let failure = Failure::new(
+            machine.failure(),
+            log.clone(),
+            database.clone(),
+            machine.pages.store.clone(),
+        );
         let apply = machine.handle();
         let (retention, pages) = (machine.retention(), machine.pages.clone());
 

@@ -2,7 +2,6 @@
 //! deletes it. That of a dropped database stays in the data directory for a while, because one mistaken
 //! `rm` reaches every replica.
 
-use quorumlite_base::host::files::sync_foreign_dir;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
@@ -14,7 +13,7 @@ use quorumlite_base::host::system;
 use super::Store;
 use super::replay::{create_folder, stamp_at};
 use crate::file::at;
-use crate::files::{Paths, remove, with_suffix};
+use crate::files::{Paths, remove, sync_folder, with_suffix};
 use crate::places::{FOLDER, RESERVED_SUFFIX};
 
 /// How long the files of a dropped database are kept.
@@ -92,7 +91,7 @@ impl Store {
 /// Removes the checksums. Without them, a file that returned after a power cut would be adopted.
 fn forget(paths: &Paths) -> Result<()> {
     if let Some(folder) = paths.database.parent().filter(|folder| folder.exists()) {
-        sync_foreign_dir(folder).map_err(at(folder))?;
+        sync_folder(folder)?;
     }
     Ok(remove(&paths.checksums)?)
 }

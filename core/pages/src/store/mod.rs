@@ -21,9 +21,9 @@ mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -68,6 +68,8 @@ pub struct Store {
     served: Mutex<BTreeMap<u64, Served>>,
     /// The last file that was kept aside, and what the user should know about it.
     notice: Mutex<Option<(PathBuf, String)>>,
+    /// See [`Store::failure`].
+    failure: OnceLock<Error>,
     /// The data directory has the folder for databases.
     is_used: AtomicBool,
     is_closed: AtomicBool,
@@ -149,6 +151,7 @@ impl Store {
             holds: Mutex::default(),
             served: Mutex::default(),
             notice: Mutex::default(),
+            failure: OnceLock::new(),
             is_used: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
         };
@@ -314,8 +317,17 @@ impl Store {
         self.databases.lock().values().cloned().collect()
     }
 
+    /// Why the node must stop: a folder could not be synced. Other faults of the disk are repaired by
+    /// writing the data again, which is not possible for names. This does not block.
+    pub fn failure(&self) -> Option<Error> {
+        self.failure.get().cloned()
+    }
+
     /// Records why `database` cannot be read, and makes its connections notice.
     fn fail(&self, database: &Database, error: Error) -> Error {
+        if error.code() == "STORAGE_FAILED" {
+            _ = self.failure.set(error.clone());
+        }
         let path = self.places.paths(&database.name).database;
         let error = error.context(path.display());
         if database.history.lock().problem.replace(error.clone()).is_none() {
@@ -336,6 +348,7 @@ impl Store {
     }
 
     fn check_available(&self, file: &File) -> Result<()> {
+        self.failure().map_or(Ok(()), Err)?;
         match (self.is_closed.load(SeqCst), file.is_lent) {
             (true, _) => Err(Error::closed()),
             (_, true) => {

@@ -3,7 +3,6 @@
 //! The checksum of the file says which commits it already has. A file whose content matches no state
 //! that the log has had may hold another program's data, so it is never overwritten or deleted.
 
-use quorumlite_base::host::files::sync_foreign_dir;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use crate::checksum_file::Stamp;
 use crate::delta::Delta;
 use crate::error::Error;
 use crate::file::at;
-use crate::files::{Paths, remove, with_suffix};
+use crate::files::{Paths, remove, sync_folder, with_suffix};
 use crate::page::{EmptyDatabase, Pages, Position, Shape, empty_database};
 use crate::places::{RESERVED_SUFFIX, resolve};
 use crate::proto::State;
@@ -309,8 +308,8 @@ impl Store {
 pub(super) fn create_folder(folder: &Path) -> Result<()> {
     let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
     create_folder(parent)?;
-    let created = private::create_dir_all(folder).and_then(|()| sync_foreign_dir(parent));
-    Ok(created.map_err(at(folder))?)
+    private::create_dir_all(folder).map_err(at(folder))?;
+    Ok(sync_folder(parent)?)
 }
 
 /// Returns `None` if the file is missing or empty, which SQLite does not tell apart.
