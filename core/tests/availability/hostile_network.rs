@@ -193,7 +193,7 @@ static BUILD: OnceLock<u32> = OnceLock::new();
 fn hello(cluster_id: &[u8], lane: u8) -> Vec<u8> {
     let mut message = vec![0x0d];
     message.extend(0x514c_5450_u32.to_le_bytes());
-    message.extend([0x10, 1, 0x18, 1]);
+    message.extend([0x10, 2, 0x18, 2]);
     if !cluster_id.is_empty() {
         message.extend([0x22, cluster_id.len() as u8]);
         message.extend(cluster_id);

@@ -39,8 +39,14 @@ fn child_node() {
             "commits" => return commits.load(Ordering::Relaxed).to_string(),
             "not_serving" => return status.not_serving.unwrap_or_default(),
             "problems" => {
-                let problem =
-                    |m: quorumlite::Member| Some(format!("{}: {}", m.node_id, m.problem?));
+                let problem = |m: quorumlite::Member| {
+                    let problem = if m.reachable == Some(false) {
+                        "unreachable".to_owned()
+                    } else {
+                        m.problem?
+                    };
+                    Some(format!("{}: {problem}", m.node_id))
+                };
                 return status.members.into_iter().filter_map(problem).collect();
             }
             "can_stop" => {
@@ -137,12 +143,17 @@ impl Cluster {
         (total() - before) as f64
     }
 
-    /// Checks that `sound` keep their rate, and name `problem`.
-    fn check_sound(&mut self, what: &str, sound: [usize; 2], before: f64, problem: &str) {
+    /// Checks that `sound` report the third member, and then have their rate again. A frozen file system also
+    /// blocks the threads that write to shared memory, so that member may seem behind or unreachable, and
+    /// may keep the write lock until its lease ends.
+    fn check_sound(&mut self, what: &str, sound: [usize; 2], before: f64, third: &str) {
+        let began = Instant::now();
+        self.wait_for_problem(sound, third);
+        self.wait_for_commits(&sound);
+        check_time(&format!("{what}: the others report it"), began.elapsed(), 10 * SLOW);
         let share = self.rate(sound) / before;
         println!("{what}: the others keep {share:.2} of their rate");
         assert!(share >= if benchmark_seconds().is_some() { 0.8 } else { 0.25 }, "{what}: {share}");
-        self.wait_for_problem(sound, problem);
     }
 
     fn wait_for_problem(&mut self, observers: [usize; 2], problem: &str) {
@@ -164,7 +175,7 @@ fn check_follower_disk(what: &str, period: Duration) {
     cluster.start_writing();
     let before = cluster.rate([0, 1]);
     let frozen = cluster.disks[0].freeze(period);
-    cluster.check_sound(what, [0, 1], before, "n3: its disk is slow or hangs");
+    cluster.check_sound(what, [0, 1], before, "n3: ");
     drop(frozen);
     cluster.check_recovery();
 }
@@ -177,7 +188,7 @@ fn check_leader_disk(what: &str, period: Duration) {
     eventually_sync("another leader", || (1..3).find(|i| cluster.ask(*i, "state") == "leader"));
     check_time(&format!("{what}: another voter leads"), began.elapsed(), Duration::from_secs(5));
     cluster.wait_for_commits(&[1, 2]);
-    cluster.check_sound(what, [1, 2], before, "n1: its disk is slow or hangs");
+    cluster.check_sound(what, [1, 2], before, "n1: ");
     if period == HANGING {
         let says_so = || cluster.ask(0, "not_serving").contains("disk").then_some(());
         eventually_sync("it reports that it does not serve", says_so);

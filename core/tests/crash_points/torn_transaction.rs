@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorumlite::{Consistency, Node};
+use quorumlite::{Consistency, Node, SessionOptions};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -33,11 +33,10 @@ async fn script(dir: &Path, watch: &Watch) {
     let node = Node::open(ledger::config(dir)).await.expect("the node opens");
     ledger.create(&node).await.expect("written");
     ledger.small(&node, 2).await.expect("written");
-    // A large WAL triggers a checkpoint, which is complete if no write follows.
-    for _ in 0..5 {
-        ledger.large(&node, 1).await.expect("written");
-    }
-    eventually("a checkpoint of everything", || async {
+    ledger.large(&node, 5).await.expect("written");
+    let session = node.session(SessionOptions::default()).expect("a session");
+    session.execute("PRAGMA wal_checkpoint", ()).await.expect("a checkpoint");
+    eventually("a sync of everything", || async {
         let status = node.status().expect("a status");
         (status.durable_index == status.last_log_index).then_some(())
     })

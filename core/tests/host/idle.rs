@@ -33,7 +33,8 @@ fn used() -> u64 {
 
 /// Wake-ups per second while this process is idle.
 async fn wake_ups() -> f64 {
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Until then the last write is synced and checkpointed, and its thread waits for another.
+    tokio::time::sleep(Duration::from_secs(7)).await;
     let (before, used_before, begun) = (waits(), used(), Instant::now());
     tokio::time::sleep(Duration::from_secs(5)).await;
     let seconds = begun.elapsed().as_secs_f64();
