@@ -450,9 +450,19 @@ impl Connection {
         }
         let sql = only_statement(sql)?;
         let is_busy_timeout = pragma(sql).is_some_and(|(name, _)| name == "busy_timeout");
-        let compiled =
-            if is_busy_timeout { self.compile_busy_timeout(sql) } else { self.compile(sql) };
-        Ok((None, compiled?))
+        let compiled = match is_busy_timeout {
+            true => self.compile_busy_timeout(sql),
+            false => self.compile(sql),
+        };
+        match compiled {
+            // SQLite looks for a newer schema only after some errors, such as a missing table. The caller of a
+            // shared connection cannot know which schema that has last seen.
+            Err(error) if error.code() == "SQLITE_ERROR" && policy.0.is_shared() => {
+                self.check_schema()?;
+                Ok((None, self.compile(sql)?))
+            }
+            compiled => Ok((None, compiled?)),
+        }
     }
 
     /// This PRAGMA installs SQLite's own busy handler, which cannot be cancelled. Ours takes over its time.

@@ -428,3 +428,17 @@ async fn a_read_on_the_callers_thread_never_mixes_cached_pages_with_a_later_comm
     assert_eq!(integer(&node.query(BOTH, ()).await.unwrap()), 0);
     node.close().await.unwrap();
 }
+
+/// SQLite itself would report both errors from the schema that each connection has cached.
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_connections_notice_a_new_column_before_they_report_an_error() {
+    let node = Node::open(Config::new(":memory:")).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    node.query("SELECT * FROM t", ()).await.unwrap();
+    let session = node.session(Default::default()).unwrap();
+    session.execute("ALTER TABLE t ADD b", ()).await.unwrap();
+    node.execute("INSERT INTO t VALUES (1, 2)", ()).await.unwrap();
+    let joined = node.query("SELECT count(*) FROM t JOIN t AS u USING (b)", ()).await.unwrap();
+    assert_eq!(integer(&joined), 1);
+    node.close().await.unwrap();
+}
