@@ -105,13 +105,14 @@ mod slow {
         let site = Site::start(|config| config).await;
         run(&site.server, "CREATE TABLE busy AS SELECT randomblob(400000) AS v").await;
         fill(&site.server, 4).await;
-        let slow = Proxy::slow(site.proxy.address().to_owned(), 300_000).await;
+        let slow = Proxy::slow(site.proxy.address().to_owned(), 100_000).await;
         let opening = tokio::spawn(Node::open(replica(site.dir.path(), slow.address())));
         let wal = site.config.dir().join(WAL);
-        for _ in 0..250 {
+        // A transfer may keep 128 MiB of the WAL, and this writes 200 MB.
+        for _ in 0..500 {
             run(&site.server, "UPDATE busy SET v = randomblob(400000)").await;
-            assert!(fs::metadata(&wal).unwrap().len() < 60 << 20);
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            assert!(fs::metadata(&wal).unwrap().len() < 150 << 20);
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
         site.finish(opening.await.unwrap().unwrap()).await;
     }
