@@ -9,6 +9,8 @@ use quorumlite_base::host::disk::Cause;
 /// The result of every fallible call in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+const SQLITE_FULL: i32 = 13;
+
 /// Each variant needs a different reaction from the caller.
 #[derive(Debug)]
 pub enum Error {
@@ -78,6 +80,9 @@ impl From<Error> for error::Error {
         let converted = error::Error::new(kind, code, error.to_string());
         match error {
             Error::Io(_, cause) => {
+                let is_full = code == "SQLITE_FULL";
+                let converted =
+                    if is_full { converted.with_sqlite_code(SQLITE_FULL) } else { converted };
                 converted.with_advice(Cause::of(&cause).advice()).with_source(cause)
             }
             Error::FolderSync(_, cause) => converted

@@ -313,8 +313,9 @@ mod slow {
         let paused = nodes[0].status().unwrap();
         assert_eq!(paused.state, "follower");
         assert!(paused.space_warning.unwrap().contains("paused"));
-        let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
-        assert_eq!(integer(&stale.unwrap()), 0);
+        assert_full(&query(&nodes[0], "SELECT * FROM t", Consistency::None).await.unwrap_err());
+        let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
+        assert_eq!(integer(&forwarded.unwrap()), 151);
 
         assert_full(&nodes[1].execute("VACUUM", ()).await.unwrap_err());
 
