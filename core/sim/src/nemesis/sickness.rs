@@ -111,13 +111,17 @@ fn read_beside_snapshots(away: usize) {
 fn slow_all_disks(leader: usize) {
     let term = || world().status(leader).map(|status| status.term);
     let (all, before) = (world().all().collect::<Vec<_>>(), term());
-    let time = FAULT_TIME * 2;
-    let commits = scope(|threads| {
+    let applied = || world().status(leader).map_or(0, |status| status.applied_index);
+    let (time, start) = (FAULT_TIME * 2, applied());
+    // A checkpoint takes many periods of such a disk, so the callers may time out meanwhile.
+    let end = scope(|threads| {
         threads.spawn(|| freeze_disks(&all, SLOW_DISK_PERIOD, time));
-        sound_majority::count_commits(&all, time)
+        threads.spawn(|| sound_majority::count_commits(&all, time));
+        sleep(time);
+        applied()
     });
     require!(term() == before, "disks that are all slow caused an election");
-    require!(commits > 0, "nothing was committed while all disks were slow");
+    require!(end > start + 1, "nothing was committed while all disks were slow");
 }
 
 /// The node's end of the connection of a client process.

@@ -7,11 +7,15 @@ use super::histories;
 use crate::rng;
 use crate::trace::require;
 
+/// On a slow network, a call with many more would outlast the check that no call hangs.
+const MAX_PENDING: u64 = 8;
+
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS migrated(version)"];
 
 pub async fn step(client: &Client) -> Option<()> {
-    histories().migrations += u64::from(rng::one_in(2));
-    let newest = histories().migrations + 1;
+    let (known, applied) = histories().migrations;
+    let newest = (known + u64::from(rng::one_in(2))).clamp(1, applied + MAX_PENDING);
+    histories().migrations.0 = newest;
     let migration = |version| {
         let sql =
             format!("INSERT INTO migrated VALUES ({version}); PRAGMA user_version = {version}");
@@ -22,6 +26,8 @@ pub async fn step(client: &Client) -> Option<()> {
     client.call(format!("migrate to {newest}"), migrate).await.ok()?;
     let applied = count(client, Consistency::Session).await?;
     require!(applied >= newest, "a migration to {newest} has ended at {applied}");
+    let (_, highest) = &mut histories().migrations;
+    *highest = newest.max(*highest);
     Some(())
 }
 

@@ -56,8 +56,8 @@ struct Histories {
     tally: Ledger,
     unique: unique::Claims,
     tenures: [Tenures; 2],
-    /// The number of migrations that the application has.
-    migrations: u64,
+    /// The number of migrations that the application has, and of those that a call has applied.
+    migrations: (u64, u64),
     increments: Increments,
     indexes: Indexes,
     feed: Deliveries,
