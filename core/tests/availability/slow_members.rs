@@ -189,10 +189,9 @@ fn check_leader_disk(what: &str, period: Duration) {
     check_time(&format!("{what}: another voter leads"), began.elapsed(), Duration::from_secs(5));
     cluster.wait_for_commits(&[1, 2]);
     cluster.check_sound(what, [1, 2], before, "n1: ");
-    if period == HANGING {
-        let says_so = || cluster.ask(0, "not_serving").contains("disk").then_some(());
-        eventually_sync("it reports that it does not serve", says_so);
-    }
+    let began = Instant::now();
+    cluster.ask(0, "state");
+    check_time(&format!("{what}: its status answers"), began.elapsed(), 2 * SLOW);
     drop(frozen);
     cluster.check_recovery();
 }
@@ -276,6 +275,8 @@ mod slow {
         eventually_sync("it can stop", || (cluster.ask(2, "can_stop") == "true").then_some(()));
         let _frozen = cluster.disks[0].freeze(HANGING);
         assert_eq!([2, 1].map(|i| cluster.ask(i, "can_stop")), ["false", "true"]);
+        let says_so = || cluster.ask(1, "not_serving").contains("disk").then_some(());
+        eventually_sync("it reports that it does not serve", says_so);
     }
 
     #[test]

@@ -40,6 +40,8 @@ const MAX_PENDING_BYTES: usize = 256 << 10;
 
 /// If so many slots for early locks are in use, the lock cannot be revoked.
 const SLOT_ATTEMPTS: usize = 256;
+/// How often [`Locks::usage`] tries to get the mutex, within [`STALL_TIME`].
+const USAGE_ATTEMPTS: u32 = 1000;
 
 /// The log index of a commit, once it is acknowledged or has failed.
 pub(super) type Outcome = watch::Sender<Option<Result<u64>>>;
@@ -247,8 +249,16 @@ impl Locks {
     }
 
     /// How long the oldest holder has had its lock, and the number of waiters.
+    ///
+    /// On a disk that hangs, a thread can block in a write to the shared memory while it has the mutex. The
+    /// status must still be available then.
     pub(super) fn usage(&self) -> (Option<Duration>, u64) {
-        let all = self.all.lock();
+        let attempt = |_| {
+            let all = self.all.try_lock();
+            all.is_none().then(|| env::block_for(STALL_TIME / USAGE_ATTEMPTS));
+            all
+        };
+        let Some(all) = (0..USAGE_ATTEMPTS).find_map(attempt) else { return (None, 0) };
         let held = all.values().filter_map(|lock| Some(env::since(lock.holder?.since))).max();
         (held, all.values().map(|lock| lock.waiters.len() as u64).sum())
     }
