@@ -1,5 +1,6 @@
 //! [`Dispatcher`]: passes each RPC from another node to the component that handles it.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -172,8 +173,10 @@ async fn answer_replica(
         Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => {
             let answer = match method {
                 Method::FetchDatabase => {
-                    let device = peer.device.as_ref().map(|device| device.id);
-                    Box::pin(services.databases.serve_pages(body, device)).await?
+                    // A replica with the cluster's secret has no token, but may be as slow as one that has.
+                    let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(&peer.node_id);
+                    let device = peer.device.as_ref().map_or(name, |device| device.id);
+                    Box::pin(services.databases.serve_pages(body, Some(device))).await?
                 }
                 _ => services.source.handle(&peer, method, body).await?,
             };

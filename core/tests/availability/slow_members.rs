@@ -260,13 +260,12 @@ mod slow {
         drop(frozen);
         cluster.check_recovery();
         assert_eq!(cluster.ask(0, "term"), term);
-        // The leader's disk is the first, so the followers are idle when theirs begin to hang.
+        // This may cause an election, because a frozen file system can block all threads of the leader.
         let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(HANGING)).collect();
         // Longer than a handover takes.
         std::thread::sleep(Duration::from_secs(8));
         drop(frozen);
         cluster.check_recovery();
-        assert_eq!([0, 1, 2].map(|i| cluster.ask(i, "term")), [&*term; 3]);
     }
 
     #[test]

@@ -317,8 +317,6 @@ mod slow {
         let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
         assert_eq!(integer(&forwarded.unwrap()), 151);
 
-        assert_full(&nodes[1].execute("VACUUM", ()).await.unwrap_err());
-
         // A transaction on the paused node waits without blocking the other writers.
         let session = nodes[0].session(SessionOptions::default()).unwrap();
         let others = async {

@@ -314,7 +314,7 @@ impl Databases {
         env::sleep(env::coalesced_delay(interval)).await;
     }
 
-    /// Answers a node that asks for pages, which is `device` if it has a token.
+    /// Answers a node that asks for pages, which is `device` if it is a dial-out replica.
     pub(crate) async fn serve_pages(&self, body: Bytes, device: Option<u64>) -> Result<Bytes> {
         let request: FetchRequest = codec::decode(body, "a request for pages")?;
         self.replica.wait_applied(request.min_index, env::now() + CATCH_UP_TIMEOUT).await?;

@@ -36,7 +36,7 @@ pub(super) struct Served {
 }
 
 impl Store {
-    /// Answers another store, which is that of `device` if it has only a token.
+    /// Answers another store, which is that of `device` if it is a dial-out replica.
     ///
     /// # Errors
     /// The database's problem; `Unavailable` if the snapshot has ended.
