@@ -163,7 +163,10 @@ fn fail_everywhere(seed: u64, fault: fn(usize) -> Fault) {
             (Node { history: &history, paths: paths(root.path()), synced: None }, 0);
         match node.work(&watch, seed, &mut submitted) {
             Ok(()) if watch.injected() == 0 => return assert!(number > 10),
-            result => assert!(matches!(result, Err(Error::Io(..))), "{number}: {result:?}"),
+            result => assert!(
+                matches!(result, Err(Error::Io(..) | Error::FolderSync(..))),
+                "{number}: {result:?}"
+            ),
         }
         watch.arm(Fault::Io(usize::MAX));
         node.work(&watch, seed + 1, &mut submitted).unwrap();
