@@ -317,15 +317,15 @@ mod slow {
         let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
         assert_eq!(integer(&forwarded.unwrap()), 151);
 
-        // A transaction on the paused node waits without blocking the other writers.
+        // A transaction on the paused node fails without blocking the other writers.
         let session = nodes[0].session(SessionOptions::default()).unwrap();
-        let others = async {
-            for node in nodes.iter().cycle().take(30) {
-                node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
-            }
-            disks[0].set("size=200m", 0).unwrap();
-        };
-        tokio::join!(session.execute("BEGIN IMMEDIATE", ()), others).0.unwrap();
+        assert_full(&session.execute("BEGIN IMMEDIATE", ()).await.unwrap_err());
+        for node in nodes.iter().cycle().take(30) {
+            node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
+        }
+        disks[0].set("size=200m", 0).unwrap();
+        eventually("it resumes", || async { session.execute("BEGIN IMMEDIATE", ()).await.ok() })
+            .await;
         session.execute("ROLLBACK", ()).await.unwrap();
         assert_rows(&nodes[0], 151).await;
         assert_eq!(nodes[0].status().unwrap().not_serving, None);
