@@ -152,6 +152,28 @@ async fn suspending_waits_until_local_reads_include_the_nodes_own_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_can_write_to_a_new_database_that_the_leader_has_not_applied_yet() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    let held = leader.core_for_test().consensus.database().pause_apply();
+    let path = follower.core_for_test().reads.pool.mount().path("new.db");
+    let create = move || {
+        let (flags, vfs) = (rusqlite::OpenFlags::default(), crate::pages::VFS_NAME);
+        rusqlite::Connection::open_with_flags_and_vfs(path, flags, vfs)?
+            .execute_batch("CREATE TABLE t(a)")
+    };
+    tokio::task::spawn_blocking(create).await.unwrap().unwrap();
+    let new = follower.database("new.db").await.unwrap();
+    let release = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        drop(held);
+    };
+    tokio::join!(new.execute("INSERT INTO t VALUES (1)", ()), release).0.unwrap();
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_sees_the_conflicting_row() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;

@@ -114,6 +114,11 @@ impl Decider {
         Ok(term)
     }
 
+    /// Waits until the commits of `database` that this leader has appended are applied, or its term is over.
+    pub(crate) async fn await_commits(&self, database: &str) {
+        self.gates.enter([(Subject::Database(database.to_owned()), false)]).await;
+    }
+
     /// Makes an answer from the applied state as good as one from the log: checks that this node still
     /// leads in `term`, and waits until all reads include that state. Returns its log index.
     pub(crate) async fn confirm(&self, term: u64) -> Result<u64> {

@@ -86,7 +86,7 @@ impl Executor {
     ) -> Result<Vec<CommandResult>> {
         let term = self.databases.decider.current_term().await?;
         let Answer { mut results, mut has_lookups, failure, is_copy } =
-            match self.check_exists(database) {
+            match self.check_exists(database).await {
                 _ if writes.is_empty() => Answer::default(),
                 Ok(()) => self.enqueue(database, writes.clone(), deadline).await?,
                 Err(error) if check_name(database).is_err() => return Err(error),
@@ -150,11 +150,17 @@ impl Executor {
     }
 
     /// Only a connection of its own can create another database than the node's.
-    fn check_exists(&self, database: &str) -> Result<()> {
-        if database == MAIN || self.replica.consensus.store().state(database).exists() {
+    async fn check_exists(&self, database: &str) -> Result<()> {
+        let exists = || self.replica.consensus.store().state(database).exists();
+        if database == MAIN || exists() {
             return Ok(());
         }
         check_name(database)?;
+        // The sender may have applied the database's first commit before this leader has.
+        boxed(self.databases.decider.await_commits(database)).await;
+        if exists() {
+            return Ok(());
+        }
         let message =
             format!("there is no database {database:?}: check its name, or create its file first");
         Err(Error::config("CONFIG_DATABASES", message))
