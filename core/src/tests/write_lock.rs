@@ -64,7 +64,9 @@ async fn writes_that_have_waited_for_the_lock_share_one_turn_although_some_fail(
     };
     let release = async {
         waiters(2).await;
-        sleep(Duration::from_millis(50)).await;
+        while node.status().unwrap().waiting_proposals < 3 {
+            sleep(Duration::from_millis(5)).await;
+        }
         first.execute("ROLLBACK", ()).await.unwrap();
     };
     let (_, repeated, _, seen, ()) = tokio::join!(
