@@ -56,6 +56,14 @@ impl Change {
         unchecked_ranges(&self.delta)
     }
 
+    /// The number of each changed page, once.
+    pub(crate) fn page_numbers(&self) -> impl Iterator<Item = u32> {
+        let mut last = 0;
+        self.ranges()
+            .map(|range| range.0)
+            .filter(move |it| std::mem::replace(&mut last, *it) != *it)
+    }
+
     /// Whether it changes the schema or a setting. Every transaction reads those from the first page.
     pub fn changes_header(&self) -> bool {
         let is_bookkeeping = |start: usize, length: usize| {

@@ -14,7 +14,7 @@ const MAGIC: u32 = 0x377f_0682;
 /// The version of the WAL and of its index.
 pub(crate) const FORMAT_VERSION: u32 = 3_007_000;
 const HEADER: usize = 32;
-const FRAME_HEADER: usize = 24;
+pub(crate) const FRAME_HEADER: usize = 24;
 
 pub(crate) type Checksum = [u32; 2];
 

@@ -197,6 +197,31 @@ async fn a_leader_whose_wal_cannot_grow_hands_over_and_fails_no_write() {
     close(&nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_reads_what_it_has_while_a_commit_does_not_fit_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((disks, configs, mut nodes)) = cluster(dir.path(), &[200, 200, 12]).await else {
+        return;
+    };
+    assert_rows(&nodes[2], 0).await;
+    // Zeros are small in the log.
+    let sql = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 150) \
+               INSERT INTO t(x) SELECT zeroblob(100000) FROM n";
+    nodes[0].execute(sql, ()).await.unwrap();
+    for level in [Consistency::Session, Consistency::None] {
+        let is_paused =
+            || nodes[2].status().unwrap().not_serving?.contains("is full").then_some(());
+        eventually("it pauses", || async { is_paused() }).await;
+        let rows = query(&nodes[2], "SELECT count(*) FROM t", level).await;
+        assert_eq!(integer(&rows.unwrap()), 0);
+        nodes[2].close().await.unwrap();
+        nodes[2] = Node::open(configs[2].clone()).await.unwrap();
+    }
+    disks[2].set("size=200m", 0).unwrap();
+    assert_rows(&nodes[2], 150).await;
+    close(&nodes).await;
+}
+
 async fn update_that_fits_nowhere(megabytes: &[u32]) {
     let rows = 320;
     let dir = tempfile::tempdir().unwrap();
@@ -313,19 +338,20 @@ mod slow {
         let paused = nodes[0].status().unwrap();
         assert_eq!(paused.state, "follower");
         assert!(paused.space_warning.unwrap().contains("paused"));
-        assert_full(&query(&nodes[0], "SELECT * FROM t", Consistency::None).await.unwrap_err());
+        let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
+        assert_eq!(integer(&stale.unwrap()), 0);
         let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
         assert_eq!(integer(&forwarded.unwrap()), 151);
 
-        // A transaction on the paused node fails without blocking the other writers.
+        // A transaction on the paused node waits without blocking the other writers.
         let session = nodes[0].session(SessionOptions::default()).unwrap();
-        assert_full(&session.execute("BEGIN IMMEDIATE", ()).await.unwrap_err());
-        for node in nodes.iter().cycle().take(30) {
-            node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
-        }
-        disks[0].set("size=200m", 0).unwrap();
-        eventually("it resumes", || async { session.execute("BEGIN IMMEDIATE", ()).await.ok() })
-            .await;
+        let others = async {
+            for node in nodes.iter().cycle().take(30) {
+                node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
+            }
+            disks[0].set("size=200m", 0).unwrap();
+        };
+        tokio::join!(session.execute("BEGIN IMMEDIATE", ()), others).0.unwrap();
         session.execute("ROLLBACK", ()).await.unwrap();
         assert_rows(&nodes[0], 151).await;
         assert_eq!(nodes[0].status().unwrap().not_serving, None);

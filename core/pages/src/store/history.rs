@@ -47,6 +47,8 @@ pub(super) struct Commit {
 struct Upload {
     version: u64,
     parts: Vec<Part>,
+    /// The number of pages in them.
+    pages: u64,
     first_index: u64,
     extended: Instant,
     /// The applied index at the last check, and its time.
@@ -61,6 +63,7 @@ impl History {
     pub(super) fn record(&mut self, part: Part, change: &Change, may_have: bool) -> bool {
         let state = State { index: part.0, ..change.result() };
         let upload = self.upload.take().filter(|upload| upload.version == state.version);
+        let pages = upload.as_ref().map_or(0, |upload| upload.pages);
         let (mut parts, first_index) =
             upload.map_or((Vec::new(), part.0), |upload| (upload.parts, upload.first_index));
         // A snapshot may have skipped the first chunks.
@@ -73,6 +76,7 @@ impl History {
             self.upload = Some(Upload {
                 version,
                 parts,
+                pages: pages + change.page_numbers().count() as u64,
                 first_index,
                 extended,
                 checked: (part.0, extended),
@@ -125,6 +129,11 @@ impl History {
     pub(super) fn chunks(&self, version: u64, max_age: Duration) -> u32 {
         let is_wanted = |it: &&Upload| it.version == version && env::since(it.extended) < max_age;
         self.upload.as_ref().filter(is_wanted).map_or(0, |upload| upload.parts.len() as u32)
+    }
+
+    /// The number of pages in the chunks of the commit that has not come yet.
+    pub(super) fn uploaded_pages(&self) -> u64 {
+        self.upload.as_ref().map_or(0, |upload| upload.pages)
     }
 
     /// Where the log has the chunks of the commit `version`.

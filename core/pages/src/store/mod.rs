@@ -17,6 +17,7 @@ mod maintenance;
 mod partial;
 mod preview;
 mod replay;
+mod space;
 mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -28,7 +29,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk::Space;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
@@ -268,12 +268,6 @@ impl Store {
         let problem =
             |it: Arc<Database>| Some((it.name.clone(), it.history.lock().problem.clone()?));
         self.all().into_iter().filter_map(problem).collect()
-    }
-
-    /// The folder of a place whose disk has no room for more pages. This does not block.
-    pub fn full_folder(&self) -> Option<PathBuf> {
-        let is_full = |space: Space| space.free < space.reserve();
-        self.places.folders().map(|it| it.0).find(|folder| Space::at(folder).is_some_and(is_full))
     }
 
     /// Says which file was last kept aside, and why, until the user has removed it.

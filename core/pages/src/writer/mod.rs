@@ -61,6 +61,12 @@ impl Writer {
         self.state.end_of(self.state.frames) - self.state.end_of(0)
     }
 
+    /// How many bytes of frames the WAL file can take without growing, if no reader delays its restart.
+    pub(crate) fn spare_wal_bytes(&self) -> u64 {
+        let frames = if self.has_unmerged_frames() { self.state.frames } else { 0 };
+        self.files.wal.len().map_or(0, |bytes| bytes.saturating_sub(self.state.end_of(frames)))
+    }
+
     /// The checksum of each page, in order. Comparing them shows which pages another replica lacks.
     pub fn page_checksums(&self) -> &[u64] {
         &self.checksums

@@ -10,11 +10,14 @@ use quorumlite_log::Log;
 use quorumlite_pages::Places;
 use quorumlite_pages::proto::Change;
 use quorumlite_pages::store::{self, Store};
+use quorumlite_system::proto::Commits;
 use quorumlite_system::{Catalog, Entry, EntryKind, Writer};
 use tokio::sync::oneshot;
 
 use crate::consensus::codec;
 use crate::consensus::integrity::startup_check::read_error;
+
+const LARGE_BYTES: usize = 256 << 10;
 
 /// Gets the changes of each entry of one database, before they reach its file. It must not block, and
 /// is dropped once it returns false.
@@ -54,12 +57,17 @@ impl PageApplier {
         Ok(PageApplier { store, waiting: Arc::default(), listeners: Arc::default() })
     }
 
+    /// Whether the pages of `entries` fit on the disk. Unless space `is_low`, only large commits are checked.
+    pub(crate) fn has_space(&self, entries: &[Entry], is_low: bool) -> bool {
+        let changes = commits(entries)
+            .flat_map(|(index, commits)| commits.changes.iter().map(move |change| (index, change)));
+        let is_large = |(_, it): (_, &Change)| it.chunks > 0 || it.delta.len() >= LARGE_BYTES;
+        !is_low && !changes.clone().any(is_large) || self.store.has_space(changes)
+    }
+
     /// Applies consecutive committed entries, and returns those that have pages.
     pub(crate) fn apply(&self, entries: &[Entry]) -> Vec<store::Entry> {
-        let commits = entries.iter().filter_map(|entry| match &entry.kind {
-            EntryKind::Commits(commits) => Some((entry.position.index, commits)),
-            _ => None,
-        });
+        let commits = commits(entries);
         let (mut changed, mut listeners) = (Vec::new(), self.listeners.lock());
         for (index, it) in commits.clone().filter(|(_, it)| !it.changes.is_empty()) {
             if listeners.get(&it.database).is_some_and(|listener| !listener(index, &it.changes)) {
@@ -100,4 +108,11 @@ impl Drop for CommitWatch {
     fn drop(&mut self) {
         self.applier.waiting.lock().remove(&self.id);
     }
+}
+
+fn commits(entries: &[Entry]) -> impl Iterator<Item = (u64, &Commits)> + Clone {
+    entries.iter().filter_map(|entry| match &entry.kind {
+        EntryKind::Commits(commits) => Some((entry.position.index, commits)),
+        _ => None,
+    })
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env::simulation::{self, Observed, Stage, observe};
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_system::{Applied, CommandResult, Database, Writer, is_disk_full};
+use quorumlite_system::{Applied, CommandResult, Database, Writer, is_disk_full, no_space};
 use tokio::sync::{mpsc, watch};
 
 use super::deferred::Deferred;
@@ -149,6 +149,11 @@ impl ApplyLoop {
         simulation::delay(Stage::Apply);
         #[cfg(any(test, feature = "testing"))]
         self.database.wait_while_paused();
+        self.measure_space_if_due();
+        if !self.pages.has_space(&decoded, self.database.usage().is_low()) {
+            self.pause(&no_space("the WAL cannot grow"), last);
+            return answer(entries, []);
+        }
         let changed = self.pages.apply(&decoded);
         simulation::delay(Stage::Publish);
         let mut results = Vec::with_capacity(decoded.len());
@@ -189,6 +194,11 @@ impl ApplyLoop {
 
     /// Space is measured first, so that a caller's next write is checked against the effect of its last.
     fn publish(&mut self) {
+        self.measure_space_if_due();
+        self.applied.send_replace(self.writer.applied().index());
+    }
+
+    fn measure_space_if_due(&mut self) {
         let Progress { measured_at, unmeasured_bytes, .. } = self.progress;
         if unmeasured_bytes >= MEASURE_BYTES
             || measured_at.is_none_or(|at| env::since(at) >= MEASURE_INTERVAL)
@@ -196,7 +206,6 @@ impl ApplyLoop {
         {
             self.measure_space();
         }
-        self.applied.send_replace(self.writer.applied().index());
     }
 
     fn measure_space(&mut self) {

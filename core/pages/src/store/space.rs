@@ -1,0 +1,60 @@
+//! Tells whether commits fit on the disk before they are applied.
+//!
+//! A commit that fails for lack of space makes its database unreadable, because the file is then behind
+//! the applied log. A node that waits with the commit can still read what it has.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use quorumlite_base::host::disk::Space;
+
+use super::Store;
+use crate::proto::Change;
+use crate::wal::FRAME_HEADER;
+
+impl Store {
+    /// Whether the WAL of each database has room for `changes`, which follow the applied ones and come
+    /// with their log indexes. This is an estimate, and true if it is not known.
+    pub fn has_space<'a>(&self, changes: impl Iterator<Item = (u64, &'a Change)>) -> bool {
+        let mut by_database = BTreeMap::<_, Vec<_>>::new();
+        for (index, change) in changes.filter(|(index, _)| *index > self.applied()) {
+            by_database.entry(&change.database).or_default().push((index, change));
+        }
+        by_database.into_iter().all(|(name, changes)| {
+            let path = self.places.paths(name).database;
+            let space = path.ancestors().skip(1).find_map(Space::at);
+            space.is_none_or(|space| self.growth_of_wal(name, &changes) <= space.free)
+        })
+    }
+
+    /// The folder of a place whose disk has no room for more pages. This does not block.
+    pub fn full_folder(&self) -> Option<PathBuf> {
+        let is_full = |space: Space| space.free < space.reserve();
+        self.places.folders().map(|it| it.0).find(|folder| Space::at(folder).is_some_and(is_full))
+    }
+
+    /// In bytes. It is 0 if the file would not get the changes now in any case.
+    fn growth_of_wal(&self, name: &str, changes: &[(u64, &Change)]) -> u64 {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        let is_sound = database.history.lock().problem.is_none();
+        if !is_sound || self.update(&database, &mut file, &[]).is_err() {
+            return 0;
+        }
+        // After a restart, the file can be ahead of the applied log.
+        let present = file.writer.as_ref().and_then(|it| it.position()).map_or(0, |at| at.index);
+        let mut uploaded = database.history.lock().uploaded_pages();
+        let (mut pages, mut chunked, mut page_size) = (BTreeSet::new(), 0, 0);
+        for (index, change) in changes {
+            uploaded = if change.chunks == 0 { 0 } else { uploaded };
+            if change.is_chunk {
+                uploaded += change.page_numbers().count() as u64;
+            } else if *index > present {
+                pages.extend(change.page_numbers());
+                (chunked, page_size) = (chunked + uploaded, change.result().page_size);
+            }
+        }
+        let bytes = (chunked + pages.len() as u64) * (FRAME_HEADER as u64 + u64::from(page_size));
+        bytes.saturating_sub(file.writer.as_ref().map_or(0, |writer| writer.spare_wal_bytes()))
+    }
+}
