@@ -45,6 +45,7 @@ pub use plain_file::prepare_plain_file;
 pub use pool::{Pool, Pooled, Read};
 pub use settings::sqlite_defaults;
 pub use sql::*;
+pub use stack::with_stack;
 pub use step::{Digest, Observed, Step, digest_error};
 pub use user_defined::Aggregate;
 

@@ -31,8 +31,8 @@ pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T
 /// A read with fewer bytes of stack left gets another stack. Unoptimized SQLite needs more.
 const STACK: usize = if cfg!(debug_assertions) { 3 << 20 } else { 1 << 20 };
 
-/// Runs `work` with enough stack for stepping a compiled statement.
-pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
+/// Runs `work` with enough stack for stepping a compiled statement: 1 MiB in an optimized build.
+pub fn with_stack<T>(work: impl FnOnce() -> T) -> T {
     if remaining().is_some_and(|left| left >= STACK) {
         return work();
     }

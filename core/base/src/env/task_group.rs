@@ -91,10 +91,10 @@ impl TaskGroup {
 
     /// Calls `notify`, then runs the tasks that it woke on this thread, unless another thread is
     /// running them. The caller must hold no lock and be able to spare the time.
-    pub fn help(&self, notify: impl FnOnce()) {
+    pub fn help<T>(&self, notify: impl FnOnce() -> T) -> T {
         self.0.state.lock().helpers += 1;
         let _helper = Helper(self);
-        notify();
+        notify()
     }
 
     fn run(&self) {

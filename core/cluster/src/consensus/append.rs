@@ -1,5 +1,8 @@
 //! Appends the entries that the leader has decided.
 
+use std::future::poll_fn;
+use std::pin::pin;
+
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
@@ -63,7 +66,8 @@ impl Consensus {
         let lost = || Error::closed().with_effect(Effect::Unknown);
         let appended = async {
             let write = self.raft.write(entry).with_leader(log_id(term, 0).leader_id);
-            write.responder(responder).await.map_err(|_| lost())?;
+            let mut sent = pin!(write.responder(responder).into_future());
+            poll_fn(|cx| self.tasks.help(|| sent.as_mut().poll(cx))).await.map_err(|_| lost())?;
             let response = result.await.map_err(|_| lost())?.map_err(|e| not_written(&e))?;
             let index = response.log_id.index;
             // The entry is answered at once while applying is paused.

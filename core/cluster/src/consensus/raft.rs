@@ -60,6 +60,8 @@ pub(crate) struct Options {
 /// Starts, owns and stops the components of one Raft node.
 pub struct Consensus {
     pub(super) raft: RaftHandle,
+    /// Runs Raft.
+    pub(super) tasks: TaskGroup,
     pub(super) log: Log,
     pub(super) database: Database,
     pub(super) clock: Clock,
@@ -239,6 +241,7 @@ impl Consensus {
                 keep_from: compaction.keep_from.clone(),
             },
             raft,
+            tasks,
             log,
             database,
             clock,

@@ -3,29 +3,29 @@
 //! One group is on its way at a time, and the commits that arrive meanwhile form the next. If a group
 //! fails, so do all later commits, because they have built on it.
 
-use super::decider::conflict;
-use crate::random::random_u64;
-use crate::routing::leader::is_transient;
-use bytes::Bytes;
-use quorumlite_pages::proto::{Commit, Condition};
-use quorumlite_system::proto::{Receipt, Receipts};
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use quorumlite_base::env::{self, TaskGroup};
 use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_base::host::disk::Space;
-use quorumlite_pages::proto::{CHUNK_BYTES, Change};
+use quorumlite_pages::proto::{CHUNK_BYTES, Change, Commit, Condition};
+use quorumlite_system::proto::{Receipt, Receipts};
 use quorumlite_system::{Fence, no_space};
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::Databases;
+use super::decider::conflict;
 use super::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
 use crate::consensus::codec;
 use crate::proto::{CommitRequest, CommitResponse, Method};
+use crate::random::random_u64;
 use crate::routing::deadline::remaining_ms;
-use crate::routing::leader::{Request, maybe_applied};
+use crate::routing::leader::{Request, is_transient, maybe_applied};
 
 /// The timeout of a large commit grows by this much for each of its chunks, which it must apply.
 const CHUNK_TIME: Duration = Duration::from_secs(1);
@@ -153,7 +153,7 @@ impl Databases {
                 outcomes,
             },
         );
-        self.replica.runtime.spawn(async move {
+        let task = async move {
             let outcome = this.commit(&group).await;
             // A refused condition is the caller's business.
             let fault = outcome
@@ -165,7 +165,13 @@ impl Databases {
             }
             *this.commit_error.lock() = fault.map(|error| error.context(&group.name));
             group.outcomes.iter().for_each(|it| _ = it.send_replace(Some(outcome.clone())));
-        });
+        };
+        // A panic must not reach the thread that happens to run the group.
+        self.commit_tasks().spawn(AssertUnwindSafe(task).catch_unwind().map(drop));
+    }
+
+    pub(super) fn commit_tasks(&self) -> &TaskGroup {
+        &self.replica.consensus.pages.commit_tasks
     }
 
     /// Returns the log index once the group is acknowledged. The next one leaves as soon as it is applied here.

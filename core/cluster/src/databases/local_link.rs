@@ -1,7 +1,7 @@
 //! [`LocalLink`]: the link of a connection in the node's own process.
 //!
 //! The connection's thread runs its session for as long as that need not wait for a timer, which spares a
-//! transaction most switches between threads. It takes no timer itself, because the runtime may be gone.
+//! transaction most switches between threads. It takes no timer outside a task group, because the runtime may be gone.
 
 use std::sync::{Arc, Weak};
 use std::{io, process, thread};

@@ -146,6 +146,8 @@ impl Databases {
     ) {
         let (this, scrub_interval) = (self.clone(), config.check_interval);
         let ended = self.ended.clone().drop_guard();
+        // An empty group would have to wake the runtime for each commit.
+        self.commit_tasks().spawn(self.ended.clone().cancelled_owned());
         let work = async move {
             let _ended = ended;
             tokio::join!(

@@ -14,6 +14,7 @@ use quorumlite_pages::proto::{
     Commit, Condition, Grant, Lock, Open, Opened, Reply, Request, Supervise,
 };
 use quorumlite_pages::store::User;
+use quorumlite_sqlite::with_stack;
 use quorumlite_system::Fence;
 
 use super::Databases;
@@ -343,12 +344,18 @@ impl Session {
             result_of(&chunk).await?;
         }
         let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
-        let outcome = databases.submit(&ticket, commit, timeout.min(env::FOREVER))?;
+        let submit = || {
+            let outcome = databases.submit(&ticket, commit, timeout.min(env::FOREVER))?;
+            self.lock = is_chunk.then_some(ticket);
+            Ok::<_, Error>(outcome)
+        };
+        // A chunk is sent while this thread encodes the next.
         if is_chunk {
-            (self.lock, self.chunk) = (Some(ticket), Some(outcome));
+            self.chunk = Some(submit()?);
             return Ok(0);
         }
-        drop(ticket);
+        // An application's thread may have a small stack.
+        let outcome = with_stack(|| databases.commit_tasks().help(submit))?;
         let result = result_of(&outcome).await;
         let index = result.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
         databases.replica.session_index().fetch_max(index, Ordering::AcqRel);

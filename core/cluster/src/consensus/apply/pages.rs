@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
+use quorumlite_base::env::TaskGroup;
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
@@ -27,6 +28,10 @@ pub(crate) type Listener = Box<dyn Fn(u64, &[Change]) -> bool + Send>;
 #[derive(Clone)]
 pub(crate) struct PageApplier {
     pub(crate) store: Arc<Store>,
+    /// Runs the tasks that take this node's commits to the leader. The committing thread starts them and the
+    /// apply thread finishes them, which saves waking the runtime twice. They have a group of their own,
+    /// because they must not delay Raft.
+    pub(crate) commit_tasks: TaskGroup,
     /// By the ID of the commits.
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<u64>>>>,
     /// By database.
@@ -54,7 +59,8 @@ impl PageApplier {
         };
         let (places, indexes) = (Places::load(dir)?, (purged, writer.applied().index(), logged));
         let store = Store::open(places, writer.catalog()?, indexes, Box::new(read_entry))?.into();
-        Ok(PageApplier { store, waiting: Arc::default(), listeners: Arc::default() })
+        let (waiting, listeners) = Default::default();
+        Ok(PageApplier { store, commit_tasks: TaskGroup::new(), waiting, listeners })
     }
 
     /// Whether the pages of `entries` fit on the disk. Unless space `is_low`, only large commits are checked.
@@ -67,9 +73,8 @@ impl PageApplier {
 
     /// Applies consecutive committed entries, and returns those that have pages.
     pub(crate) fn apply(&self, entries: &[Entry]) -> Vec<store::Entry> {
-        let commits = commits(entries);
         let (mut changed, mut listeners) = (Vec::new(), self.listeners.lock());
-        for (index, it) in commits.clone().filter(|(_, it)| !it.changes.is_empty()) {
+        for (index, it) in commits(entries).filter(|(_, it)| !it.changes.is_empty()) {
             if listeners.get(&it.database).is_some_and(|listener| !listener(index, &it.changes)) {
                 listeners.remove(&it.database);
             }
@@ -77,12 +82,13 @@ impl PageApplier {
         }
         drop(listeners);
         self.store.apply(&changed, entries.last().map_or(0, |last| last.position.index));
-        for (index, commits) in commits.filter(|(_, commits)| commits.id != 0) {
-            if let Some(watch) = self.waiting.lock().remove(&commits.id) {
-                _ = watch.send(index);
-            }
-        }
         changed
+    }
+
+    /// Removes the watches of `entries`. The caller must send each its log index once that is applied.
+    pub(crate) fn take_watches(&self, entries: &[Entry]) -> Vec<(oneshot::Sender<u64>, u64)> {
+        let mut waiting = self.waiting.lock();
+        commits(entries).filter_map(|(index, it)| Some((waiting.remove(&it.id)?, index))).collect()
     }
 
     /// Continues from the `catalog` of a snapshot at the log index `applied`.

@@ -155,6 +155,7 @@ impl ApplyLoop {
             return answer(entries, []);
         }
         let changed = self.pages.apply(&decoded);
+        let watches = self.pages.take_watches(&decoded);
         simulation::delay(Stage::Publish);
         let mut results = Vec::with_capacity(decoded.len());
         let applied = (decoded.into_iter())
@@ -166,8 +167,12 @@ impl ApplyLoop {
             failed => return drop(self.guarded(failed)),
         }
         self.progress.unmeasured_bytes += size_of_all(&entries);
-        self.publish();
-        answer(entries, results);
+        self.measure_space_if_due();
+        self.pages.commit_tasks.help(|| {
+            watches.into_iter().for_each(|(watch, index)| _ = watch.send(index));
+            self.applied.send_replace(self.writer.applied().index());
+            answer(entries, results);
+        });
         let names = changed.iter().filter_map(|(_, changes)| Some(&changes.first()?.database));
         names
             .collect::<BTreeSet<_>>()
@@ -192,12 +197,7 @@ impl ApplyLoop {
         }
     }
 
-    /// Space is measured first, so that a caller's next write is checked against the effect of its last.
-    fn publish(&mut self) {
-        self.measure_space_if_due();
-        self.applied.send_replace(self.writer.applied().index());
-    }
-
+    /// This precedes the answers, so that a caller's next write is checked against the effect of its last.
     fn measure_space_if_due(&mut self) {
         let Progress { measured_at, unmeasured_bytes, .. } = self.progress;
         if unmeasured_bytes >= MEASURE_BYTES
@@ -238,7 +238,8 @@ impl ApplyLoop {
         };
         self.guarded(startup_check::close_gap(&self.deferred.log, &applied))?;
         self.progress = Progress { image_index: Some(applied.index()), ..Progress::default() };
-        self.publish();
+        self.measure_space();
+        self.applied.send_replace(self.writer.applied().index());
         Ok(applied)
     }
 
