@@ -92,6 +92,11 @@ impl TaskGroup {
     /// Calls `notify`, then runs the tasks that it woke on this thread, unless another thread is
     /// running them. The caller must hold no lock and be able to spare the time.
     pub fn help<T>(&self, notify: impl FnOnce() -> T) -> T {
+        // A thread that is ending, and so running destructors, can no longer enter the runtime.
+        let has_no_context = Handle::try_current().is_err_and(|it| it.is_thread_local_destroyed());
+        if has_no_context || CURRENT.try_with(|_| ()).is_err() {
+            return notify();
+        }
         self.0.state.lock().helpers += 1;
         let _helper = Helper(self);
         notify()
@@ -99,7 +104,8 @@ impl TaskGroup {
 
     fn run(&self) {
         let mut state = self.0.state.lock();
-        if !state.is_woken || state.has_ended {
+        // Without a driver, nobody would remove the waker that polling stores.
+        if !state.is_woken || state.has_ended || !state.has_driver {
             return;
         }
         let Some(tasks) = state.tasks.take() else { return };

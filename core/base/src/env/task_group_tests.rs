@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::thread;
 use std::time::Duration;
 
@@ -22,6 +23,28 @@ async fn spawned_tasks_inherit_the_group_and_an_empty_group_restarts() {
     assert!(group.scope(async { TaskGroup::current().is_some() }).await);
     assert!(TaskGroup::current().is_none());
     assert_eq!(std::sync::Arc::strong_count(&group.0), 1, "it keeps itself alive");
+}
+
+#[tokio::test]
+async fn the_runtime_runs_the_tasks_that_an_ending_thread_wakes() {
+    struct HelpsOnDrop(TaskGroup, Option<oneshot::Sender<()>>);
+    impl Drop for HelpsOnDrop {
+        fn drop(&mut self) {
+            self.0.help(|| drop(self.1.take()));
+        }
+    }
+    thread_local!(static LAST: Cell<Option<HelpsOnDrop>> = const { Cell::new(None) });
+
+    let (group, (wake, woken), (done, is_done)) =
+        (TaskGroup::new(), oneshot::channel(), oneshot::channel());
+    group.spawn(async move { done.send(woken.await.is_err()).unwrap() });
+    let work = move || {
+        // Destructors run in reverse order, so this one comes after those that helping needs.
+        LAST.set(Some(HelpsOnDrop(group.clone(), Some(wake))));
+        group.help(|| {});
+    };
+    thread::spawn(work).join().unwrap();
+    assert_eq!(is_done.await, Ok(true));
 }
 
 /// The runtime's only thread waits for the helper, so only the helper can run the tasks.
