@@ -119,7 +119,7 @@ def test_a_backup_older_than_the_cluster_remembers_is_reported(fleet: Fleet) -> 
     for start in range(64):
         with fleet.device() as device:
             send(device, start)
-    assert outbox_rows(fleet) == 64
+    assert outbox_rows(fleet) == 1
     with fleet.device("restored") as device:
         send(device, "new")
         assert rejections(device) == [(old, "OUTBOX_MAYBE_APPLIED")]

@@ -448,7 +448,9 @@ def test_an_instance_moves_when_its_disk_hangs(machines: list[Machine], program:
         subprocess.run(["fsfreeze", "--freeze", disk], check=True)
         find_active(machines[1:])
         assert not first.is_active()
-        first.wait_for("ending the command")
+        # If the node's threads block on its shared memory, the watchdog kills the command instead.
+        reports = ("ending the command", "blocked by its disk")
+        eventually(lambda: any(report in first.output() for report in reports))
         assert "majority" not in first.output()
     finally:
         subprocess.run(["fsfreeze", "--unfreeze", disk], check=False)
