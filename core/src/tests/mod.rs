@@ -158,6 +158,7 @@ async fn a_follower_can_write_to_a_new_database_that_the_leader_has_not_applied_
     let [leader, follower, _] = &nodes;
     let held = leader.core_for_test().consensus.database().pause_apply();
     let path = follower.core_for_test().reads.pool.mount().path("new.db");
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     let create = move || {
         let (flags, vfs) = (rusqlite::OpenFlags::default(), crate::pages::VFS_NAME);
         rusqlite::Connection::open_with_flags_and_vfs(path, flags, vfs)?

@@ -99,6 +99,27 @@ async fn a_node_restarts_on_a_disk_that_another_program_filled() {
     node.close().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_node_refuses_small_changes_to_more_pages_than_its_wal_can_take() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path().to_owned(), 64) else { return };
+    let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
+    node.execute("CREATE TABLE t(n, x)", ()).await.unwrap();
+    let sql = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 2500) \
+               INSERT INTO t SELECT 2, zeroblob(3000) FROM n";
+    node.execute(sql, ()).await.unwrap();
+    let session = node.session(SessionOptions::default()).unwrap();
+    session.execute("PRAGMA wal_checkpoint(TRUNCATE)", ()).await.unwrap();
+    let mut filler = fs::File::create(dir.path().join("filler")).unwrap();
+    std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
+    filler.set_len(filler.metadata().unwrap().len() - (4 << 20)).unwrap();
+
+    assert_full(&node.execute("UPDATE t SET n = 3", ()).await.unwrap_err());
+    node.execute("UPDATE t SET n = 3 WHERE rowid <= 100", ()).await.unwrap();
+    assert_eq!(integer(&node.query("SELECT sum(n) FROM t", ()).await.unwrap()), 5100);
+    node.close().await.unwrap();
+}
+
 /// Opens a cluster whose nodes have disks of these sizes.
 async fn cluster(
     dir: &Path,

@@ -4,6 +4,7 @@
 //! fails, so do all later commits, because they have built on it.
 
 use std::convert::Infallible;
+use std::iter::once;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -51,7 +52,7 @@ impl Databases {
     /// Queues a commit of the holder of `ticket`, who may then release the lock.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if the change does not continue the pending commits; `SQLITE_FULL`.
+    /// `COMMIT_CONFLICT` if the change does not continue the pending commits.
     pub(super) fn submit(
         self: &Arc<Self>,
         ticket: &Ticket,
@@ -61,7 +62,7 @@ impl Databases {
         self.replica.check_not_claimed()?;
         let Commit { change, keeps_lock, conditions, receipts, fence } = commit;
         let change = codec::present(change, "a commit")?;
-        self.check_space(&change)?;
+
         let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
         let is_conditional =
             !conditions.is_empty() || decoded.receipts.iter().any(Receipt::has_conditions);
@@ -97,8 +98,18 @@ impl Databases {
         })
     }
 
-    /// The leader knows only the space in the data directories, and a place may be on another volume.
-    fn check_space(&self, change: &Change) -> Result<()> {
+    /// Refuses a commit before it is submitted. The leader knows only the space in the data directories, and
+    /// a place may be on another volume.
+    ///
+    /// # Errors
+    /// `SQLITE_FULL`.
+    pub(super) fn check_space(&self, commit: &Commit) -> Result<()> {
+        let Some(change) = &commit.change else { return Ok(()) };
+        // The only node would pause, and then refuse even deletions.
+        let is_low = self.replica.consensus.database().usage().is_low();
+        if self.replica.has_only_copy() && !self.store.has_space(once((u64::MAX, change)), is_low) {
+            return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
+        }
         let (old, new) =
             (self.store.state(&change.database).shape().bytes(), change.result().shape().bytes());
         if new / MEASURE_BYTES <= old / MEASURE_BYTES {

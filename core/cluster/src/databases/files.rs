@@ -126,6 +126,7 @@ impl Databases {
                         receipts,
                         ..Commit::default()
                     };
+                    self.check_space(&commit)?;
                     result_of(&self.submit(&ticket, commit, self.timeout)?).await.map(drop)
                 };
                 let (store, name) = (self.store.clone(), name.to_owned());

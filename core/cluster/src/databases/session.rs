@@ -343,6 +343,7 @@ impl Session {
         if let Some(chunk) = self.chunk.take() {
             result_of(&chunk).await?;
         }
+        databases.check_space(&commit)?;
         let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
         let submit = || {
             let outcome = databases.submit(&ticket, commit, timeout.min(env::FOREVER))?;

@@ -18,8 +18,6 @@ use tokio::sync::oneshot;
 use crate::consensus::codec;
 use crate::consensus::integrity::startup_check::read_error;
 
-const LARGE_BYTES: usize = 256 << 10;
-
 /// Gets the changes of each entry of one database, before they reach its file. It must not block, and
 /// is dropped once it returns false.
 pub(crate) type Listener = Box<dyn Fn(u64, &[Change]) -> bool + Send>;
@@ -63,12 +61,11 @@ impl PageApplier {
         Ok(PageApplier { store, commit_tasks: TaskGroup::new(), waiting, listeners })
     }
 
-    /// Whether the pages of `entries` fit on the disk. Unless space `is_low`, only large commits are checked.
+    /// See [`Store::has_space`].
     pub(crate) fn has_space(&self, entries: &[Entry], is_low: bool) -> bool {
         let changes = commits(entries)
             .flat_map(|(index, commits)| commits.changes.iter().map(move |change| (index, change)));
-        let is_large = |(_, it): (_, &Change)| it.chunks > 0 || it.delta.len() >= LARGE_BYTES;
-        !is_low && !changes.clone().any(is_large) || self.store.has_space(changes)
+        self.store.has_space(changes, is_low)
     }
 
     /// Applies consecutive committed entries, and returns those that have pages.

@@ -114,6 +114,11 @@ impl ApplyLoop {
         let installed = self.progress.image_index;
         let skipped = entries.partition_point(|(entry, _)| Some(entry.log_id.index) <= installed);
         answer(entries.drain(..skipped), []);
+        self.apply_or_defer(entries);
+        other
+    }
+
+    fn apply_or_defer(&mut self, entries: Vec<ToApply>) {
         match entries.last().filter(|_| !self.deferred.is_empty() || self.is_paused()) {
             Some((last, _)) => {
                 self.deferred.extend(last.log_id.index);
@@ -121,7 +126,6 @@ impl ApplyLoop {
             }
             None => self.apply(entries),
         }
-        other
     }
 
     fn is_paused(&self) -> bool {
@@ -142,7 +146,7 @@ impl ApplyLoop {
     }
 
     /// After a failure the responders are dropped, and so learn that the node has stopped.
-    fn apply(&mut self, entries: Vec<ToApply>) {
+    fn apply(&mut self, mut entries: Vec<ToApply>) {
         let decoded = entries.iter().map(|(entry, _)| codec::decode_entry(entry));
         let Ok(decoded) = self.guarded(decoded.collect::<Result<Vec<_>>>()) else { return };
         let Some(last) = decoded.last().map(|last| last.position.index) else { return };
@@ -151,6 +155,12 @@ impl ApplyLoop {
         self.database.wait_while_paused();
         self.measure_space_if_due();
         if !self.pages.has_space(&decoded, self.database.usage().is_low()) {
+            // The WAL can be reused between smaller batches.
+            if entries.len() > 1 {
+                let later = entries.split_off(entries.len() / 2);
+                self.apply(entries);
+                return self.apply_or_defer(later);
+            }
             self.pause(&no_space("the WAL cannot grow"), last);
             return answer(entries, []);
         }
