@@ -216,7 +216,7 @@ impl Databases {
             // After a refusal, this shows whether an earlier attempt has committed.
             let waits = is_accepted || is_unknown;
             let begun = env::now();
-            self.locks.change(&group.name, |lock| lock.is_accepted = is_accepted && !is_chunk);
+            self.locks.change(&group.name, |lock| lock.is_decided = response.is_ok() && !is_chunk);
             let has_caught_up = !waits
                 || tokio::select! {
                     biased;
@@ -274,7 +274,7 @@ impl Databases {
         env::sleep(APPLY_PATIENCE).await;
         loop {
             self.locks.change(name, |lock| {
-                if lock.is_accepted && lock.is_recalled() {
+                if lock.is_decided && lock.is_recalled() {
                     let error = conflict().with_advice("this node is slow to apply the log");
                     for later in lock.pending.drain(lock.in_flight..) {
                         later.outcome.send_replace(Some(Err(error.clone())));
@@ -326,7 +326,7 @@ impl Databases {
     fn settle(self: &Arc<Self>, name: &str, index: u64, failure: Option<&Error>) {
         self.locks.change(name, |lock| {
             lock.pending.drain(..std::mem::take(&mut lock.in_flight));
-            lock.is_accepted = false;
+            lock.is_decided = false;
             (lock.index, lock.moved.0) = (lock.index.max(index), env::now());
             if let Some(cause) = failure {
                 let error = conflict().with_advice(format_args!(

@@ -70,8 +70,8 @@ pub(super) struct Lock {
     pub(super) pending: VecDeque<Pending>,
     /// How many of them are on their way to the leader.
     pub(super) in_flight: usize,
-    /// Those are committed, and only this node has yet to apply them.
-    pub(super) is_accepted: bool,
+    /// The leader has committed or refused those, and only this node has yet to catch up.
+    pub(super) is_decided: bool,
     pub(super) lease: Option<Lease>,
     /// The log index that must be applied before a holder begins.
     pub(super) index: u64,
@@ -235,7 +235,7 @@ impl Locks {
                 moved: (env::now(), self.store.state(name).version),
                 pending: VecDeque::new(),
                 in_flight: 0,
-                is_accepted: false,
+                is_decided: false,
                 lease: None,
                 index: 0,
             }),
@@ -277,7 +277,7 @@ impl Locks {
                 && (lock.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE)
         };
         if lock.lease.as_mut().is_some_and(is_over) {
-            if lock.pending.len() > if lock.is_accepted { lock.in_flight } else { 0 } {
+            if lock.pending.len() > if lock.is_decided { lock.in_flight } else { 0 } {
                 return;
             }
             lock.lease = None;
