@@ -234,7 +234,7 @@ export const ErrorCode = {
   BUSY_READ_QUEUE: "BUSY_READ_QUEUE",
   /**
    * The process that owns the node has 512 clients, or one client has 10,000 locks, or 100,000
-   * running calls or open objects.
+   * running calls or event streams.
    */
   BUSY_ATTACHED: "BUSY_ATTACHED",
   /**

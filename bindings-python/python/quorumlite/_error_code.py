@@ -194,7 +194,7 @@ class ErrorCode:
     16."""
     BUSY_ATTACHED: Final = "BUSY_ATTACHED"
     """The process that owns the node has 512 clients, or one client has 10,000 locks, or
-    100,000 running calls or open objects."""
+    100,000 running calls or event streams."""
     BUSY_STREAM_IDLE: Final = "BUSY_STREAM_IDLE"
     """A stream was not read within its ``idle_timeout`` (5 minutes by default); rows already
     returned are correct but incomplete."""

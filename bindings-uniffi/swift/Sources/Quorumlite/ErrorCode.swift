@@ -186,7 +186,7 @@ public enum ErrorCode {
     /// A read timed out waiting to start; a process runs four reads per core, and at least 16.
     public static let `busyReadQueue` = "BUSY_READ_QUEUE"
     /// The process that owns the node has 512 clients, or one client has 10,000 locks, or
-    /// 100,000 running calls or open objects.
+    /// 100,000 running calls or event streams.
     public static let `busyAttached` = "BUSY_ATTACHED"
     /// A stream was not read within its `idle_timeout` (5 minutes by default); rows already
     /// returned are correct but incomplete.

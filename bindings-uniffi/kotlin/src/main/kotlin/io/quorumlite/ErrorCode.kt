@@ -238,7 +238,7 @@ public object ErrorCode {
     public const val BUSY_READ_QUEUE: String = "BUSY_READ_QUEUE"
     /**
      * The process that owns the node has 512 clients, or one client has 10,000 locks, or
-     * 100,000 running calls or open objects.
+     * 100,000 running calls or event streams.
      */
     public const val BUSY_ATTACHED: String = "BUSY_ATTACHED"
     /**
