@@ -442,3 +442,56 @@ async fn shared_connections_notice_a_new_column_before_they_report_an_error() {
     assert_eq!(integer(&joined), 1);
     node.close().await.unwrap();
 }
+
+/// SQLite looks at the deadline only after a number of instructions, of which each takes milliseconds here.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_of_slow_instructions_ends_after_its_timeout() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(&dir).await;
+    let sql =
+        format!("SELECT count(*) FROM ({NUMBERS}) WHERE hex(zeroblob(1000000 + i)) LIKE '%x%'");
+    let read = node.query_with(Statement::from(sql.as_str()), local(Duration::from_millis(100)));
+    let ended = tokio::time::timeout(TEST_TIMEOUT, read).await.expect("the read ends");
+    assert_eq!(ended.unwrap_err().code(), "TIMEOUT");
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_added_functions_give_a_value_or_an_error_for_extreme_arguments() {
+    const VALUES: [&str; 10] = [
+        "NULL",
+        "''",
+        "'é('",
+        "x'ff'",
+        "-1",
+        "3",
+        "9e999",
+        "-0.0",
+        "0x7fffffffffffffff",
+        "0x8000000000000000",
+    ];
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(&dir).await;
+    let added = "SELECT DISTINCT name, narg FROM pragma_function_list WHERE NOT builtin AND narg > 0 \
+                 AND name NOT GLOB 'vec*' AND name NOT GLOB 'fts*' AND name NOT GLOB 'rtree*'";
+    let (functions, mut succeeded) = (node.query(added, ()).await.unwrap(), 0);
+    for function in functions.iter() {
+        let (name, count) = (function[0].as_str().unwrap(), function[1].as_i64().unwrap() as u32);
+        for choice in 0..VALUES.len().pow(count.min(3)) {
+            let value = |at| VALUES[choice / VALUES.len().pow(at) % VALUES.len()];
+            let arguments = (0..count).map(value).collect::<Vec<_>>().join(", ");
+            // Aggregates get two rows.
+            let sql = format!("SELECT {name}({arguments}) FROM (VALUES (1), (2))");
+            match node.query(sql.as_str(), ()).await {
+                Ok(_) => succeeded += 1,
+                Err(error) => {
+                    let is_clean =
+                        error.kind() == ErrorKind::Sql && !error.message().contains("panic");
+                    assert!(is_clean, "{sql}: {error:?}");
+                }
+            }
+        }
+    }
+    assert!(succeeded > 2000, "{succeeded}");
+    node.close().await.unwrap();
+}
