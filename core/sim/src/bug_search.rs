@@ -100,7 +100,7 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         RejoinedNodeCampaigns => plan.begins_alone() && !purges,
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
         RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
-        LoseChange | SkipAcknowledgementCheck => runs(Workload::Feed),
+        LoseChange | RepeatChange | SkipAcknowledgementCheck => runs(Workload::Feed),
         ServeUncommitted => can_fail_over && plan.devices > 0,
         ForgetOutboxSequence => plan.devices > 0,
         SkipBaseCheck | ReuseVersion => can_fail_over && injects(Fault::Isolation),

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::params;
 use quorumlite_base::settings::ConnectionSettings;
@@ -463,7 +463,9 @@ impl State {
     /// Makes the node's later reads include what this connection has seen.
     pub(super) fn record_position(&mut self) {
         let index = self.opened().map_or(0, |connection| connection.native().index());
-        self.node.advance_to(index);
+        if !InjectedBug::ForgetTransactionReads.is_active() {
+            self.node.advance_to(index);
+        }
     }
 
     /// Continues a recorded transaction with the write lock, on the newest state. A failure ends it.

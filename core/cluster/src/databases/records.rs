@@ -77,7 +77,10 @@ impl Decider {
             let each = |old: &mut dyn Pages, new: &mut dyn Pages, written: &BTreeSet<u32>| {
                 let scanned = map.take().map_or_else(|| TableMap::scan(old), Ok)?;
                 let difference = map.insert(scanned).advance(new, written)?;
-                for at in 0..recorder.feeds.len() {
+                let repeats =
+                    InjectedBug::RepeatChange.is_active() && last.version.is_multiple_of(8);
+                let count = recorder.feeds.len();
+                for at in (0..count).chain(0..if repeats { count } else { 0 }) {
                     recorder.record(at, |wanted, emit| {
                         difference.changes(old, new, wanted, &mut |it| check_time().and(emit(it)))
                     })?;

@@ -160,7 +160,8 @@ impl Store {
                 transaction.resize(Shape { page_count: 1, ..state.shape() })?;
                 transaction.put(1, &empty_database(state.page_size))?;
             }
-            for &(index, slot) in &commit.parts {
+            let skips = InjectedBug::SkipFirstChunk.is_active() && commit.parts.len() > 1;
+            for &(index, slot) in &commit.parts[usize::from(skips)..] {
                 let entry = recent.binary_search_by_key(&index, |entry| entry.0).ok();
                 let changes = match (entry, &read) {
                     (Some(at), _) => &recent[at].1,
