@@ -170,7 +170,8 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let done = connection.once(async |node| {
         let node = args.database.open(node).await?;
-        let done = node.execute_script_from(content, WriteOptions::default()).await?;
+        let options = WriteOptions { timeout: args.node.timeout, key: None };
+        let done = node.execute_script_from(content, options).await?;
         print_load_warnings(node.load_warnings().await, json);
         Ok(done)
     })?;

@@ -222,6 +222,16 @@ fn every_command_has_help() {
 }
 
 #[test]
+fn load_applies_its_timeout_to_each_statement() {
+    let home = tempfile::tempdir().expect("a directory");
+    // This ends within the default timeout of a script.
+    let slow = "CREATE TABLE t AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+                SELECT i FROM n WHERE i = 100000000 LIMIT 1;";
+    let (status, _, err) = outcome(&run(on("load --timeout 2", &home.path().join("a"), "-"), slow));
+    assert!(status != Some(0) && err.contains("line 1") && err.contains("timed out"), "{err}");
+}
+
+#[test]
 fn load_warns_about_settings() {
     let home = tempfile::tempdir().expect("a directory");
     let [dumped, booted, switched] = ["a", "b", "c"].map(|name| home.path().join(name));

@@ -31,7 +31,7 @@ pub(super) struct Options {
     pub level: Consistency,
     pub freshness: Option<Duration>,
     pub timeout: Option<Duration>,
-    pub read_timeout: Option<Duration>,
+
     pub key: Option<String>,
 }
 
@@ -63,8 +63,7 @@ impl Options {
             raft_index: flags.has("raft_index"),
             level: level(state, flags.get("level").unwrap_or_default(), freshness)?,
             freshness,
-            timeout,
-            read_timeout: flags.duration("db_timeout")?.into_iter().chain(timeout).min(),
+            timeout: flags.duration("db_timeout")?.into_iter().chain(timeout).min(),
             key: key.map(parse_key).transpose()?,
         })
     }

@@ -192,6 +192,18 @@ async fn the_status_is_503_only_if_nothing_was_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn either_timeout_ends_a_runaway_write() {
+    let server = start().await;
+    let runaway = format!("CREATE TABLE counted AS {NUMBERS} SELECT count(*) FROM c");
+    for flags in ["timeout=200ms", "db_timeout=200ms&timeout=1h"] {
+        let path = format!("/db/execute?{flags}");
+        let reply = server.post(&path, json!([runaway])).await;
+        assert!(format!("{reply:?}").contains("TIMEOUT"), "{reply:?}");
+    }
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_results_are_streamed() {
     let server = Server::start().await;
     let ending = |last: &str| {

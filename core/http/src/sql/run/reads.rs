@@ -61,7 +61,7 @@ impl Run {
         let options = TransactionOptions {
             read_only: true,
             consistency: Some(self.options.level),
-            timeout: self.options.read_timeout,
+            timeout: self.options.timeout,
             idle_timeout: IDLE_TIMEOUT,
             total_timeout: Duration::MAX,
             ..TransactionOptions::default()
@@ -81,7 +81,7 @@ impl Run {
     pub(super) fn session_options(&self) -> SessionOptions {
         SessionOptions {
             consistency: Some(self.options.level),
-            timeout: self.options.read_timeout,
+            timeout: self.options.timeout,
             ..SessionOptions::default()
         }
     }
@@ -90,7 +90,7 @@ impl Run {
         ReadOptions {
             consistency: Some(self.options.level),
             max_staleness: self.options.freshness,
-            timeout: self.options.read_timeout,
+            timeout: self.options.timeout,
             cancel: None,
             idle_timeout: Some(IDLE_TIMEOUT),
             max_bytes: Some(MAX_BUFFERED_BYTES),
