@@ -100,7 +100,15 @@ class NodeScenario(Scenario):
     def install_packages(self, options):
         (self.home / "package.json").write_text('{"private": true}\n')
         flags = ["--loglevel=error", "--no-audit", "--no-fund"]
-        run("npm", "install", *flags, *self.packages, cwd=self.home)
+        env = self.env | {"CFLAGS": "-O0", "CXXFLAGS": "-O0"}
+        # A driver without a prebuilt library must be compiled for the scenario's own Node.js.
+        if runtime := [name for name in self.packages if name.startswith("node@")]:
+            # A later installation in the same folder would remove the headers.
+            folder = WORK / runtime[0]
+            run("npm", "install", "--prefix", folder, *flags, *runtime)
+            headers = next(folder.glob("**/include/node/node.h"))
+            env["npm_config_nodedir"] = str(headers.parents[2])
+        run("npm", "install", *flags, *self.packages, cwd=self.home, env=env)
 
     def install_quorumlite(self, libraries):
         # `npm install` would link to the checkout, which has its own drizzle-orm, or compile.
