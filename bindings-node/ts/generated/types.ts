@@ -573,7 +573,7 @@ export interface TokenInfo {
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */
 export interface ContentHash {
-  /** The SHA-256 hash: 64 hexadecimal digits. */
+  /** The first half of a SHA-256 hash: 32 hexadecimal digits. */
   hash: string;
   /** The applied log index at which the hash was computed. */
   index: number;

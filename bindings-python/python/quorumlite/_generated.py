@@ -827,7 +827,7 @@ class ContentHash(Record):
     """A hash of the pages of all databases. It is equal on all nodes at the same log index."""
 
     hash: str
-    """The SHA-256 hash: 64 hexadecimal digits."""
+    """The first half of a SHA-256 hash: 32 hexadecimal digits."""
     index: int
     """The applied log index at which the hash was computed."""
 

@@ -244,7 +244,7 @@ impl Member {
 /// A hash of the pages of all databases. It is equal on all nodes at the same log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentHash {
-    /// The SHA-256 hash: 64 hexadecimal digits.
+    /// The first half of a SHA-256 hash: 32 hexadecimal digits.
     pub hash: String,
     /// The applied log index at which the hash was computed.
     pub index: u64,

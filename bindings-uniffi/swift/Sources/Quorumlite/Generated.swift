@@ -827,7 +827,7 @@ extension TokenInfo {
 
 /// A hash of the pages of all databases. It is equal on all nodes at the same log index.
 public struct ContentHash: Sendable, Hashable {
-    /// The SHA-256 hash: 64 hexadecimal digits.
+    /// The first half of a SHA-256 hash: 32 hexadecimal digits.
     public let hash: String
     /// The applied log index at which the hash was computed.
     public let index: UInt64

@@ -102,10 +102,10 @@ bugs! {
     SuspendedClientKeepsLock,
     /// A feed omits some commits.
     LoseChange,
-/// A feed records some commits twice.
-RepeatChange,
-/// A replica omits the first chunk of a large commit.
-SkipFirstChunk,
+    /// A feed records some commits twice.
+    RepeatChange,
+    /// A replica omits the first chunk of a large commit.
+    SkipFirstChunk,
     /// The log is purged without flushing the system database.
     PurgeWithoutBarrier,
     /// The log is never purged.
@@ -136,8 +136,6 @@ SkipFirstChunk,
     StaleSessionIndex,
     /// The index of a forwarded read omits a write that was committed during it.
     StaleForwardedIndex,
-/// A transaction's reads do not raise the session's index.
-ForgetTransactionReads,
     /// The metrics omit synchronous reads that were refused.
     UncountedRefusal,
     /// A database stays unusable after space is freed.

@@ -795,7 +795,7 @@ internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */
 public data class ContentHash(
-    /** The SHA-256 hash: 64 hexadecimal digits. */
+    /** The first half of a SHA-256 hash: 32 hexadecimal digits. */
     val hash: String,
     /** The applied log index at which the hash was computed. */
     val index: Long,
