@@ -26,6 +26,9 @@ use crate::sync::{Condvar, Mutex};
 /// Blocking threads that are started up front and never exit, so that work still runs when the OS refuses new
 /// threads.
 const BLOCKING_THREADS: usize = 4;
+/// Each node limits the threads that wait for its write locks. With Tokio's limit of 512, the waiters of two
+/// nodes could leave no thread for the holders.
+const MAX_BLOCKING_THREADS: usize = 1 << 16;
 /// A node's dedicated threads: the log writer and the apply thread.
 const NODE_THREADS: usize = 2;
 /// Expires only if the OS refuses a thread just after [`check_thread_limit`] succeeded.
@@ -113,6 +116,7 @@ fn build(workers: usize) -> io::Result<Runtime> {
     let built = catch_unwind(AssertUnwindSafe(move || {
         Builder::new_multi_thread()
             .worker_threads(workers)
+            .max_blocking_threads(MAX_BLOCKING_THREADS)
             .thread_name("quorumlite")
             .thread_keep_alive(FOREVER)
             .on_thread_start(move || {
