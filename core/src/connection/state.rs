@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::params;
 use quorumlite_base::settings::ConnectionSettings;
@@ -64,7 +64,7 @@ pub(crate) struct Open {
     mode: TransactionMode,
     /// Present while it runs without the write lock, and may write.
     pub(super) record: Option<Record>,
-    /// Whether a statement has run, which has probably taken the snapshot.
+    /// Whether it has caught up for its first statement, which probably takes the snapshot.
     has_snapshot: bool,
     /// The names of its savepoints, for its user.
     pub(crate) savepoints: Vec<String>,
@@ -332,13 +332,20 @@ impl State {
         self.opened().into_iter().for_each(|it| it.native().set_speculative(has_token));
     }
 
-    /// Gets ready for a statement that may take the snapshot.
+    /// Gets ready for a statement that may take the snapshot. Compiling one may take it too.
     pub(crate) fn prepare(&mut self, limits: &Limits) -> Result<()> {
         self.open.as_ref().and_then(|open| open.expiry.clone()).map_or(Ok(()), Err)?;
         if self.open.as_ref().is_none_or(|open| !open.has_snapshot) {
             self.catch_up(None, limits)?;
         }
+        self.open.iter_mut().for_each(|open| open.has_snapshot = true);
         Ok(())
+    }
+
+    /// See [`Connection::uses_vectors`].
+    pub(crate) fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> Result<bool> {
+        self.prepare(limits)?;
+        Ok(self.connection()?.uses_vectors(sql, limits))
     }
 
     /// Runs a statement of the application.
@@ -389,7 +396,7 @@ impl State {
             (Err(error), Some(_)) if !has_transaction || error.code() == "COMMIT_CONFLICT" => {
                 self.abort(rolled_back(error))
             }
-            (_, Some(open)) => open.has_snapshot = true,
+            (_, Some(_)) => {}
             (_, None) => self.record_position(),
         }
         match (&result, verb) {
@@ -463,9 +470,7 @@ impl State {
     /// Makes the node's later reads include what this connection has seen.
     pub(super) fn record_position(&mut self) {
         let index = self.opened().map_or(0, |connection| connection.native().index());
-        if !InjectedBug::ForgetTransactionReads.is_active() {
-            self.node.advance_to(index);
-        }
+        self.node.advance_to(index);
     }
 
     /// Continues a recorded transaction with the write lock, on the newest state. A failure ends it.
@@ -531,11 +536,15 @@ impl State {
         statements: &[Statement],
         limits: &Limits,
     ) -> Result<Vec<TransactionResult>> {
+        self.prepare(limits)?;
         let has_sql = statements.iter().any(|it| !after_blanks(&it.sql).is_empty());
-        self.atomically(|this| { let run = |(position, statement): (usize, &Statement)| {
+        self.atomically(|this| {
+            let run = |(position, statement): (usize, &Statement)| {
                 let result = match this.connection()?.access(&statement.sql, limits) {
-                    Ok(access) if access.control.is_some() => Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TRANSACTION_CONTROL", "a batch is atomic, and cannot control transactions: run that statement alone")),
-                    Err(error) if error.code() == "SQL_EMPTY" && has_sql => Ok(TransactionResult::default()),
+                    Ok(access) if access.control.is_some() => Err(control_in_batch()),
+                    Err(error) if error.code() == "SQL_EMPTY" && has_sql => {
+                        Ok(TransactionResult::default())
+                    }
                     _ if env::now() >= limits.deadline => Err(timed_out()),
                     _ => this.run(statement.clone(), limits),
                 };
@@ -591,7 +600,6 @@ impl State {
     ) -> Result<(Cursor, (Rows, bool))> {
         self.enter(limits)?;
         self.prepare(limits)?;
-        self.open.iter_mut().for_each(|open| open.has_snapshot = true);
         let connection = self.connection()?;
         connection.configure(statement.settings.or(connection.settings()))?;
         let cursor = connection.open_cursor(statement, limits)?;
@@ -620,4 +628,9 @@ impl Source {
 
 fn rolled_back(cause: &Error) -> Error {
     cause.clone().context("the transaction was rolled back by an earlier statement")
+}
+
+fn control_in_batch() -> Error {
+    let message = "a batch is atomic, and cannot control transactions: run that statement alone";
+    Error::new(ErrorKind::Forbidden, "FORBIDDEN_TRANSACTION_CONTROL", message)
 }

@@ -49,11 +49,9 @@ pub(crate) fn execute(
         || is(&["CREATE", "ALTER", "DROP", "ANALYZE", "REINDEX"])
         || is_stored_pragma(&statement.sql)
     {
-        return write(state, limits, |state| {
-            match state.connection()?.uses_vectors(&statement.sql, limits) {
-                true => state.atomically(|state| run(state, statement.clone())),
-                false => run(state, statement.clone()),
-            }
+        return write(state, limits, |state| match state.uses_vectors(&statement.sql, limits)? {
+            true => state.atomically(|state| run(state, statement.clone())),
+            false => run(state, statement.clone()),
         });
     }
     reporting(state, |state| run(state, statement))

@@ -126,6 +126,33 @@ async fn a_linearizable_read_waits_for_the_replica() {
     close(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_waits_for_the_replica_before_it_compiles_a_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let follower = &nodes[1];
+    follower.execute("CREATE TABLE first(a)", ()).await.unwrap();
+    for (table, is_batch) in [("t", false), ("u", true)] {
+        follower.query("SELECT * FROM first", ()).await.unwrap();
+        let held = follower.core_for_test().consensus.database().pause_apply();
+        follower.execute(format!("CREATE TABLE {table}(a)"), ()).await.unwrap();
+        let transaction = follower.begin(Default::default()).unwrap();
+        let insert = format!("INSERT INTO {table} VALUES (1)");
+        let mut write = std::pin::pin!(async {
+            match is_batch {
+                true => transaction.execute_batch([insert.as_str()]).await.map(drop),
+                false => transaction.execute(insert.as_str(), ()).await.map(drop),
+            }
+        });
+        let early = tokio::time::timeout(Duration::from_millis(200), &mut write).await;
+        assert!(early.is_err(), "{early:?}");
+        drop(held);
+        write.await.unwrap();
+        transaction.rollback().await;
+    }
+    close(nodes).await;
+}
+
 /// The read runs once and is not restarted at the resend interval of writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_on_the_leader_may_take_long() {

@@ -137,7 +137,7 @@ impl Transaction {
         self.call(|state, limits| {
             match mentions(&statement.sql, "fail")
                 || Verb::of(&statement.sql) == Verb::Change
-                    && state.connection()?.uses_vectors(&statement.sql, limits)
+                    && state.uses_vectors(&statement.sql, limits)?
             {
                 true => state.atomically(|state| state.run(statement, limits)),
                 false => state.run(statement, limits),
