@@ -178,6 +178,7 @@ impl Store {
         {
             if let Err(error) = writer.close() {
                 tracing::warn!(%error, "a database was not closed cleanly");
+                self.stop_if_fatal(&error.into());
             }
             file.seen = stamp_at(&path).zip(file.seen.map(|(_, version)| version));
         }
@@ -211,8 +212,9 @@ impl Store {
     /// Makes the next start look at the log, even if the catalog has no database.
     pub(super) fn note_use(&self) {
         if !self.is_used.swap(true, SeqCst)
-            && create_folder(&self.places.dir().join(FOLDER)).is_err()
+            && let Err(error) = create_folder(&self.places.dir().join(FOLDER))
         {
+            self.stop_if_fatal(&error);
             self.is_used.store(false, SeqCst);
         }
     }

@@ -317,11 +317,16 @@ impl Store {
         self.failure.get().cloned()
     }
 
-    /// Records why `database` cannot be read, and makes its connections notice.
-    fn fail(&self, database: &Database, error: Error) -> Error {
+    /// Makes `error` the [failure](Store::failure) of the store, if it is one that stops the node.
+    fn stop_if_fatal(&self, error: &Error) {
         if error.code() == "STORAGE_FAILED" {
             _ = self.failure.set(error.clone());
         }
+    }
+
+    /// Records why `database` cannot be read, and makes its connections notice.
+    fn fail(&self, database: &Database, error: Error) -> Error {
+        self.stop_if_fatal(&error);
         let path = self.places.paths(&database.name).database;
         let error = error.context(path.display());
         if database.history.lock().problem.replace(error.clone()).is_none() {
