@@ -98,8 +98,9 @@ async fn wait_for_sync(node: &Node, watch: &Watch, index: u64) {
     eventually("a sync, or something has failed", || async {
         let status = node.status().expect("a status");
         let done = match watch.failed() {
-            // The thread of the flush needs a moment to record its failure.
-            Some((_, path)) if path.starts_with("state") => {
+            // The thread of the flush needs a moment to record its failure. See `may_be_silent` for
+            // those that stop nothing.
+            Some((RUNNING, path)) if path.parent() == Some(Path::new("state")) => {
                 status.state == "stopped" || !watch.is_broken()
             }
             Some(_) => true,
