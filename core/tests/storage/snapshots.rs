@@ -154,15 +154,18 @@ async fn a_follower_with_an_old_copy_receives_only_what_differs() {
     }
 
     let back = cluster.open(absent).await.unwrap();
+    // The total includes the database only after the system database has arrived.
     let progress = eventually("a snapshot", || async {
-        back.status().ok()?.snapshot.filter(|s| s.present_bytes == s.total_bytes)
+        let progress = back.status().ok()?.snapshot?;
+        (progress.present_bytes == progress.total_bytes && progress.total_bytes > 40_000_000)
+            .then_some(progress)
     })
     .await;
     let nodes: Vec<&Node> = cluster.nodes.iter().chain([&back]).collect();
     equal_content(&nodes).await;
     let share = progress.received_bytes as f64 / progress.total_bytes as f64;
     println!("{progress:?}: {:.2} % of the bytes", share * 100.0);
-    assert!(progress.total_bytes > 40_000_000 && share <= 0.03, "{progress:?}");
+    assert!(share <= 0.03, "{progress:?}");
     back.close().await.unwrap();
     cluster.close().await;
 }
