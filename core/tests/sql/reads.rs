@@ -79,11 +79,11 @@ async fn cancel_many_reads(name: &str) {
         read.unwrap_or_else(|e| panic!("{round}: {e}"));
         #[cfg(target_os = "linux")]
         {
-            // Two workers, a few for open and close, and two per permit: a thread is still busy just after releasing
-            // one.
-            let places = 4 * std::thread::available_parallelism().unwrap().get().max(4);
+            // Without the limit, each of the 300 reads would have a thread. There can be more threads than
+            // permits, because one that has released its permit may wait for a core before it is idle.
+            let permits = (4 * std::thread::available_parallelism().unwrap().get()).clamp(16, 128);
             let now = threads(name);
-            assert!((3..=2 * places + 10).contains(&now), "{now} threads");
+            assert!((3..permits + 120).contains(&now), "{now} threads");
         }
     }
     node.close().await.unwrap();
