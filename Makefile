@@ -2,6 +2,7 @@
 #
 # Requires Rust, a C compiler and Python 3.10+ (PYTHON=python3.12 chooses one before .venv exists). The other
 # packages are tested if their tools are installed: Node.js 20+; a JDK 17+ and Maven; Swift 6.
+# The extension's guide needs Go 1.22+, the sqlite3 shell and SQLite's header.
 
 PYTHON ?= python3
 CARGO_FLAGS ?=
@@ -24,6 +25,7 @@ sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
 
 HAVE_NODE := $(shell command -v node >/dev/null && command -v npm)
 HAVE_KOTLIN := $(shell command -v javac >/dev/null && command -v mvn)
+HAVE_GO := $(shell command -v go >/dev/null && command -v sqlite3)
 HAVE_SWIFT = $(shell $(SWIFT)/toolchain.sh have && echo yes)
 # $(call with,NODE,a b) gives the targets a and b, or one that reports that Node.js is missing.
 with = $(if $(HAVE_$(1)),$(2),missing-$(1))
@@ -31,6 +33,8 @@ with = $(if $(HAVE_$(1)),$(2),missing-$(1))
 export PATH := $(TARGET)/tools/bin:$(PATH)
 export PYO3_PYTHON := $(BIN)/python
 export PYO3_BUILD_EXTENSION_MODULE := 1
+# Our build backend calls maturin.
+export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
 # The test tools are installed without bytecode, so each process would compile them again.
 unexport PYTHONDONTWRITEBYTECODE
 # Maven's runs are too short to gain from the optimizing JIT compiler.
@@ -62,13 +66,13 @@ demo-build: $(STAMPS)/venv
 # docs-test hides our jar in Maven's local repository, so it must not run beside drivers-test.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
 	python-test,$(call with,KOTLIN,drivers-test),docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),client-test
-SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
+SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test $(call with,GO,extension-test)) \
 	instructions example-test guides-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,android-test)) \
 	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
 	python-release-test $(call with,NODE,node-release-test node-deployment-test) \
-	rust-doc check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
+	rust-doc check-minimal rust-orms-test check-dependencies check-proto bench-test sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
@@ -139,7 +143,7 @@ $(STAMPS)/node-tools: bindings-node/package-lock.json $(STAMPS)/venv
 rust-build: $(STAMPS)/venv
 	$(BUILD)
 
-$(foreach name,_quorumlite quorumlite_uniffi,$(call library,$(name))): rust-build ;
+$(foreach name,quorumlite _quorumlite quorumlite_uniffi,$(call library,$(name))): rust-build ;
 
 # Cargo repeats the warnings of a build that is up to date.
 rust-lint: rust-build
@@ -163,10 +167,8 @@ check-cycles: $(STAMPS)/venv
 check-minimal:
 	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
 
-# A user's project does not have our lock file.
-check-unlocked:
-	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && cd "$$dir" && cargo init --quiet --name app && \
-		cargo add --quiet --path $(CURDIR)/core && cargo check --target-dir $(TARGET)
+rust-orms-test: ## Build the crate beside sqlx, SeaORM, Diesel and several versions of rusqlite
+	core/tests/other-crates.sh $(TARGET)/other-crates
 
 check-dependencies: cargo-deny
 	cargo deny $(CARGO_FLAGS) check --config .config/deny.toml bans licenses sources
@@ -189,6 +191,12 @@ docs-test: bindings-build ## Run the doctests, the tutorials and the other pages
 guides-test: python-build ## Follow the how-to guides with real web servers
 	$(BIN)/python packaging/snippets.py docs/guides/*.md
 
+# Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
+extension-test: export CGO_CFLAGS := -O0
+extension-test: python-build
+	cd examples/go && go vet && go build -buildvcs=false -o /dev/null
+	$(BIN)/python packaging/snippets.py docs/extension.md
+
 example-test: python-build $(STAMPS)/demo-data
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected
 	$(BIN)/python examples/python/hello.py | diff - examples/hello.expected
@@ -209,7 +217,7 @@ PYTEST = cd bindings-python && $(BIN)/python -m pytest $(PYTEST_FLAGS)
 
 python-build: $(STAMPS)/python
 
-$(STAMPS)/python: $(call library,_quorumlite) $(STAMPS)/python-tools $(call sources,bindings-python/python)
+$(STAMPS)/python: $(call library,_quorumlite) $(call library,quorumlite) $(STAMPS)/python-tools $(call sources,bindings-python/python)
 	$(INSTALL_WHEEL)
 	@touch $@
 

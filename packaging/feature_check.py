@@ -15,7 +15,7 @@ IMPORT_ALL = """\
 const { exports: entries } = require("quorumlite/package.json");
 for (const entry of Object.keys(entries)) {
   if (entry === "./sqlite" && !require("node:module").isBuiltin("node:sqlite")) continue;
-  if (!/register|json/.test(entry)) import(entry.replace(".", "quorumlite"));
+  if (!entry.endsWith(".json")) import(entry.replace(".", "quorumlite"));
 }
 """
 
@@ -48,12 +48,16 @@ def replicate(machine, tool, application):
     pages.prints(machine, f"{tool} shell app.db.quorumlite 'SELECT vec_length(v) FROM t'", "3\n")
 
 
+def replicate_python(machine, tool, interpreter):
+    program = f'import sqlite3\nsqlite3.connect("app.db").execute("{CREATE}")'
+    (machine.home / "app.py").write_text(program)
+    replicate(machine, tool, f"{interpreter} app.py")
+
+
 def python(dist):
     with Machine(dist) as machine:
         machine.run("python3 -m venv v && v/bin/pip install --no-index -f dist/python quorumlite")
-        program = f'import sqlite3\nsqlite3.connect("app.db").execute("{CREATE}")'
-        (machine.home / "app.py").write_text(program)
-        replicate(machine, "v/bin/quorumlite", "v/bin/python app.py")
+        replicate_python(machine, "v/bin/quorumlite", "v/bin/python")
         console(machine, "v/bin/quorumlite")
     return "quorumlite run, sqlite-vec and the console work"
 

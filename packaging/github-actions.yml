@@ -68,13 +68,9 @@ jobs:
         with: { node-version: 22 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,cluster} --lib --test sql --test cluster --test storage
-      - uses: PyO3/maturin-action@v1
-        with:
-          working-directory: bindings-python
-          rust-toolchain: ${{ env.RUST }}
-          target: ${{ matrix.target }}
-          manylinux: "2014"
-          args: --locked --profile dist --out ../out
+      - run: python -m pip wheel ./bindings-python --wheel-dir out
+        env:
+          MATURIN_PEP517_ARGS: --locked --profile dist --target ${{ matrix.target }}
       - run: |
           python -m pip install pytest out/*.whl
           python -m pytest bindings-python/tests/test_conformance.py

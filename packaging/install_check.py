@@ -204,6 +204,7 @@ def sdist(dist):
     with Machine(dist) as machine:
         machine.run("python3 -m venv v && v/bin/pip install dist/python/*.tar.gz", seconds=3600)
         pages.prints(machine, "v/bin/quorumlite shell :memory: 'SELECT 6 * 7'", "42\n")
+        feature_check.replicate_python(machine, "v/bin/quorumlite", "v/bin/python")
     return "builds and runs"
 
 
@@ -337,13 +338,25 @@ def crates(dist):
 
 
 def deb(dist):
-    with Machine(dist, roots.debian("dpkg", ["dpkg", "diffutils", "libc-bin"])) as machine:
-        machine.run("PATH=$PATH:/usr/sbin dpkg --install dist/tool/*_amd64.deb")
+    root = roots.debian("dpkg-sqlite", ["dpkg", "diffutils", "libc-bin", "sqlite3"])
+    with Machine(dist, root) as machine:
+        # The root was only unpacked, so dpkg does not know that it has libc6.
+        machine.run("PATH=$PATH:/usr/sbin dpkg --force-depends --install dist/tool/*_amd64.deb")
         pages.prints(machine, "quorumlite shell data 'SELECT 6 * 7'", "42\n")
         feature_check.console(machine, "quorumlite")
+        feature_check.replicate(machine, "quorumlite", f'sqlite3 app.db "{feature_check.CREATE}"')
+        loaded = "sqlite3 :memory: '.load quorumlite' '.open other.db' .vfsinfo"
+        machine.run(f"{loaded} | grep quorumlite")
         machine.run("test -s /usr/share/man/man1/quorumlite-shell.1.gz")
         machine.run("PATH=$PATH:/usr/sbin dpkg --purge quorumlite; test ! -e /usr/bin/quorumlite")
-    return "installs, runs, serves the console and uninstalls"
+    return "installs, runs, serves the console, has the extension and uninstalls"
+
+
+def archive(dist):
+    with Machine(dist, roots.old_glibc("python", "python=3.10")) as machine:
+        run("tar", "-xzf", next(dist.glob("tool/*-x86_64-*.tar.gz")), "-C", machine.home)
+        feature_check.replicate_python(machine, "quorumlite-*/bin/quorumlite", "python3")
+    return "quorumlite run works on the oldest glibc"
 
 
 # SQL whose results might differ between processors or C libraries.
@@ -429,6 +442,7 @@ CASES = {
     "swift-binary-target": lambda dist: swift(dist, "sid"),
     "guides": guides,
     "deb": deb,
+    "archive": archive,
     "mixed": mixed,
     "crates": crates,
     "sdist": sdist,

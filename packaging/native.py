@@ -1,7 +1,9 @@
-"""The native code of one target: libraries for Node.js, Kotlin and Swift, wheels, and the tool."""
+"""The native code of one target: its libraries, its wheels and the tool."""
 
 import os
 import shutil
+import sys
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -10,6 +12,7 @@ from pathlib import Path
 from project import ROOT, WORK, run, say
 from targets import Target
 
+BACKEND = ROOT / "bindings-python" / "backend"
 CARGO = ROOT / "packaging" / "cargo_for_targets.py"
 PROFILE = os.environ.get("DIST_PROFILE", "dist")
 # Compiled files, in one folder per target.
@@ -23,12 +26,26 @@ def folder(target):
     return NATIVE / target.triple
 
 
+def extension(target):
+    """The SQLite extension for `target`, once it is compiled."""
+    return folder(target) / target.library("quorumlite")
+
+
+def backend(function, *arguments):
+    """Calls a function of the Python package's build backend, in the folder that it expects."""
+    call = f"import sys, quorumlite_build; quorumlite_build.{function}(*sys.argv[1:])"
+    run(sys.executable, "-c", call, *arguments, cwd=BACKEND.parent, env={"PYTHONPATH": BACKEND})
+
+
 @dataclass(frozen=True)
 class Compiler:
     """Compiles for one target, with `built` as cargo's target directory."""
 
     target: Target
     built: Path
+
+    def extension(self):
+        self._build("quorumlite-extension", ["--lib"], [extension(self.target).name])
 
     def node(self):
         self._build("quorumlite-node", ["--lib"], [self.target.library("quorumlite_node")])
@@ -46,15 +63,22 @@ class Compiler:
         self._build("quorumlite-cli", ["--bin", "quorumlite"], ["quorumlite"], static)
 
     def wheel(self, out, interpreter=None):
-        """One for CPython 3.10 and later; or one for `interpreter`, which has no GIL."""
+        """One for CPython 3.10 and later; or one for `interpreter`, which has no GIL.
+
+        The extension must have been compiled.
+        """
         say(f"the wheel for {self.target.triple}" + (f" and {interpreter}" if interpreter else ""))
-        options = [*self._options(), "--out", out, "--compression-level", "9"]
+        options = [*self._options(), "--compression-level", "1"]
         if self.target.policy:
             options += ["--compatibility", self.target.policy, "--auditwheel", "check"]
         if interpreter:
             options += ["--interpreter", interpreter]
         env = {"CARGO": CARGO, "CARGO_TARGET_DIR": self.built, "MACOSX_DEPLOYMENT_TARGET": "11.0"}
-        run("maturin", "build", *options, cwd=ROOT / "bindings-python", env=env)
+        with tempfile.TemporaryDirectory() as made:
+            run("maturin", "build", *options, "--out", made, cwd=BACKEND.parent, env=env)
+            [wheel] = Path(made).iterdir()
+            backend("add_extension", wheel, extension(self.target))
+            shutil.copy(wheel, out)
 
     def _options(self):
         return ["--locked", "--profile", PROFILE, "--target", self.target.triple]

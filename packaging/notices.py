@@ -10,7 +10,7 @@ from pathlib import Path
 import project
 from toolchain import metadata, zig_folder
 
-SHIPPED = {"quorumlite-cli", "quorumlite-node", "quorumlite-python", "quorumlite-uniffi"}
+SHIPPED = {f"quorumlite-{name}" for name in ["cli", "extension", "node", "python", "uniffi"]}
 LICENSE_FILE = re.compile(r"(?i)(un)?licen[cs]e|copying|copyright|notice")
 STANDARD_TEXTS = Path(__file__).parent / "licenses"
 # The console's build writes this file, and accepts only libraries under the MIT licence.

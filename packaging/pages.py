@@ -164,7 +164,7 @@ def rust(machine, compile_main=None):
     """`compile_main` stands in for the project and cargo, which would compile everything anew."""
     page, app = Page("rust"), machine.home / "my-app"
     begin = page.take("sh project") + page.take("sh release")
-    machine.run("mkdir -p my-app/src" if compile_main else begin)
+    machine.run("mkdir -p my-app/src" if compile_main else begin + "cargo add serde -F derive")
     build, command = compile_main or "cargo build", "./main" if compile_main else "cargo run -q --"
     hello, member = page.take("rust,no_run"), page.take("rust,no_run")
     (app / "src/main.rs").write_text(hello + "#[allow(unused)]\nmod more;")
@@ -185,7 +185,7 @@ def rustc_with_the_workspace():
     for message in map(json.loads, lines):
         command += [f"-L{path}" for path in message.get("linked_paths", [])]
         name = message.get("target", {}).get("name")
-        if name in ("quorumlite", "tokio") and message["target"]["kind"] == ["lib"]:
+        if name in ("quorumlite", "serde", "tokio") and message["target"]["kind"] == ["lib"]:
             command.append(f"--extern={name}={message['filenames'][0]}")
             command.append(f"-Ldependency={Path(message['filenames'][0]).parent}")
     return shlex.join(command)

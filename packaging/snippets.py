@@ -36,6 +36,7 @@ from project import ROOT, PackagingError
 FENCE = re.compile(r"^( *)```(\S*) ?(.*)\n((?:.*\n)*?)\1```$", re.M)
 EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
+    r"|extension"  # compiles a Go program, so `make extension-test` runs it
     r"|applications|performance|platforms|testing"  # their commands build this repository
 )
 BLOCK_SECONDS = 180

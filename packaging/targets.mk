@@ -83,7 +83,7 @@ $(IMAGE_TOOLS)/stamp: packaging/container/requirements.txt
 	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --requirement $<
 	touch $@
 
-# Needs buildah. PROGRAM names a static quorumlite program to use instead of a release build.
+# Needs buildah. PROGRAM names a static quorumlite program, with quorumlite.so beside it, to use instead of a release build.
 image: $(PACKAGING)/stamp ## Build the container image
 	$(PACKAGING)/bin/python packaging/image.py $(IMAGE) $(PROGRAM)
 

@@ -27,6 +27,11 @@ class Target:
     def is_musl(self):
         return self.triple.endswith("musl")
 
+    @property
+    def with_glibc(self):
+        """The Linux target with glibc that has this processor."""
+        return TARGETS[f"{self.processor}-unknown-linux-gnu"]
+
     def library(self, name):
         """The file of the shared library `name`."""
         return {"linux": f"lib{name}.so", "darwin": f"lib{name}.dylib", "win32": f"{name}.dll"}[

@@ -1,4 +1,4 @@
-"""The static command line tool as an archive and as a Debian package."""
+"""The static command line tool and the SQLite extension, as an archive and as a Debian package."""
 
 import email.utils
 import gzip
@@ -11,6 +11,7 @@ from pathlib import Path
 
 import project
 from project import LICENSES, ROOT, run
+from targets import OLDEST_GLIBC
 
 DEBIAN = {"x86_64": "amd64", "aarch64": "arm64"}
 COMPLETIONS = {
@@ -25,13 +26,15 @@ Version: {version}
 Architecture: {architecture}
 Maintainer: {maintainer}
 Installed-Size: {kilobytes}
+Depends: libc6 (>= {glibc})
 Recommends: ca-certificates
 Section: database
 Priority: optional
 Description: shell and tools for Quorumlite, a replicated SQLite
  Quorumlite is SQLite that lives inside an application and keeps a quorum of
  copies. This program has a shell, makes and restores backups, checks data
- directories, and runs nodes without an application.
+ directories, and runs nodes. The SQLite extension lets other programs use
+ those nodes.
 """
 
 CHANGELOG = """\
@@ -77,8 +80,9 @@ def neutral(entry):
     return entry
 
 
-def pack(target, program, runnable, third_party, out):
-    """Packs `program`. `runnable` is the same tool for this machine."""
+def pack(target, program, extensions, runnable, third_party, out):
+    """Packs `program` and its `extensions` for glibc and musl. `runnable` runs here."""
+    for_glibc, for_musl = (path.read_bytes() for path in extensions)
     version = project.version()
     with tempfile.TemporaryDirectory() as temporary:
         tree = Path(temporary) / "tree"
@@ -92,12 +96,17 @@ def pack(target, program, runnable, third_party, out):
         write(documents / "copyright", "\n".join([either, *texts, third_party]).encode())
         write(documents / "NEWS.gz", gzipped((ROOT / "CHANGELOG.md").read_bytes()))
 
+        unpacked = shutil.copytree(usr, Path(temporary) / "archive")
+        write(unpacked / "bin/quorumlite.so", for_glibc)
+        write(unpacked / "musl/quorumlite.so", for_musl)
         name = f"quorumlite-{version}-{target.triple}"
         with (
             gzip.GzipFile(out / f"{name}.tar.gz", "wb", mtime=0) as file,
             tarfile.open(fileobj=file, mode="w") as archive,
         ):
-            archive.add(usr, name, filter=neutral)
+            archive.add(unpacked, name, filter=neutral)
+        # The dynamic linker searches this folder, so `.load quorumlite` needs no path.
+        write(usr / "lib/quorumlite.so", for_glibc)
         pack_deb(tree, DEBIAN[target.processor], out)
 
 
@@ -113,7 +122,9 @@ def pack_deb(tree, architecture, out):
     write(usr / "share/lintian/overrides/quorumlite", LINTIAN.encode())
     files = sorted(path for path in usr.rglob("*") if path.is_file())
     kilobytes = sum(path.stat().st_size for path in files) // 1024
-    control = CONTROL.format(**facts, architecture=architecture, kilobytes=kilobytes)
+    control = CONTROL.format(
+        **facts, architecture=architecture, kilobytes=kilobytes, glibc=OLDEST_GLIBC
+    )
     write(tree / "DEBIAN/control", control.encode())
     sums = (f"{hashlib.md5(f.read_bytes()).hexdigest()}  {f.relative_to(tree)}\n" for f in files)
     write(tree / "DEBIAN/md5sums", "".join(sums).encode())

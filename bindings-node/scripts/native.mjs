@@ -1,15 +1,14 @@
-// Builds the native library with cargo and puts it where ts/native.ts looks for it. On a platform without a prebuilt
-// one, that tells users to call this.
+// Builds the native library and the SQLite extension with cargo, and puts them where ts/native.ts and ts/cli.ts look
+// for them. On a platform without prebuilt ones, ts/native.ts tells users to call this.
 //   node scripts/native.mjs [--debug | --library ALREADY_BUILT]
 
 import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, realpathSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { IS_CHECKOUT, PACKAGE, nativePath } from "./platform.mjs";
+import { IS_CHECKOUT, PACKAGE, extensionOf, nativePath } from "./platform.mjs";
 
-function install(library) {
-  const to = nativePath();
+function copy(library, to) {
   mkdirSync(dirname(to), { recursive: true });
   // Not in place: a process may have the old one loaded.
   const partial = `${to}.${process.pid}.partial`;
@@ -17,15 +16,16 @@ function install(library) {
   renameSync(partial, to);
 }
 
-/** Builds; throws with advice where that fails. */
-export function buildNative({ debug = false } = {}) {
-  const workspace = IS_CHECKOUT ? dirname(PACKAGE) : join(PACKAGE, "rust");
-  const args = [
-    "build",
-    "--package",
-    "quorumlite-node",
-    "--message-format=json-render-diagnostics",
-  ];
+function install(library) {
+  const [extension, name] = extensionOf(library);
+  // The library comes last, because the install script takes it as the sign of a finished build.
+  copy(extension, join(dirname(nativePath()), name));
+  copy(library, nativePath());
+}
+
+/** Builds the crate, and returns the path of its shared library. */
+function build(workspace, crate, debug) {
+  const args = ["build", "--package", crate, "--message-format=json-render-diagnostics"];
   if (!debug) args.push("--release");
   if (IS_CHECKOUT) args.push("--locked");
   const cargo = spawnSync("cargo", args, {
@@ -46,11 +46,19 @@ export function buildNative({ debug = false } = {}) {
     .split("\n")
     .filter((line) => line.startsWith("{"))
     .map((line) => JSON.parse(line))
-    .filter((m) => m.reason === "compiler-artifact" && m.target.name === "quorumlite_node")
+    .filter((m) => m.reason === "compiler-artifact" && m.target.kind.includes("cdylib"))
     .flatMap((m) => m.filenames)
-    .find((name) => /\.(so|dylib|dll)$/.test(name));
+    .findLast((name) => /\.(so|dylib|dll)$/.test(name));
   if (library === undefined) throw new Error("cargo built no library");
-  install(library);
+  return library;
+}
+
+/** Builds; throws with advice where that fails. */
+export function buildNative({ debug = false } = {}) {
+  const workspace = IS_CHECKOUT ? dirname(PACKAGE) : join(PACKAGE, "rust");
+  // One command would give the extension the features of the whole core.
+  build(workspace, "quorumlite-extension", debug);
+  install(build(workspace, "quorumlite-node", debug));
   // An installed package is never rebuilt, so delete its large build directory.
   if (!IS_CHECKOUT) rmSync(join(workspace, "target"), { recursive: true, force: true });
 }

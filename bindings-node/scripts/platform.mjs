@@ -25,3 +25,12 @@ export function platform() {
 export function nativePath() {
   return join(PACKAGE, "native", `quorumlite.${platform()}.node`);
 }
+
+/** The path of the SQLite extension that lies beside the addon `library`, and its name in a package. */
+export function extensionOf(library, system = process.platform) {
+  const name = `quorumlite.${{ win32: "dll", darwin: "dylib" }[system] ?? "so"}`;
+  // The first is the name that cargo gives it on Unix.
+  const path = [`lib${name}`, name].map((it) => join(dirname(library), it)).find(existsSync);
+  if (!path) throw new Error(`there is no ${name} beside ${library}: build quorumlite-extension`);
+  return [path, name];
+}

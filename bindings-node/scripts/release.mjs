@@ -1,4 +1,4 @@
-// Packs what is published: a package for each platform, with its library, and the main one, which has those as
+// Packs what is published: a package for each platform, with its libraries, and the main one, which has those as
 // optionalDependencies and runs no script when it is installed.
 //   node scripts/release.mjs --out DIR [--licenses FILE] linux-x64-gnu=LIBRARY darwin-arm64=LIBRARY ...
 //
@@ -9,7 +9,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { PACKAGE } from "./platform.mjs";
+import { PACKAGE, extensionOf } from "./platform.mjs";
 import { stageRust } from "./stage.mjs";
 
 const { values: options, positionals } = parseArgs({
@@ -49,6 +49,8 @@ for (const pair of positionals) {
   const rest = { main: file, publishConfig: { access: "public" } };
   pack({ name, version, description, license, engines, ...fits, ...rest }, (dir) => {
     cpSync(library, join(dir, file));
+    const [extension, extensionName] = extensionOf(library, os);
+    cpSync(extension, join(dir, extensionName));
     if (options.licenses) cpSync(options.licenses, join(dir, "THIRD-PARTY-LICENSES"));
   });
   optionalDependencies[name] = version;

@@ -12,7 +12,7 @@ const ROOT = dirname(PACKAGE);
 export function stageRust(stage) {
   mkdirSync(join(stage, "bindings-node"), { recursive: true });
   const manifest = readFileSync(join(ROOT, "Cargo.toml"), "utf8");
-  const members = 'members = ["bindings-node", "cli", "core"]';
+  const members = 'members = ["bindings-node", "cli", "core", "core/extension"]';
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
   writeFileSync(join(stage, "Cargo.toml"), staged);

@@ -1,8 +1,6 @@
 //! The calls that put a real SQLite driver on a node's file (`ts/node-file.ts`), and that the
 //! adapters of ORMs need. All of them block.
 
-use std::path::Path;
-
 use napi_derive::napi;
 use quorumlite::Config;
 use quorumlite::driver::{self, SharedNode};
@@ -38,12 +36,6 @@ pub fn driver_file(node: &NativeNode, consistency: Option<String>) -> Call {
 #[napi]
 pub fn driver_consistency(node: &NativeNode) -> &'static str {
     driver::default_consistency(&node.node).as_str()
-}
-
-/// Registers the VFS with the SQLite that the loaded `library` exports, if it has one.
-#[napi]
-pub fn vfs_register_in(library: String) -> Call {
-    Call::now(|| quorumlite::pages::register_in(Path::new(&library)))
 }
 
 /// The statements of a script.

@@ -242,14 +242,20 @@ test("a missing driver is an error that says what to do", async (t) => {
   if (!isBuiltin("node:sqlite")) assert.match(await error("quorumlite/sqlite"), /Node\.js 22\.13/);
 });
 
-test(
-  "a second copy of the package does not write an unreplicated file",
-  REAL_DRIVERS,
-  async (t) => {
-    const source = `
-    new (${DRIVERS["node:sqlite"].ours})(":memory:").close();
-    new (require("quorumlite/sqlite").DatabaseSync)("data");`;
-    const { stderr } = await program(source, [], { cwd: copy(t), type: "commonjs" });
-    assert.match(stderr, /two copies of quorumlite/);
-  },
-);
+test("two copies of the package each serve their own nodes", REAL_DRIVERS, async (t) => {
+  const source = `
+    const copies = [${DRIVERS["node:sqlite"].ours}, require("quorumlite/sqlite").DatabaseSync];
+    for (const [at, Database] of [...copies, ...copies].entries()) {
+      const db = new Database("data-" + at);
+      db.exec("CREATE TABLE t(x)");
+      db.close();
+    }`;
+  const cwd = copy(t);
+  const { status, stderr } = await program(source, [], { cwd, type: "commonjs" });
+  assert.equal(status, 0, stderr);
+  for (const at of [0, 1, 2, 3]) {
+    const node = await open(join(cwd, `data-${at}`));
+    const rows = await node.query("SELECT * FROM t").finally(() => node.close());
+    assert.equal(rows.length, 0);
+  }
+});

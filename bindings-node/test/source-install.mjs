@@ -69,6 +69,7 @@ function project(t) {
     "sqlite",
     "pages",
     "vfs",
+    "extension",
     "changes",
     "system",
     "cluster",
@@ -109,6 +110,9 @@ test(
     await works(dir);
     const tool = join(dir, "node_modules", ".bin", "quorumlite");
     assert.equal((await run(tool, ["shell", ":memory:", "SELECT 6 * 7"])).stdout, "42\n");
+    // This fails without the SQLite extension.
+    const ran = await run(tool, ["run", "--database", "app.db", "--", "node", "-v"], { cwd: dir });
+    assert.equal(ran.status, 0, ran.stderr);
 
     // TypeScript of that project, strict, finds the types by both ways of importing.
     writeFileSync(

@@ -275,7 +275,6 @@ export interface Native {
   closeShared(node: NativeNode): Outcome<void>;
   driverFile(node: NativeNode, level: string | undefined): Outcome<[path: string, pragma: string]>;
   driverConsistency(node: NativeNode): "acknowledged" | "session";
-  vfsRegisterIn(library: string): Outcome<boolean>;
   splitScript(script: string): string[];
   beginBackup(node: NativeNode, path: string | undefined, options: object): Outcome<NativeBackup>;
   beginLoad(node: NativeNode): NativeUpload;

@@ -27,7 +27,7 @@ interface Connection {
 }
 
 /** Adds the VFS to the SQLite of `scratch`, for the rest of the process, and closes `scratch`. */
-export function loadVfs(scratch: Connection): void {
+function loadVfs(scratch: Connection): void {
   try {
     // SQLite derives the entry point from the name of the file.
     scratch.loadExtension(libraryPath);
@@ -74,8 +74,7 @@ export class NodeFile {
       // Plain SQLite ignores the PRAGMA, and its writes would not be replicated.
       if (connection.prepare(this.#pragma).get() !== undefined) return connection;
       throw new Error(
-        "this process has loaded two copies of quorumlite, and the driver uses the other one: " +
-          "install only one (npm dedupe)",
+        `the driver has opened ${this.path} without the VFS, so its writes would not be replicated`,
       );
     } catch (e) {
       connection?.close();

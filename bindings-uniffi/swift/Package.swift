@@ -66,6 +66,14 @@ let package = Package(
         .target(
             name: "Quorumlite", dependencies: ["QuorumliteFFI"],
             resources: [.copy("PrivacyInfo.xcprivacy")]),
-        .testTarget(name: "QuorumliteTests", dependencies: ["Quorumlite", "QuorumliteFFI"]),
+        // Tests begin.
+        .systemLibrary(name: "SystemSQLite", path: "Tests/SystemSQLite"),
+        .testTarget(
+            name: "QuorumliteTests", dependencies: ["Quorumlite", "QuorumliteFFI", "SystemSQLite"],
+            linkerSettings: [
+                .linkedLibrary(":libsqlite3.so.0", .when(platforms: [.linux])),
+                .linkedLibrary("sqlite3", .when(platforms: [.macOS, .iOS])),
+            ]),
+        // Tests end.
     ]
 )

@@ -38,7 +38,7 @@ package=$made/quorumlite-swift
 cp -R "$here/Sources" "$root/LICENSE-MIT" "$root/LICENSE-APACHE" "$native/THIRD-PARTY-LICENSES" "$package"
 cp "$root/docs/getting-started-swift.md" "$package/README.md"
 # The tests need the repository.
-sed '/\.testTarget(/d' "$here/Package.swift" >"$package/Package.swift"
+sed '/Tests begin/,/Tests end/d' "$here/Package.swift" >"$package/Package.swift"
 if [ -d "$native/QuorumliteFFIFFI.xcframework" ]; then cp -R "$native/QuorumliteFFIFFI.xcframework" "$package"; fi
 
 mkdir -p "$out"

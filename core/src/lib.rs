@@ -44,8 +44,8 @@
 //!
 //! # Other SQLite libraries
 //!
-//! A node's database is the plain file `main.db` in its directory. Any SQLite may read it while the node
-//! runs, but only one with our VFS can write. `docs/embedding.md` describes the node's threads, signals and files.
+//! A program that uses sqlx, Diesel, SeaORM or rusqlite keeps its queries, and calls [`replicate()`] first.
+//! `docs/embedding.md` describes the node's threads, signals and files.
 
 #![warn(clippy::missing_errors_doc)]
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
@@ -69,6 +69,7 @@ mod open;
 pub mod pages;
 mod protocol;
 mod remote;
+mod replicate;
 mod row_stream;
 mod script;
 mod server;
@@ -117,6 +118,7 @@ pub use quorumlite_sqlite::{
     Aggregate, ColumnInfo, StatementInfo, complete_statements, version as sqlite_version,
 };
 pub use quorumlite_transport::Security;
+pub use replicate::{replicate, replicate_with};
 pub use row_stream::RowStream;
 pub use script::ScriptSummary;
 pub use session::{Session, SessionOptions};

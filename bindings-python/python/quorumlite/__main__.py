@@ -14,8 +14,10 @@ def main() -> int:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     if sys.platform != "win32":
         signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
-    # Under `run`, an interpreter that lacks this package uses this copy.
-    os.environ["QUORUMLITE_PYTHON_PACKAGE"] = os.path.dirname(__file__)
+    # The executable is the interpreter, so `run` cannot find the extension beside it.
+    suffix = {"win32": "dll", "darwin": "dylib"}.get(sys.platform, "so")
+    extension = os.path.join(os.path.dirname(__file__), "extension", f"quorumlite.{suffix}")
+    os.environ.setdefault("QUORUMLITE_EXTENSION", extension)
     return _quorumlite.run_tool(sys.argv[1:])
 
 

@@ -1,61 +1,120 @@
-//! The environment that makes new Python and Node.js processes load the VFS into their SQLite.
+//! The environment that makes new processes load the extension into their SQLite.
 //!
-//! `PYTHONPATH` and `NODE_OPTIONS` name a folder with two startup scripts. The folder also holds the
-//! variables that the scripts need, because some applications drop all others for their children.
+//! Each language has a variable that names a startup script. The JVM and Linux's dynamic linker load the
+//! extension themselves. The folder of the scripts also holds our variables, which those for Python and
+//! Node.js restore, because some applications drop them for their children.
 
-use std::ffi::OsString;
+use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use quorumlite::Result;
+use quorumlite::{Error, Result};
 
 use crate::failure::unusable;
 
-/// The variables with these endings are stored too. None of them is a secret.
-const STORED_SUFFIXES: [&str; 3] = ["_PACKAGE", "_TIMEOUT", "_CONSISTENCY"];
+/// The variable with the path of the extension.
+pub const EXTENSION: &str = "QUORUMLITE_EXTENSION";
+/// These are stored too. None of them is a secret.
+const STORED: [&str; 2] = ["QUORUMLITE_TIMEOUT", "QUORUMLITE_CONSISTENCY"];
 
 const PRELOAD: &str = "preload.cjs";
-const SCRIPTS: [(&str, &str); 2] = [
+const SCRIPTS: [(&str, &str); 4] = [
     ("sitecustomize.py", include_str!("sitecustomize.py")),
     (PRELOAD, include_str!("preload.cjs")),
+    ("quorumlite_hook.rb", include_str!("quorumlite_hook.rb")),
+    ("QuorumliteHook.pm", include_str!("QuorumliteHook.pm")),
 ];
+/// What separates the entries of a search path.
+const PATHS: &str = if cfg!(windows) { ";" } else { ":" };
 
 /// Environment variables to set.
 pub type Variables = Vec<(&'static str, OsString)>;
 
-/// Stores `variables` in a new startup folder, and adds those that point to it. Also returns the
-/// folder, which the caller must remove.
-pub fn with_startup_folder(dir: &Path, mut variables: Variables) -> Result<(Variables, PathBuf)> {
+/// The absolute path of the extension: the one in [`EXTENSION`], or else the one installed with this program.
+///
+/// # Errors
+/// `Config` (`CONFIG_DATABASES`) if there is none.
+pub fn find_extension() -> Result<PathBuf> {
+    let candidates = match env::var_os(EXTENSION) {
+        Some(path) => vec![path.into()],
+        None => {
+            let program = env::current_exe().unwrap_or_default();
+            // The last is the name that cargo gives it.
+            let names = ["quorumlite", "../lib/quorumlite", &format!("{DLL_PREFIX}quorumlite")];
+            names.map(|name| program.with_file_name(format!("{name}{DLL_SUFFIX}"))).into()
+        }
+    };
+    candidates.iter().find_map(|it| quorumlite::host::canonicalize(it).ok()).ok_or_else(|| {
+        let message = format!(
+            "the extension {} is missing: copy it from the tool's archive, or build it with `cargo build \
+             --release -p quorumlite-extension` and set {EXTENSION} to its path",
+            candidates[0].display()
+        );
+        Error::config("CONFIG_DATABASES", message)
+    })
+}
+
+/// Stores `variables` in a new startup folder, and adds those that point to it and to `extension`. Also
+/// returns the folder, which the caller must remove.
+pub fn with_startup_folder(
+    dir: &Path,
+    extension: &Path,
+    mut variables: Variables,
+) -> Result<(Variables, PathBuf)> {
+    variables.push((EXTENSION, extension.into()));
     let folder = write_startup_folder(dir, &stored(&variables))?;
-    let mut python = vec![folder.clone()];
-    // An empty entry would stand for the working directory.
-    if let Some(existing) = env::var_os("PYTHONPATH").filter(|list| !list.is_empty()) {
-        python.extend(env::split_paths(&existing));
-    }
+    let quoted = |text: String| OsString::from(serde_json::json!(text).to_string());
+    let (preload, library) = (folder.join(PRELOAD).display().to_string(), extension.display());
     // Unlike --import, --require also runs in workers that evaluate a string.
-    let preload = serde_json::json!(folder.join(PRELOAD).to_string_lossy());
-    let mut node = OsString::from(format!("--require {preload} "));
-    node.push(env::var_os("NODE_OPTIONS").unwrap_or_default());
-    // Bun ignores NODE_OPTIONS, and accepts quotes only around a whole argument.
-    let preload = serde_json::json!(format!("--preload={}", folder.join(PRELOAD).display()));
-    let mut bun = OsString::from(format!("{preload} "));
-    bun.push(env::var_os("BUN_OPTIONS").unwrap_or_default());
-    let python = env::join_paths(&python).map_err(|e| unusable(&folder, io::Error::other(e)))?;
-    variables.extend([("PYTHONPATH", python), ("NODE_OPTIONS", node), ("BUN_OPTIONS", bun)]);
+    let node = [OsStr::new("--require"), &quoted(preload.clone())].join(OsStr::new(" "));
+    let mut additions = vec![
+        ("PYTHONPATH", PATHS, folder.clone().into()),
+        ("NODE_OPTIONS", " ", node),
+        // Bun ignores NODE_OPTIONS, and accepts quotes only around a whole argument.
+        ("BUN_OPTIONS", " ", quoted(format!("--preload={preload}"))),
+        ("JAVA_TOOL_OPTIONS", " ", format!("\"-agentpath:{library}={library}\"").into()),
+    ];
+    // Ruby and Perl have no quotes here. Their search paths are the second choice, as scripts replace those.
+    additions.extend(match folder.to_str().filter(|it| !it.contains(char::is_whitespace)) {
+        Some(folder) => vec![
+            ("RUBYOPT", " ", format!("-r{folder}/quorumlite_hook.rb").into()),
+            ("PERL5OPT", " ", format!("-I{folder} -MQuorumliteHook").into()),
+        ],
+        None => vec![
+            ("RUBYLIB", PATHS, folder.clone().into()),
+            ("RUBYOPT", " ", "-rquorumlite_hook".into()),
+            ("PERL5LIB", PATHS, folder.clone().into()),
+            ("PERL5OPT", " ", "-MQuorumliteHook".into()),
+        ],
+    });
+    match (extension.parent(), extension.file_name()) {
+        _ if !cfg!(target_os = "linux") => {}
+        // A space would separate two libraries.
+        (Some(parent), Some(file)) if library.to_string().contains(' ') => {
+            additions.extend([
+                ("LD_LIBRARY_PATH", PATHS, parent.into()),
+                ("LD_PRELOAD", PATHS, file.into()),
+            ]);
+        }
+        _ => additions.push(("LD_PRELOAD", PATHS, extension.into())),
+    }
+    variables.extend(additions.into_iter().map(|(name, separator, value)| {
+        // An empty entry of a search path would stand for the working directory.
+        let values: Vec<_> =
+            [value].into_iter().chain(env::var_os(name).filter(|it| !it.is_empty())).collect();
+        (name, values.join(OsStr::new(separator)))
+    }));
     Ok((variables, folder))
 }
 
-/// `NAME=value` and a NUL byte for each variable. The scripts use the first value of a name.
+/// `NAME=value` and a NUL byte for each variable.
 fn stored(variables: &Variables) -> Vec<u8> {
-    let inherited = env::vars_os().filter(|(name, _)| {
-        let name = name.to_str().filter(|name| name.starts_with("QUORUMLITE_"));
-        name.is_some_and(|name| STORED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)))
-    });
-    let all = variables.iter().map(|(name, value)| (name.into(), value.clone())).chain(inherited);
-    let entry = |(name, value): (OsString, OsString)| {
-        [name.as_encoded_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat()
+    let inherited = STORED.into_iter().filter_map(|name| Some((name, env::var_os(name)?)));
+    let entry = |(name, value): (&str, OsString)| {
+        [name.as_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat()
     };
-    all.flat_map(entry).collect()
+    variables.iter().cloned().chain(inherited).flat_map(entry).collect()
 }
 
 /// Writes the folder to the user's cache, or else to the data directory `dir`. A temporary

@@ -1,19 +1,9 @@
-// Loads the VFS into the SQLite drivers of each Node.js process and worker under `quorumlite run`.
+// Loads the VFS into each SQLite of a Node.js, Bun or Deno process under `quorumlite run`.
+// Drivers are recognized by their native addons, because a bundler changes everything else.
 
 const { readFileSync } = require("node:fs");
-const { createRequire } = require("node:module");
+const { isBuiltin } = require("node:module");
 const { resolve } = require("node:path");
-
-/** Finds the application's quorumlite, or else the one that started this process. */
-function find() {
-  for (const folder of [process.argv[1], ".", process.env.QUORUMLITE_NODE_PACKAGE]) {
-    try {
-      if (folder) return createRequire(resolve(folder, "index.js")).resolve("quorumlite/register");
-    } catch {
-      // Try the next folder.
-    }
-  }
-}
 
 // A parent process may have dropped these from the environment.
 for (const entry of readFileSync(resolve(__dirname, "variables"), "utf8").split("\0").slice(0, -1)) {
@@ -21,13 +11,54 @@ for (const entry of readFileSync(resolve(__dirname, "variables"), "utf8").split(
   process.env[entry.slice(0, equals)] ??= entry.slice(equals + 1);
 }
 
-if (process.env.QUORUMLITE_VFS) {
-  const register = find();
-  if (register) require(register);
-  else {
-    console.error(
-      `quorumlite: warning: SQLite is not replicated in ${process.argv[1] ?? process.execPath}: ` +
-        "install the package quorumlite there",
-    );
-  }
+const extension = process.env.QUORUMLITE_EXTENSION;
+const { dlopen, emitWarning } = process;
+
+function loadInto(scratch) {
+  scratch.loadExtension(extension);
+  scratch.close();
+}
+
+/** Adds the VFS to a loaded library if it exports SQLite's functions, as the driver `sqlite3` does. */
+function registerIn(library) {
+  dlopen.call(process, { exports: { library } }, extension);
+}
+
+process.dlopen = function (module, library, ...flags) {
+  dlopen.call(this, module, library, ...flags);
+  const addon = module.exports;
+  if (addon?.databaseLoadExtension) {
+    // libSQL.
+    const scratch = addon.databaseOpen(":memory:", "", "aes256cbc", "", 0, "");
+    addon.databaseLoadExtension.call(scratch, extension);
+    addon.databaseClose.call(scratch);
+  } else if (addon?.StatementIterator && addon.Database) {
+    // better-sqlite3. Its arguments differ between versions, and those from the eighth on provide content.
+    let hasVfs = false;
+    addon.Database = new Proxy(addon.Database, {
+      construct(Database, args) {
+        if (!hasVfs) loadInto(new Database(":memory:", ...args.map((it, at) => (at < 7 ? it : null)).slice(1)));
+        hasVfs = true;
+        return new Database(...args);
+      },
+    });
+  } else registerIn(library);
+};
+
+if (globalThis.Deno) {
+  const open = Deno.dlopen;
+  Deno.dlopen = (library, symbols) => {
+    const opened = open(library, symbols);
+    registerIn(library instanceof URL ? require("node:url").fileURLToPath(library) : library);
+    return opened;
+  };
+}
+
+if (globalThis.Bun) loadInto(new (require("bun:sqlite").Database)(":memory:"));
+else if (isBuiltin?.("node:sqlite")) {
+  // The application may not use the module, so it must not be told that this is experimental.
+  process.emitWarning = () => {};
+  const { DatabaseSync } = require("node:sqlite");
+  process.emitWarning = emitWarning;
+  loadInto(new DatabaseSync(":memory:", { allowExtension: true }));
 }

@@ -1,7 +1,8 @@
-"""Loads the VFS into the sqlite3 module of each Python process under `quorumlite run`."""
+"""Loads the VFS into each SQLite of a Python process under `quorumlite run`."""
 
 import os
 import sys
+from importlib.machinery import ExtensionFileLoader
 
 
 def _restore_variables():
@@ -26,51 +27,41 @@ def _run_shadowed():
         sys.modules.setdefault(__name__, this)
 
 
-def _load_vfs():
-    """Make the VFS in the package's native library the default of this interpreter's SQLite."""
-    import _sqlite3
-    from importlib import machinery, util
-
-    package = util.find_spec("quorumlite")
-    folders = package and package.submodule_search_locations
-    folders = [*(folders or []), os.environ.get("QUORUMLITE_PYTHON_PACKAGE", os.devnull)]
-    library = machinery.PathFinder.find_spec("_quorumlite", folders)
-    if not library:
-        raise ImportError("No module named 'quorumlite'")
-    connection = _sqlite3.connect(":memory:")
+def _load_vfs(driver):
+    """Make the VFS the default of the SQLite in the native module `driver`."""
+    connection = driver.Connection(":memory:")
     try:
-        connection.enable_load_extension(True)
-        connection.load_extension(library.origin)
-    except AttributeError:
-        # This interpreter was built without extensions, but its SQLite may be a shared library.
-        import ctypes
+        if hasattr(connection, "load_extension"):
+            connection.enable_load_extension(True)
+            connection.load_extension(_EXTENSION)
+        else:
+            # It was built without extensions, but its SQLite may be a shared library.
+            import ctypes
 
-        register = ctypes.CDLL(library.origin).quorumlite_register_in
-        if register(os.fsencode(getattr(_sqlite3, "__file__", ""))):
-            raise RuntimeError("%s cannot load SQLite extensions" % sys.executable) from None
-    finally:
-        connection.close()
-
-
-def _replicate():
-    try:
-        _load_vfs()
-    except ImportError as error:
-        # This may be a helper that uses no database.
-        sys.stderr.write(
-            "quorumlite: warning: sqlite3 is not replicated in %s (%s): install the package "
-            "quorumlite there\n" % (sys.executable, error)
-        )
+            register = ctypes.CDLL(_EXTENSION).quorumlite_register_in
+            if register(os.fsencode(getattr(driver, "__file__", ""))):
+                raise RuntimeError("%s cannot load SQLite extensions" % sys.executable)
     except Exception as error:
-        # Python would report an exception and then run the application on the plain file.
+        # The application could catch an exception, and then use the plain file.
         sys.stderr.write("quorumlite: error: %s\n" % error)
         sys.stderr.flush()
         os._exit(1)
+    connection.close()
+
+
+def _exec_module(loader, module, exec_module=ExtensionFileLoader.exec_module):
+    """Recognize APSW, and sqlite3 with its copies such as pysqlite3, when they are imported."""
+    exec_module(loader, module)
+    names = getattr(module, "__dict__", ())
+    if "Connection" in names and ("sqlite_version" in names or "sqlite_lib_version" in names):
+        _load_vfs(module)
 
 
 try:
     _restore_variables()
-    _run_shadowed()
+    _EXTENSION = os.environ["QUORUMLITE_EXTENSION"]
+    ExtensionFileLoader.exec_module = _exec_module
+    if "_sqlite3" in sys.builtin_module_names or "_sqlite3" in sys.modules:
+        _load_vfs(__import__("_sqlite3"))
 finally:
-    if os.environ.get("QUORUMLITE_VFS"):
-        _replicate()
+    _run_shadowed()

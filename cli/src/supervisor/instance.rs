@@ -11,7 +11,8 @@ use quorumlite::supervision::{Fence, Instance};
 use super::held_node::HeldNode;
 use super::monitor::{Condition, Monitor};
 use super::process::{ProcessTree, Signals};
-use super::{replication, say};
+use super::replication::{self, WriterWatch};
+use super::say;
 use crate::hooks;
 
 /// How long a command may take to stop, when `run` is stopped or the application is moved.
@@ -66,13 +67,17 @@ pub async fn run(
     // A `run` within the active instance belongs to that instance.
     let writes_as = Instance::of(dir).and_then(|instance| instance.fence).or(fence);
     let variables = held.replication.variables(writes_as);
-    let (variables, folder) = match variables.and_then(|it| hooks::with_startup_folder(dir, it)) {
+    let (variables, folder) = match variables
+        .and_then(|it| hooks::with_startup_folder(dir, &held.replication.extension, it))
+    {
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
     // A command that runs once in a cluster has no fence, so it cannot drop or replace a database.
     let is_active = held.instances().is_some() || !held.is_member;
     let supervision = held.replication.supervise(writes_as, is_active).await;
+    // A migration tool with a SQLite of its own must be able to finish a new file.
+    let mut writers = held.replication.watch_writers(kind == Kind::Application).await;
     // The command would never see a Ctrl-C that was pressed before it existed.
     let may_start = signals.stop_requested().now_or_never().is_none();
     let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {
@@ -80,7 +85,7 @@ pub async fn run(
         Some(Ok(tree)) => {
             monitor.intent.send_modify(|it| it.is_serving = kind == Kind::Application);
             let running = Running { tree, fence, kind, exited: None, end: None, kill_at: None };
-            running.wait(held, monitor, signals).await
+            running.wait(held, monitor, signals, &mut writers).await
         }
         Some(Err(error)) => {
             let (reason, status) = cannot_run(command.get_program(), &error);
@@ -88,9 +93,14 @@ pub async fn run(
         }
     };
     monitor.intent.send_modify(|intent| intent.is_serving = false);
+    let time =
+        if matches!(end, End::Exited(_) | End::Stopped(_)) { STOP_TIME } else { Duration::ZERO };
+    let end = match (writers.finish(time).await, end) {
+        (Some(reason), End::Exited(_)) => End::Failed { reason, status: 1 },
+        (_, end) => end,
+    };
     if let Some(supervision) = supervision {
-        let has_time = matches!(end, End::Exited(_) | End::Stopped(_));
-        replication::finish(supervision, if has_time { STOP_TIME } else { Duration::ZERO }).await;
+        replication::finish(supervision, time).await;
     }
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {
@@ -112,7 +122,13 @@ struct Running {
 }
 
 impl Running {
-    async fn wait(mut self, held: &HeldNode, monitor: &mut Monitor, signals: &mut Signals) -> End {
+    async fn wait(
+        mut self,
+        held: &HeldNode,
+        monitor: &mut Monitor,
+        signals: &mut Signals,
+        writers: &mut WriterWatch,
+    ) -> End {
         let is_supervised = held.instances().is_some();
         let (mut is_terminated, mut has_noticed, mut has_killed) = (false, false, false);
         loop {
@@ -142,6 +158,10 @@ impl Running {
                     }
                 }
                 now = monitor.next() => {
+                    if let Some(reason) = writers.failure() {
+                        self.end.get_or_insert(End::Failed { reason, status: 1 });
+                        self.terminate(SHORT_STOP_TIME);
+                    }
                     if let Some((reason, stop_time)) = self.reason_to_yield(&now, is_supervised) {
                         if self.end.is_none() {
                             say(format!("standby: ending the command, because {reason}")).await;

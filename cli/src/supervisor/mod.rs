@@ -22,6 +22,8 @@ mod replication;
 mod subreaper;
 mod summary;
 mod supervisor_file;
+#[cfg(target_os = "linux")]
+mod unreplicated;
 
 use std::io;
 use std::time::Duration;

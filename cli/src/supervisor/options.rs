@@ -12,7 +12,7 @@ use crate::node_options::NodeOptions;
 use crate::serve::DEFAULT_TIMEOUT;
 
 /// Variables that are no field of [`Variables`].
-const OTHERS: [&str; 6] = ["DATABASES", "RUN", "VFS", "SECRET", "TOKEN", "BACKUP_KEY"];
+const OTHERS: [&str; 7] = ["DATABASES", "EXTENSION", "RUN", "VFS", "SECRET", "TOKEN", "BACKUP_KEY"];
 
 /// Each option NAME comes from `QUORUMLITE_NAME`.
 #[derive(Args)]

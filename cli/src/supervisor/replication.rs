@@ -2,13 +2,14 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorumlite::host::create_data_directory;
 use quorumlite::pages::{Mount, Options, Places, Supervision, check_format, set_places};
 use quorumlite::supervision::{Fence, Instance};
 use quorumlite::{Error, Result};
+use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::options::Variables;
@@ -22,6 +23,8 @@ const DATABASES: &str = "QUORUMLITE_DATABASES";
 pub struct Replication {
     /// The first place, as the user has named it.
     pub first: PathBuf,
+    /// The library that the command's processes load.
+    pub extension: PathBuf,
     mount: Arc<Mount>,
     options: Options,
 }
@@ -41,7 +44,7 @@ impl Replication {
             return Err(Error::config("CONFIG_DATABASES", message));
         };
         // These checks come first, so that a refusal leaves nothing behind.
-        let places = Places::parse(&all)?;
+        let (places, extension) = (Places::parse(&all)?, hooks::find_extension()?);
         variables.config(places.dir(), true)?.validate()?;
         let named = all.iter().flat_map(|place| paths::directories_at(place));
         named.chain(places.directories_beside()).try_for_each(|dir| refuse_older(&dir))?;
@@ -49,7 +52,7 @@ impl Replication {
         raise_descriptor_limit();
         let places = set_places(places)?;
         let mount = Mount::open(&create_data_directory(places.dir())?)?;
-        Ok(Replication { first, mount, options: variables.of_connections() })
+        Ok(Replication { first, extension, mount, options: variables.of_connections() })
     }
 
     /// The canonical path of the data directory.
@@ -80,6 +83,45 @@ impl Replication {
             spawn_blocking(move || mount.supervise(options, is_active)).await.ok()?;
         warn(result).await;
         Some(supervision)
+    }
+
+    /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.
+    pub async fn watch_writers(&self, locks: bool) -> WriterWatch {
+        let ((stop, stopped), (failed, failure)) = (mpsc::channel(), oneshot::channel());
+        #[cfg(target_os = "linux")]
+        {
+            let (mount, options) = (self.mount.clone(), self.options);
+            if let Ok(watcher) =
+                spawn_blocking(move || super::unreplicated::Watcher::new(mount, options)).await
+            {
+                spawn_blocking(move || {
+                    watcher.run(locks, &stopped).map_err(|reason| failed.send(reason))
+                });
+            }
+        }
+        #[cfg(not(target_os = "linux"))]
+        drop((locks, stopped, failed));
+        WriterWatch { stop, failure }
+    }
+}
+
+/// Tells whether a program without the VFS has written a file that cannot be replicated.
+pub struct WriterWatch {
+    stop: mpsc::Sender<()>,
+    failure: oneshot::Receiver<String>,
+}
+
+impl WriterWatch {
+    /// Returns the message once.
+    pub fn failure(&mut self) -> Option<String> {
+        self.failure.try_recv().ok()
+    }
+
+    /// Looks once more after the command has ended, for at most `timeout`.
+    pub async fn finish(self, timeout: Duration) -> Option<String> {
+        drop(self.stop);
+        let failure = Some(self.failure).filter(|it| !it.is_terminated())?;
+        tokio::time::timeout(timeout, failure).await.ok()?.ok()
     }
 }
 

@@ -24,6 +24,7 @@ pub mod cancel;
 pub mod changes;
 mod clock;
 pub mod consistency;
+mod deserialize;
 pub mod env;
 pub mod error;
 pub mod events;

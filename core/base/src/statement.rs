@@ -250,8 +250,8 @@ impl DeclaredTypes {
 /// One row: index it by position, or look a column up by name.
 #[derive(Debug, Clone, Copy)]
 pub struct Row<'a> {
-    columns: &'a [String],
-    values: &'a [Value],
+    pub(crate) columns: &'a [String],
+    pub(crate) values: &'a [Value],
 }
 
 impl<'a> Row<'a> {

@@ -59,7 +59,9 @@ pub use change::ChangeEncoder;
 pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use files::Paths;
-pub use page::{EmptyDatabase, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal};
+pub use page::{
+    EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,
+};
 pub use places::{FOLDER, MAIN, Places, check_name, resolve};
 pub use reader::Reader;
 pub use shared_memory::{Shared, SharedMemory};

@@ -6,7 +6,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::error::{Error, Result};
 
-pub(crate) const MAGIC: &[u8; 16] = b"SQLite format 3\0";
+/// The first bytes of a database.
+pub const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// The magic, the page size and the choice of WAL mode. No commit may change them, because the file
 /// could not be opened again.
 pub(crate) const FIXED_BYTES: usize = 20;

@@ -231,6 +231,36 @@ impl Places {
         self.walk().filter(|it| it.file_type().is_file()).filter_map(|it| self.name_of(it.path()))
     }
 
+    /// Whether a database in a place can be directly in `folder`, or below it.
+    pub fn may_contain(&self, folder: &Path) -> bool {
+        let is_within =
+            |(place, depth)| folder.strip_prefix(place).is_ok_and(|it| it.iter().count() < depth);
+        !is_reserved(folder) && self.folders().any(is_within)
+    }
+
+    /// Whether a database in a place of `other` could also be in one of these.
+    pub fn overlaps(&self, other: &Places) -> bool {
+        match other.main {
+            Some(_) => self.name_of(&other.paths(MAIN).database).is_some(),
+            None => other.folders().any(|(folder, _)| self.may_contain(&folder)),
+        }
+    }
+
+    /// The folders that exist, and [may contain](Places::may_contain) a database.
+    pub fn existing_folders(&self) -> impl Iterator<Item = PathBuf> {
+        let folders = self.walk().filter(|it| it.file_type().is_dir());
+        folders.map(walkdir::DirEntry::into_path).filter(|it| self.may_contain(it))
+    }
+
+    /// The data directory of a node that would have the database at `path` as [`MAIN`], if one exists.
+    pub fn directory_of_main(path: &Path) -> Option<PathBuf> {
+        let is_inside = || {
+            path.ends_with(MAIN_FILE) && path.with_file_name(crate::shared_memory::FILE).exists()
+        };
+        let beside = Some(with_suffix(path, RESERVED_SUFFIX)).filter(|dir| dir.is_dir());
+        beside.or_else(|| is_inside().then(|| path.with_file_name(""))).map(|dir| resolve(&dir))
+    }
+
     /// Each existing `FILE.quorumlite` whose `FILE` belongs to a place.
     pub fn directories_beside(&self) -> impl Iterator<Item = PathBuf> {
         let paths = self.walk().map(walkdir::DirEntry::into_path);

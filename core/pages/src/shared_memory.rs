@@ -13,7 +13,7 @@ use quorumlite_base::read_lease::ReadLease;
 use crate::error::{Error, Result};
 use crate::file::{File, at};
 
-const FILE: &str = "quorumlite-shm";
+pub(crate) const FILE: &str = "quorumlite-shm";
 const EARLY_LOCKS: usize = 256;
 
 /// The content of the memory. All zeros are a valid state, in which nothing may be read.

@@ -103,7 +103,7 @@ pub fn initialize() -> Result<()> {
                 "statements have no memory limit, because this process has used SQLite before Quorumlite: open the node first"
             );
         }
-        quorumlite_vfs::register_bundled().inspect(|()| crate::fork::install())
+        quorumlite_vfs::register_bundled(false).inspect(|()| crate::fork::install())
     };
     fork::once(&RESULT, first).clone()
 }

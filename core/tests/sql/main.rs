@@ -2,6 +2,7 @@
 
 mod client;
 mod conformance;
+mod deserialize;
 mod dumps;
 mod feeds;
 mod large_transactions;

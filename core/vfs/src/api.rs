@@ -40,6 +40,7 @@ pub(crate) struct Api {
         Destructor,
     ) -> c_int,
     pub(crate) file_control: FileControl,
+    pub(crate) db_filename: unsafe extern "C" fn(*mut sqlite3, *const c_char) -> *const c_char,
     pub(crate) create_function: unsafe extern "C" fn(
         *mut sqlite3,
         *const c_char,
@@ -71,7 +72,8 @@ pub(crate) struct Running<'a> {
 }
 
 impl Api {
-    /// Returns `None` if that SQLite is too old. The numbers are positions in `sqlite3ext.h`, to which
+    /// Returns `None` if that SQLite is too old, or has no table because it was built without extensions.
+    /// The numbers are positions in `sqlite3ext.h`, to which
     /// new versions only append.
     ///
     /// # Safety
@@ -81,6 +83,7 @@ impl Api {
             // SAFETY: the table has a pointer to a function of the type `F` there, or null.
             unsafe { table.add(position).cast::<Option<F>>().read() }
         }
+        (!table.is_null()).then_some(())?;
         // SAFETY: every version has the first entry, and the check shows that it has the others.
         unsafe {
             let version: unsafe extern "C" fn() -> c_int = entry(table, 67)?;
@@ -98,9 +101,9 @@ impl Api {
                 create_module: entry(table, 119)?,
                 file_control: entry(table, 127)?,
                 create_function: entry(table, 162)?,
+                db_filename: entry(table, 180)?,
                 auto_extension: entry(table, 192)?,
                 vfs_find: entry(table, 141)?,
-
                 vfs_register: entry(table, 142)?,
                 next_stmt: entry(table, 152)?,
                 sql: entry(table, 153)?,

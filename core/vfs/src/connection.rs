@@ -108,7 +108,7 @@ impl Connection {
         mount.users.fetch_add(1, SeqCst);
         Connection {
             paths: mount.places.paths(&name),
-            options: mount.options,
+            options: mount.options(),
             is_speculative: false,
             is_lazy: false,
             has_lost_snapshot: false,

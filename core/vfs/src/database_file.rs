@@ -16,12 +16,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorumlite_base::error::Result;
-use quorumlite_pages::{Shape, shows_wal};
+use quorumlite_pages::{MAGIC, Shape, shows_wal};
 use rusqlite::ffi;
 
 use crate::connection::{Connection, Refusal};
 use crate::dirty_pages::DirtyPages;
-use crate::errors::{exclusive_mode, report};
+use crate::errors::{encrypted, exclusive_mode, report};
 use crate::prediction::Prediction;
 use crate::private_wal::PrivateWal;
 use crate::spool::Spool;
@@ -200,7 +200,9 @@ impl DatabaseFile {
         let word = |header: &[u8], at| u32::from_be_bytes(std::array::from_fn(|i| header[at + i]));
         let read = self.dirty.read_written(0, &mut header);
         self.check(read, ffi::SQLITE_IOERR_READ)?;
-        if word(&header, 24) == self.change_counter && self.has_pages() {
+        if !header.starts_with(MAGIC) {
+            return self.check(Err(encrypted()), ffi::SQLITE_IOERR_WRITE);
+        } else if word(&header, 24) == self.change_counter && self.has_pages() {
             return Ok(());
         }
         let page_size = u32::from(header[16]) << 8 | u32::from(header[17]) << 16;

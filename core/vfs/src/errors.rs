@@ -62,6 +62,13 @@ pub(crate) fn exclusive_mode() -> Error {
     Error::config("CONFIG_DATABASES", message)
 }
 
+/// The node must be able to read the header, to keep the file in WAL mode.
+pub(crate) fn encrypted() -> Error {
+    let message = "an encrypted database, such as SQLCipher's, cannot be replicated: remove the key and \
+                   encrypt the disk instead, or use the HTTP API";
+    Error::config("CONFIG_DATABASES", message)
+}
+
 fn print(line: String) {
     static LAST: Mutex<Option<(String, Instant)>> = Mutex::new(None);
     // After a fork, a thread that no longer exists may hold the mutex.

@@ -40,9 +40,9 @@ mod vfs;
 
 pub use conditions::{CONDITIONS_TABLE, condition_statement};
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
-pub use extension::{register_bundled, register_in};
+pub use extension::{register_at_start, register_bundled, register_in};
 pub use link::{Connector, Link};
-pub use mount::{Mount, Options, Supervision};
+pub use mount::{DIRECTORY_VARIABLE, Mount, Options, Supervision};
 pub use native::Native;
 pub use recorded::{fill_random, with_recorded};
 pub use vfs::NAME;

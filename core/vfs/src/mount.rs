@@ -4,30 +4,33 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::fork::ForkGuard;
+use quorumlite_base::host::fork::{self, ForkGuard};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::{Mutex, RwLock};
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Opened, Supervise};
-use quorumlite_pages::{Paths, Places, Reader, SharedMemory};
+use quorumlite_pages::proto::{Open, Opened, Supervise};
+use quorumlite_pages::{Paths, Places, Reader, SharedMemory, resolve};
 
 use crate::client::Client;
 use crate::link::{Connector, Link, connect_socket};
 
 /// Names the data directory of the node for the processes under `quorumlite run`.
-const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
+pub const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
 /// Has the [`Options`], separated by spaces.
 const OPTIONS_VARIABLE: &str = "QUORUMLITE_VFS_OPTIONS";
 
 /// This and [`Mount::others`] are locked only with a [`ForkGuard`].
 static MOUNTS: RwLock<Vec<Weak<Mount>>> = RwLock::new(Vec::new());
+
+/// Set if the extension was loaded without a node. It then looks for one beside each database.
+static SEARCHES: AtomicBool = AtomicBool::new(false);
 
 /// How the connections of a process use the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,8 +48,8 @@ pub struct Options {
 /// Sends the databases in some places to one node.
 pub struct Mount {
     pub(crate) places: Places,
-    /// Those of a new connection.
-    pub(crate) options: Options,
+    /// Those of a new connection, unless it has the defaults.
+    options: OnceLock<Options>,
     /// The databases outside the places that have been asked for, by path.
     others: RwLock<BTreeMap<PathBuf, String>>,
     cache: PerProcess<Mutex<Cache>>,
@@ -118,7 +121,10 @@ impl Mount {
         }
         let is_named = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|named| named == dir);
         let options = std::env::var(OPTIONS_VARIABLE).ok().filter(|_| is_named);
-        let options = options.and_then(|text| text.parse().ok()).unwrap_or_default();
+        let options = options
+            .and_then(|text| text.parse::<Options>().ok())
+            .map(OnceLock::from)
+            .unwrap_or_default();
         let (others, cache) = (RwLock::new(BTreeMap::new()), PerProcess::new());
         let mount = Arc::new(Mount { places, options, others, cache, users: 1.into() });
         mounts.insert(0, Arc::downgrade(&mount));
@@ -133,6 +139,20 @@ impl Mount {
     /// Whether the VFS uses this.
     pub fn is_open(&self) -> bool {
         self.users.load(SeqCst) > 0
+    }
+
+    /// Sets the options of new connections, unless the environment or an earlier call has.
+    pub fn set_options(&self, options: Options) {
+        fork::once(&self.options, || options);
+    }
+
+    pub(crate) fn options(&self) -> Options {
+        self.options.get().copied().unwrap_or_default()
+    }
+
+    /// Where the node keeps its databases.
+    pub fn places(&self) -> &Places {
+        &self.places
     }
 
     /// Makes connections try `connector` before the socket. A forked child does not inherit it.
@@ -167,17 +187,56 @@ impl Mount {
         [(DIRECTORY_VARIABLE, self.dir().into()), (OPTIONS_VARIABLE, options.to_string().into())]
     }
 
-    /// Opens the mount that the environment names, for good. Without one, this process must have a node.
-    pub(crate) fn require_any() -> Result<()> {
-        let _no_fork = ForkGuard::new();
-        match std::env::var_os(DIRECTORY_VARIABLE) {
-            Some(dir) => Mount::open(Path::new(&dir)).map(std::mem::forget),
-            None if MOUNTS.read().iter().any(|mount| mount.strong_count() > 0) => Ok(()),
-            None => Err(Error::config(
-                "CONFIG_DATABASES",
-                "the extension has found no node: start this program with `quorumlite run`",
-            )),
+    /// Opens the mount that the environment names, if any.
+    ///
+    /// # Errors
+    /// As [`Mount::open`]; `Config` (`CONFIG_DATABASES`) if that is no data directory.
+    pub fn from_environment() -> Result<Option<Arc<Mount>>> {
+        let Some(dir) = std::env::var_os(DIRECTORY_VARIABLE) else { return Ok(None) };
+        let dir = resolve(Path::new(&dir));
+        if SharedMemory::open(&dir).is_err() {
+            let message = format!(
+                "{DIRECTORY_VARIABLE} must name the data directory of a node that this user can read, but is {}",
+                dir.display()
+            );
+            return Err(Error::config("CONFIG_DATABASES", message));
         }
+        Mount::open(&dir).map(Some)
+    }
+
+    /// Decides which nodes the extension serves: that of the environment and those of this process, or
+    /// else any that it [discovers](Mount::discover).
+    pub(crate) fn prepare_extension() -> Result<()> {
+        let (named, _no_fork) = (Mount::from_environment()?, ForkGuard::new());
+        SEARCHES.fetch_or(MOUNTS.read().iter().all(|mount| mount.strong_count() == 0), SeqCst);
+        std::mem::forget(named);
+        Ok(())
+    }
+
+    /// As [`Mount::find`], but may open the mount of a node in another process, for good.
+    ///
+    /// # Errors
+    /// There is such a node, but its places cannot be read.
+    pub(crate) fn discover(path: &Path) -> Result<Option<(Arc<Mount>, String)>> {
+        let found = Mount::find(path);
+        let searches = found.is_none() && SEARCHES.load(SeqCst);
+        let Some(dir) = searches.then(|| Places::directory_of_main(path)).flatten() else {
+            return Ok(found);
+        };
+        std::mem::forget(Mount::open(&dir)?);
+        Ok(Mount::find(path))
+    }
+
+    /// Makes the node keep the database `name` open and locked until the result is dropped. A new
+    /// or changed file is adopted first.
+    ///
+    /// # Errors
+    /// The node cannot be reached within `timeout`, or the file cannot be used.
+    pub fn hold(&self, name: &str, timeout: Duration) -> Result<impl Sized + use<>> {
+        let mut client = Client::default();
+        client.connect(|| self.connect())?;
+        client.call(Call::Open(Open { database: name.to_owned(), is_damaged: false }), timeout)?;
+        Ok(client)
     }
 
     pub(crate) fn connect(&self) -> io::Result<Box<dyn Link>> {

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::Path;
 use std::ptr::{null, null_mut};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::api::{Api, FindVfs};
 use crate::connection::Connection;
 use crate::database_file::{DatabaseFile, Status};
 use crate::errors::report;
+use crate::extension::init_connection;
 use crate::methods::{DEFERRED_SLEEP, File, Handle, Sqlite, guard};
 use crate::mount::Mount;
 use crate::spool::Spool;
@@ -28,19 +30,36 @@ use crate::spool::Spool;
 /// The name under which the VFS is registered.
 pub const NAME: &CStr = c"quorumlite";
 
-/// The VFS of one copy of SQLite.
-#[repr(C)]
+/// The `pAppData` of the VFS in one copy of SQLite.
 struct Vfs {
-    vfs: sqlite3_vfs,
     api: Api,
-    /// The VFS that was the default before.
+    /// A copy of the VFS that was the default before, or that VFS itself.
     next: *mut sqlite3_vfs,
+    was_made_default: AtomicBool,
+}
+
+/// How connections come to use the VFS.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Use {
+    ByName,
+    ByDefault,
+    /// It takes the place of the default VFS, and so remains the default after `sqlite3_shutdown`.
+    InPlaceOfDefault,
+}
+
+impl Vfs {
+    /// # Safety
+    /// `vfs` must have been made by [`register`].
+    unsafe fn of(vfs: *mut sqlite3_vfs) -> &'static Vfs {
+        // SAFETY: see above. It is never freed.
+        unsafe { &*(*vfs).pAppData.cast() }
+    }
 }
 
 /// Calls a method of the next VFS, or gives `$missing` if it has none.
 macro_rules! next {
     ($vfs:expr, $method:ident($($argument:expr),*), $missing:expr) => {{
-        let next = (*$vfs.cast::<Vfs>()).next;
+        let next = Vfs::of($vfs).next;
         (*next).$method.map_or($missing, |method| method(next, $($argument),*))
     }};
 }
@@ -57,19 +76,66 @@ macro_rules! forward {
 }
 
 /// Registers the VFS with the SQLite of `api`, unless it has it already. Returns a result code.
-pub(crate) fn register(api: Api, as_default: bool) -> c_int {
+///
+/// Another library may have registered its own copy of this code, for its own nodes. The later one then
+/// passes the other files on to it.
+pub(crate) fn register(api: Api, using: Use) -> c_int {
+    #[cfg(windows)]
+    quorumlite_base::host::system::pin_library();
+    // SAFETY: these are the functions of one SQLite, and a registered VFS is never freed.
+    unsafe {
+        let Some(default) = (api.vfs_find)(null()).as_mut() else { return ffi::SQLITE_ERROR };
+        let (own, is_new) = match find_own(api.vfs_find) {
+            Some(own) => (own, false),
+            None if using == Use::InPlaceOfDefault => {
+                let own = create(api, Box::leak(Box::new(*default)));
+                let sqlite3_vfs {
+                    pAppData,
+                    szOsFile,
+                    xOpen,
+                    xDelete,
+                    xAccess,
+                    xFullPathname,
+                    xSleep,
+                    ..
+                } = *own;
+                // The other methods of the Unix VFS do not use its data.
+                *default = sqlite3_vfs {
+                    pAppData,
+                    szOsFile,
+                    xOpen,
+                    xDelete,
+                    xAccess,
+                    xFullPathname,
+                    xSleep,
+                    ..*default
+                };
+                (own, true)
+            }
+            None => (create(api, default), true),
+        };
+        let becomes_default =
+            using != Use::ByName && !Vfs::of(own).was_made_default.swap(true, SeqCst);
+        if is_new || becomes_default {
+            (api.vfs_register)(own, becomes_default.into())
+        } else {
+            ffi::SQLITE_OK
+        }
+    }
+}
+
+/// The result is never freed.
+fn create(api: Api, next: &mut sqlite3_vfs) -> *mut sqlite3_vfs {
     type Symbol = Option<unsafe extern "C" fn(*mut sqlite3_vfs, *mut c_void, *const c_char)>;
-    // SAFETY: the name is a C string or null, and a registered VFS is never freed.
-    let (own, next) = unsafe { ((api.vfs_find)(NAME.as_ptr()), (api.vfs_find)(null()).as_mut()) };
-    let (true, Some(next)) = (own.is_null(), next) else { return ffi::SQLITE_OK };
+    let data = Box::new(Vfs { api, next, was_made_default: false.into() });
     let vfs = sqlite3_vfs {
         iVersion: next.iVersion.min(2),
         szOsFile: next.szOsFile.max(size_of::<Handle>() as c_int),
         mxPathname: next.mxPathname,
         pNext: null_mut(),
         zName: NAME.as_ptr(),
-        pAppData: null_mut(),
-        xOpen: Some(open),
+        pAppData: Box::into_raw(data).cast(),
+        xOpen: OPEN,
         xDelete: Some(delete),
         xAccess: Some(access),
         xFullPathname: Some(full_pathname),
@@ -89,9 +155,29 @@ pub(crate) fn register(api: Api, as_default: bool) -> c_int {
         xGetSystemCall: None,
         xNextSystemCall: None,
     };
-    let vfs = Box::into_raw(Box::new(Vfs { vfs, api, next }));
-    // SAFETY: it is never freed.
-    unsafe { (api.vfs_register)(vfs.cast(), as_default.into()) }
+    Box::into_raw(vfs.into())
+}
+
+type Open = unsafe extern "C" fn(
+    *mut sqlite3_vfs,
+    *const c_char,
+    *mut sqlite3_file,
+    c_int,
+    *mut c_int,
+) -> c_int;
+/// Identifies a VFS of this library. Only in a static does a function have one address.
+static OPEN: Option<Open> = Some(open);
+
+/// # Safety
+/// `find` must be `sqlite3_vfs_find`.
+unsafe fn find_own(find: FindVfs) -> Option<*mut sqlite3_vfs> {
+    // SAFETY: the list consists of registered VFSs, and ours comes at or after the first with our name.
+    unsafe {
+        let mut list =
+            std::iter::successors(find(NAME.as_ptr()).as_mut(), |vfs| vfs.pNext.as_mut());
+        list.find(|vfs| vfs.xOpen.map(|it| it as usize) == OPEN.map(|it| it as usize))
+            .map(std::ptr::from_mut)
+    }
 }
 
 /// The functions of the SQLite that has `find`, if the VFS is registered there.
@@ -99,8 +185,8 @@ pub(crate) fn register(api: Api, as_default: bool) -> c_int {
 /// # Safety
 /// `find` must be `sqlite3_vfs_find`.
 pub(crate) unsafe fn api_of(find: FindVfs) -> Option<&'static Api> {
-    // SAFETY: only `register` uses this name, and never frees the VFS.
-    unsafe { find(NAME.as_ptr()).cast::<Vfs>().as_ref() }.map(|vfs| &vfs.api)
+    // SAFETY: see above.
+    unsafe { find_own(find).map(|vfs| &Vfs::of(vfs).api) }
 }
 
 /// Adds our functions and our table to a connection. Returns a result code.
@@ -136,7 +222,7 @@ unsafe fn find(name: *const c_char, suffix: &str) -> Option<(Arc<Mount>, String)
 }
 
 /// SQLite's paths are any bytes on Unix, and UTF-8 elsewhere.
-fn path_of(bytes: &[u8]) -> Option<&Path> {
+pub(crate) fn path_of(bytes: &[u8]) -> Option<&Path> {
     #[cfg(unix)]
     let path = Some(<std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(bytes));
     #[cfg(not(unix))]
@@ -187,7 +273,7 @@ unsafe extern "C" fn open(
         else {
             return next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);
         };
-        let api = &(*vfs.cast::<Vfs>()).api;
+        let Vfs { api, was_made_default, .. } = Vfs::of(vfs);
         (*handle).pMethods = null();
         guard(|| {
             let file = match kind {
@@ -195,6 +281,10 @@ unsafe extern "C" fn open(
                     let has =
                         |parameter: &CStr| (api.uri_boolean)(name, parameter.as_ptr(), 0) != 0;
                     let file = open_database(mount, database, flags, has)?;
+                    if was_made_default.load(SeqCst) {
+                        // `sqlite3_shutdown` may have removed it. SQLite runs it after it has opened the file.
+                        (api.auto_extension)(init_connection);
+                    }
                     File::Database(
                         file,
                         Sqlite::new(api, flags & ffi::SQLITE_OPEN_SHAREDCACHE != 0),
@@ -292,7 +382,9 @@ unsafe extern "C" fn full_pathname(
     let rewrite = || -> Status {
         // SAFETY: after a success, the output is a C string within `capacity` bytes.
         let path = resolve(path_of(unsafe { CStr::from_ptr(output) }.to_bytes()).ok_or(code)?);
-        let text = Mount::find(&path).map(|_| path.as_os_str().as_encoded_bytes()).ok_or(code)?;
+        let found =
+            Mount::discover(&path).map_err(|error| report(&path, &error, ffi::SQLITE_CANTOPEN))?;
+        let text = found.map(|_| path.as_os_str().as_encoded_bytes()).ok_or(code)?;
         if text.len() >= capacity as usize {
             return Err(ffi::SQLITE_CANTOPEN);
         }

@@ -5,7 +5,7 @@ internal import QuorumliteFFI
 /// the directory open, this returns another handle on the same node. On iOS, only one process can
 /// have it open.
 ///
-/// Other SQLite libraries (GRDB, Core Data) can read its file `main.db`, but not write it.
+/// Libraries on the system's SQLite, such as GRDB, use its database through `DatabaseFile`.
 /// Cancellation closes the partly opened node in the background.
 ///
 /// ```swift

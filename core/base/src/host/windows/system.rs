@@ -216,7 +216,7 @@ pub fn is_alive(process: i32) -> bool {
 }
 
 /// Pins this library, whose threads never exit. Node.js would unload it with the worker that loaded it.
-pub(crate) fn pin_library() {
+pub fn pin_library() {
     static WITHIN: u16 = 0;
     let flags = GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS | GET_MODULE_HANDLE_EX_FLAG_PIN;
     let mut module = null_mut();

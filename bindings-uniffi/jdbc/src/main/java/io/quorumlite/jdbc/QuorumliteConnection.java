@@ -78,9 +78,9 @@ public final class QuorumliteConnection extends JDBC4Connection {
     /** The application's PRAGMAs come last, because some of them read the database. */
     private void configure(String pragma, Settings settings) throws SQLException {
         try (var statement = createStatement()) {
-            // Only our VFS answers, and only for a node of the same copy of the library.
+            // Only our VFS answers.
             if (!statement.execute(pragma)) {
-                String message = "sqlite-jdbc is using another copy of Quorumlite: put both in the same class loader";
+                String message = "sqlite-jdbc has opened the file without the VFS, so writes would not be replicated";
                 throw new SQLNonTransientConnectionException(message, "08001");
             }
         }

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "quorumlite";
-import { PACKAGE, REAL_DRIVERS, directory, program, run } from "./support.mjs";
+import { PACKAGE, REAL_DRIVERS, directory, run } from "./support.mjs";
 
 const RUN = [join(PACKAGE, "dist", "cli.js"), "run", "--database", "app.db", "--"];
 const BETTER_SQLITE3 = createRequire(import.meta.url).resolve("better-sqlite3");
@@ -42,9 +42,3 @@ for (const [name, driver] of [
     assert.equal((await node.query("SELECT * FROM t").finally(() => node.close())).length, 4);
   });
 }
-
-test("without run, quorumlite/register stops the program", async () => {
-  const { status, stderr } = await program(`import "quorumlite/register"`);
-  assert.equal(status, 1);
-  assert.match(stderr, /start the program with `quorumlite run`/);
-});

@@ -1,0 +1,37 @@
+# Loads the VFS into the SQLite of the gem sqlite3, before its first connection under `quorumlite run`.
+
+module QuorumliteHook
+  LOCK = Mutex.new
+
+  def self.load_into(database_class)
+    return if @loaded || LOCK.owned?
+
+    LOCK.synchronize do
+      @loaded ||= database_class.new(":memory:").then do |scratch|
+        scratch.enable_load_extension(true)
+        scratch.load_extension(ENV.fetch("QUORUMLITE_EXTENSION"))
+        scratch.close
+        true
+      end
+    end
+  end
+
+  ruby2_keywords def initialize(*)
+    QuorumliteHook.load_into(::SQLite3::Database)
+    super
+  end
+end
+
+return unless ENV["QUORUMLITE_VFS"]
+
+if defined?(SQLite3::Database)
+  SQLite3::Database.prepend(QuorumliteHook)
+else
+  name_of = Module.instance_method(:name)
+  TracePoint.new(:class) do |trace|
+    next unless name_of.bind_call(trace.self) == "SQLite3::Database"
+
+    trace.self.prepend(QuorumliteHook)
+    trace.disable
+  end.enable
+end

@@ -1,0 +1,104 @@
+//! [`replicate`]: one call after which sqlx, Diesel, SeaORM and rusqlite use replicated files.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+
+use quorumlite_base::env::runtime::runtime;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_pages::Places;
+use quorumlite_vfs::{Mount, Options};
+
+use crate::driver::default_consistency;
+use crate::{Config, Node};
+
+/// Opens a node for the SQLite file, folder or pattern `database`, and makes it serve every connection
+/// that this process opens there afterwards, with any library that is built on `libsqlite3-sys`.
+///
+/// ```
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let dir = tempfile::tempdir()?;
+/// # std::env::set_current_dir(&dir)?;
+/// quorumlite::replicate("app.db")?;
+///
+/// let db = rusqlite::Connection::open("app.db")?;
+/// db.execute("CREATE TABLE visit(at)", ())?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Under `quorumlite run`, this uses the node of `run`, which provides the cluster and the failover.
+/// Otherwise the node is standalone: [`replicate_with`] takes the options of a cluster.
+///
+/// The call blocks until the node is ready, and works with or without an async runtime. The node has
+/// its own threads, and stays open until the process ends or [`Node::close`] is called.
+///
+/// # Errors
+/// As [`replicate_with`].
+pub fn replicate(database: impl AsRef<Path>) -> Result<Node> {
+    replicate_with([database], |config| config)
+}
+
+/// As [`replicate`], for several `databases`. `configure` adds options to the node's [`Config`].
+///
+/// The first of `databases` determines the data directory, as the first `--database` of `quorumlite run`
+/// does. An existing file is adopted.
+///
+/// ```no_run
+/// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
+/// quorumlite::replicate_with(["app.db"], |it| it.listen(peers[0]).peers(peers).secret("a long secret"))?;
+/// # Ok::<_, quorumlite::Error>(())
+/// ```
+///
+/// # Errors
+/// `Config` (`CONFIG_DATABASES`) for an unusable path, or one that the `quorumlite run` of this process
+/// does not replicate. Those of [`Node::open`]. Why an existing file could not be adopted.
+pub fn replicate_with(
+    databases: impl IntoIterator<Item = impl AsRef<Path>>,
+    configure: impl FnOnce(Config) -> Config,
+) -> Result<Node> {
+    let databases: Vec<_> = databases.into_iter().map(|it| it.as_ref().to_owned()).collect();
+    let supervised = Mount::from_environment()?;
+    let mount = match &supervised {
+        Some(mount) => {
+            databases.iter().try_for_each(|it| check_covers(mount, it)).map(|()| mount.clone())?
+        }
+        None => mount(&databases)?,
+    };
+    let node = open(configure(Config::new(mount.dir())));
+    let node = node.inspect_err(|_| mount.close())?;
+    let options =
+        Options { consistency: default_consistency(&node), ..node.backend.vfs_options(None) };
+    mount.set_options(options);
+    quorumlite_sqlite::initialize().and_then(|()| quorumlite_vfs::register_bundled(true))?;
+    // Without the mount, a connection would write to the plain file.
+    std::mem::forget((mount.clone(), node.clone()));
+    if supervised.is_none() {
+        mount.adopt_files(options)?;
+        // In a cluster, deleting a file on one machine must not drop the database on all.
+        let (supervision, adopted) = mount.supervise(options, node.status()?.address.is_none());
+        std::mem::forget(supervision);
+        adopted?;
+    }
+    Ok(node)
+}
+
+fn mount(databases: &[PathBuf]) -> Result<Arc<Mount>> {
+    let places = crate::pages::set_places(Places::parse(databases)?)?;
+    Mount::open(&quorumlite_cluster::canonical(places.dir())?)
+}
+
+fn check_covers(mount: &Mount, database: &Path) -> Result<()> {
+    if mount.places().overlaps(&Places::parse(&[database.to_owned()])?) {
+        return Ok(());
+    }
+    let message =
+        format!("`quorumlite run` does not replicate {0}: add --database {0}", database.display());
+    Err(Error::config("CONFIG_DATABASES", message))
+}
+
+/// The caller may be a task of another runtime, on which `block_on` would panic.
+fn open(config: Config) -> Result<Node> {
+    let (threads, (opened, result)) = (Box::leak(Box::new(runtime()?)), mpsc::channel());
+    threads.spawn(async move { _ = opened.send(Node::open(config).await) });
+    result.recv().unwrap_or_else(|_| Err(Error::closed()))
+}
