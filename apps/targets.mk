@@ -1,19 +1,14 @@
 # Real applications on Quorumlite (apps/README.md). Included by the top-level Makefile.
 
-$(STAMPS)/apps-tools: $(STAMPS)/wheel-tools
+$(STAMPS)/apps-tools: $(STAMPS)/venv
 	$(PIP) uv
 	@touch $@
 
-# APPS_LIBRARIES names a folder with the native libraries. Without it, they are built with optimization.
-apps: $(STAMPS)/apps-tools $(if $(HAVE_NODE),$(STAMPS)/node) ## Run real applications on SQLite and on Quorumlite (APPS)
-	$(if $(APPS_LIBRARIES),,cargo build $(CARGO_FLAGS) --release -p quorumlite-python -p quorumlite-node)
-	PATH="$$PATH:$(BIN)" $(BIN)/python apps/run.py --libraries $(or $(APPS_LIBRARIES),$(TARGET)/release) \
-		--table docs/applications.md $(APPS_FLAGS) $(APPS)
-
-services: $(STAMPS)/apps-tools $(STAMPS)/node ## Run seven server applications, and kill the active machine (SERVICES)
-	$(if $(APPS_LIBRARIES),,cargo build $(CARGO_FLAGS) --release -p quorumlite-python -p quorumlite-node)
-	PATH="$$PATH:$(BIN)" PYTHONPATH=apps $(BIN)/python -m services $(SERVICES) \
-		--libraries $(or $(APPS_LIBRARIES),$(TARGET)/release) $(SERVICES_FLAGS)
+# APPS_TOOL names a built tool, with the extension beside it. Without it, both are built with optimization.
+apps: $(STAMPS)/apps-tools ## Run whole applications on SQLite and on Quorumlite, and kill the active machine (APPS)
+	$(if $(APPS_TOOL),,cargo build $(CARGO_FLAGS) --release -p quorumlite-cli -p quorumlite-extension)
+	PATH="$$PATH:$(BIN)" PYTHONPATH=apps:benchmarks $(BIN)/python -m services $(APPS) \
+		--tool $(or $(APPS_TOOL),$(TARGET)/release/quorumlite) --table docs/applications.md $(APPS_FLAGS)
 
 SOAK := $(TARGET)/soak
 

@@ -10,7 +10,3 @@ drivers-test: DRIVERS := jdbc
 kotlin-drivers-test: DRIVERS := room,sqldelight
 drivers-test kotlin-drivers-test: kotlin-build
 	$(filter-out -q,$(MVN)) --no-transfer-progress $(DRIVERS_POM) -pl $(DRIVERS) test $(DRIVERS_TEST_FLAGS)
-
-jvm-suites: drivers-build $(STAMPS)/venv ## Run JVM frameworks on the JDBC, Room and SQLDelight drivers
-	$(BIN)/python apps/run.py --libraries $(or $(APPS_LIBRARIES),$(TARGET)/debug) \
-		--table docs/applications.md $(APPS_FLAGS) $(or $(APPS),jvm)

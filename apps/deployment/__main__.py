@@ -6,7 +6,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from modes import CheckError, check, kill
+from common import CheckError, check, kill
 from soak.machines import request, spawn, wait_for
 
 from . import faults, tools

@@ -14,7 +14,7 @@ import time
 from datetime import datetime, timedelta, timezone
 from urllib.parse import urlencode
 
-from modes import HTTP, check
+from common import HTTP, check
 from soak.machines import RequestError, request, wait_for
 
 from .machines import PROXY

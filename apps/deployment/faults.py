@@ -6,7 +6,7 @@ import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from modes import check
+from common import check
 from soak.machines import wait_for
 
 from .machines import DIRECTORY, send

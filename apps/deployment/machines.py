@@ -8,8 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from common import check
 from device_rig import ip
-from modes import check
 from soak.machines import RequestError, mount, request, spawn
 
 EXAMPLES = Path(__file__).parents[2] / "examples/deployment"

@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 from urllib.parse import urlencode
 
-from modes import check
+from common import check
 from soak.machines import request, spawn, wait_for
 
 from .machines import EXAMPLES, PROXY

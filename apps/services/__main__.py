@@ -1,222 +1,79 @@
-"""Runs server applications on SQLite and under `quorumlite run`. See apps/README.md."""
+"""Runs whole applications on SQLite and under `quorumlite run`. See apps/README.md."""
 
 import argparse
-import itertools
-import shutil
+import os
 import signal
 import subprocess
 import sys
-import threading
 import time
 import traceback
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from installation import WORK
-from modes import check
+from . import tables
+from .application import load, names
+from .machines import FAILURES, create_machines
+from .packages import ROOT, install
+from .run import Run
 
-from . import actual, calibre_web, n8n, packages, payload, pds, synapse, waline
-from .application import CLIENTS
-from .machines import FAILURES, Machine, wait_for
-
-APPLICATIONS = {
-    application.name: application
-    for application in (
-        synapse.Synapse,
-        n8n.N8n,
-        waline.Waline,
-        calibre_web.CalibreWeb,
-        pds.Pds,
-        actual.Actual,
-        payload.Payload,
-    )
-}
 MODES = ["original", "single", "failover"]
 
 
-class Run:
-    """One application in one mode."""
-
-    def __init__(self, application, machines, timeout):
-        self.application, self.machines, self.timeout = application, machines, timeout
-        self.acknowledged = [[] for _ in range(CLIENTS)]
-        self.interrupted = []
-        self.kills = 0
-        self.serving = threading.Event()
-        self.stopping = False
-
-    def wait_for(self, what, condition):
-        return wait_for(what, condition, self.machines, self.timeout)
-
-    def connect(self):
-        """Waits until the application answers on the active machine, and returns that."""
-
-        def find():
-            states = {m: m.state() for m in self.machines if m.process}
-            active = [machine for machine in states if states[machine] == "active"]
-            check(len(active) == 1, f"the states are {list(states.values())}")
-            self.application.request(self.application.ready)
-            return active[0]
-
-        return self.wait_for("the application to start", find)
-
-    def client(self, number):
-        """Writes until it is stopped. Only a write that the kill interrupts may fail."""
-        for count in itertools.count():
-            kills = self.kills
-            self.serving.wait()
-            if self.stopping:
-                return
-            key = f"key{number}x{count}"
-            try:
-                self.application.write(number, key)
-                self.acknowledged[number].append(key)
-            except FAILURES:
-                if kills == self.kills:
-                    raise
-                self.interrupted.append(key)
-
-    def write(self, clients):
-        """Returns when each client has made its writes. The clients then continue."""
-        goals = [len(keys) + self.application.writes for keys in self.acknowledged]
-
-        def is_done():
-            pairs = zip(self.acknowledged, goals, strict=True)
-            return any(c.done() for c in clients) or all(len(k) >= goal for k, goal in pairs)
-
-        self.serving.set()
-        self.wait_for("the writes", is_done)
-        for client in clients:
-            if client.done():
-                client.result()
-
-    def kill(self, active):
-        """Kills the active machine during the writes, and waits for the application to return."""
-        others = [machine for machine in self.machines if machine is not active]
-        active.share_files(others)
-        self.serving.clear()
-        self.kills += 1
-        active.kill()
-        started = time.monotonic()
-        active.share_files(others)
-        if not others:
-            active.start()
-        return self.connect(), time.monotonic() - started
-
-    def check_keys(self):
-        stored = self.application.read()
-        acknowledged = set(itertools.chain(*self.acknowledged))
-        lost = sorted(acknowledged - set(stored))
-        check(not lost, f"{len(lost)} acknowledged writes are lost\n{lost}")
-        unknown = set(stored) - acknowledged - set(self.interrupted)
-        check(not unknown, f"some keys were never written\n{unknown}")
-        check(len(stored) == len(set(stored)), "a key is stored twice")
-        return stored
-
-    def check_databases(self, names):
-        def compare():
-            first, *others = (machine.content() for machine in self.machines)
-            for machine, other in zip(self.machines[1:], others, strict=True):
-                check(first == other, f"n1 and {machine.name} differ in {sorted(first ^ other)}")
-            return first
-
-        # The application still runs, and may write in the background.
-        found = {name for name, *_ in self.wait_for("equal databases", compare)}
-        check(found == names, f"a database has appeared or disappeared\n{found ^ names}")
-        for machine, name in itertools.product(self.machines, names):
-            result = machine.query(machine.folder / name, "PRAGMA integrity_check")
-            check(result == [("ok",)], f"{name} is damaged on {machine.name}\n{result}")
-            [(mode,)] = machine.query(machine.folder / name, "PRAGMA journal_mode")
-            check(mode == "wal" or not machine.health, f"{name} is not in WAL mode")
-
-    def execute(self):
-        """Returns a summary."""
-        self.application.create(self.machines[0].folder)
-        for machine in self.machines:
-            machine.start()
-        active = self.connect()
-        self.application.set_up()
-        with ThreadPoolExecutor(CLIENTS) as pool:
-            clients = [pool.submit(self.client, number) for number in range(CLIENTS)]
-            try:
-                self.write(clients)
-                successor, pause = self.kill(active)
-                self.write(clients)
-            finally:
-                self.stopping = True
-                self.serving.set()
-        for client in clients:
-            client.result()
-        keys = self.check_keys()
-        names = {name for name, *_ in successor.content()}
-        self.application.finish(keys)
-        if not active.process:
-            active.start()
-            self.wait_for(f"{active.name} to be a standby", lambda: "standby" in active.state())
-        self.check_keys()
-        self.check_databases(names)
-        return f"writes: {len(keys)}, databases: {len(names)}, back after {pause:.1f} s"
-
-
-def test(application, mode, quorumlite, options):
+def test(application, mode, options):
     """Prints the outcome, and returns whether the run has passed."""
-    folder = options.cache / application.name / "runs" / mode
-    shutil.rmtree(folder, ignore_errors=True)
-    names = ["n1", "n2", "n3"] if mode == "failover" else ["n1"]
-    machines = [Machine(application, folder / name, quorumlite) for name in names]
-    if mode == "failover":
-        for machine in machines:
-            machine.join(machines)
+    folder = application.home / "runs" / mode
+    tool = None if mode == "original" else options.tool
     started = time.monotonic()
     try:
-        outcome = f"passed ({Run(application, machines, options.timeout).execute()})"
+        with create_machines(application, folder, tool, 3 if mode == "failover" else 1) as machines:
+            outcome = f"passed ({Run(application, machines, options.timeout).execute()})"
     except Exception as error:
         reason = error if isinstance(error, FAILURES) else traceback.format_exc()
         outcome = f"FAILED: {reason}\nSee {folder}"
-    finally:
-        for machine in machines:
-            machine.kill()
-    print(
-        f"{application.name:13}{mode:9}{time.monotonic() - started:4.0f} s  {outcome}", flush=True
-    )
+    seconds = time.monotonic() - started
+    print(f"{application.home.name:13}{mode:9}{seconds:4.0f} s  {outcome}", flush=True)
     return outcome.startswith("passed")
 
 
-def main():
+def parse_options():
     def path(text):
         return Path(text).resolve()
 
+    cache = path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "apps/services"
     parser = argparse.ArgumentParser(prog="services", description=__doc__)
     add = parser.add_argument
-    add("names", nargs="*", help=f"default: {' '.join(APPLICATIONS)}")
-    add("--modes", nargs="+", choices=MODES, default=MODES, help="default: all")
-    add("--libraries", type=path, help="the folder with the native libraries")
-    add("--cache", type=path, default=WORK / "services", help="the folder for the installations")
+    add("names", nargs="*", help=f"default: {' '.join(names())}")
+    add("--modes", nargs="*", choices=MODES, default=MODES, help="default: all; none only installs")
+    add("--tool", type=path, help="the path of `quorumlite`, with the extension beside it")
+    add("--table", type=path, help="the page whose tables get the results")
+    add("--cache", type=path, default=cache, help="the folder for the installations")
     add("--python", default="3.13", help="the version or path of the applications' Python")
     add("--timeout", type=int, default=180, help="seconds for one step; default: 180")
     options = parser.parse_args()
-    for name in set(options.names) - set(APPLICATIONS):
+    for name in set(options.names) - set(names()):
         parser.error(f"there is no application {name}")
-    commands = {}
-    if set(options.modes) != {"original"}:
-        if not options.libraries:
-            parser.error("the modes single and failover need --libraries")
-        commands = packages.install_quorumlite(options)
+    if set(options.modes) - {"original"} and not options.tool:
+        parser.error("the modes single and failover need --tool")
+    return options
 
+
+def main():
+    options = parse_options()
     # Unwinding kills the processes of the current run.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     failed = []
-    for name in options.names or APPLICATIONS:
-        application = APPLICATIONS[name]
+    for name in options.names or names():
+        application, home = load(name), options.cache / name
         try:
-            env = packages.install_application(application, options)
-        except subprocess.CalledProcessError:
+            env = install(home, application.packages, options)
+        except (OSError, subprocess.CalledProcessError) as error:
+            print(error, getattr(error, "stdout", ""), file=sys.stderr)
             failed.append(f"{name} (installation)")
             continue
-        for mode in options.modes:
-            quorumlite = None if mode == "original" else commands[packages.language(application)]
-            if not test(application(env), mode, quorumlite, options):
-                failed.append(f"{name} ({mode})")
+        outcomes = {mode: test(application(home, env), mode, options) for mode in options.modes}
+        failed += [f"{name} ({mode})" for mode in outcomes if not outcomes[mode]]
+        if options.table:
+            version = application.packages[0].version(home)
+            tables.record_outcomes(options.table, application, version, map(outcomes.get, MODES))
     if failed:
         sys.exit(f"FAILED: {', '.join(failed)}")
 

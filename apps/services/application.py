@@ -1,11 +1,15 @@
 """The base class of the scenarios."""
 
+import importlib
 import json
+import pkgutil
 import urllib.error
 import urllib.parse
 import urllib.request
 
-from modes import CheckError, free_addresses
+from common import CheckError, free_addresses
+
+from . import applications
 
 CLIENTS = 4
 PASSWORD = "Password-of-1-test"
@@ -14,11 +18,21 @@ PASSWORD = "Password-of-1-test"
 class Application:
     """One run's client of an application. Paths are relative to a machine's folder."""
 
-    name: str
-    packages: tuple[str, ...]
+    # The name in the table. The name on the command line is that of the file.
+    title: str
+    language: str
+    # Whether the application's own documentation allows several instances on one database.
+    instances: str
+    # The files outside SQLite for which a deployment needs a shared folder, in words.
+    files = None
+    # Objects from packages.py. The first package is the application, and gives its version.
+    packages: tuple
+    # The server's command line. It runs in a machine's folder.
     command: str
     # The values of --database.
     databases: tuple[str, ...]
+    # A shell command that runs once, before the first start, and is replicated like the server.
+    installer = None
     # A shell command that must succeed before each start.
     before = None
     # Patterns of the files outside SQLite that every machine needs.
@@ -28,8 +42,11 @@ class Application:
     # How many writes each client makes before the kill, and again after it.
     writes = 25
 
-    def __init__(self, env):
-        self.env = env
+    def __init__(self, home, env):
+        """`home` is the folder of the installation, and `env` finds its commands."""
+        self.home, self.env = home, env
+        # The active machine, once the application has started.
+        self.machine = None
         # The same on every machine, since some applications store it in their database.
         self.port = int(free_addresses(1)[0].split(":")[1])
         self.headers = {}
@@ -57,6 +74,10 @@ class Application:
     def finish(self, keys):
         """Uses other features at the end. The stored `keys` and the set of databases must stay."""
 
+    def typical_read(self):
+        """Sends one request that reads. An application that defines this can be timed."""
+        raise NotImplementedError
+
     def request(self, path, body=None, *, form=None, method=None, headers=None):
         """Sends bytes, a form or JSON to the active machine. Parses the answer if it is JSON."""
         headers = self.headers | (headers or {})
@@ -74,3 +95,14 @@ class Application:
             raise CheckError(f"{path}: status {error.code}\n{error.read()[:500]}") from None
         is_json = response.headers.get_content_type() == "application/json"
         return json.loads(answer) if is_json and answer else answer
+
+
+def names():
+    return [module.name.replace("_", "-") for module in pkgutil.iter_modules(applications.__path__)]
+
+
+def load(name):
+    """Returns the subclass of `Application` that the file of this name defines."""
+    module = importlib.import_module(f"{applications.__name__}.{name.replace('-', '_')}")
+    [found] = (c for c in Application.__subclasses__() if c.__module__ == module.__name__)
+    return found

@@ -1,63 +1,187 @@
-"""Installs the applications, Node.js and Quorumlite into the cache."""
+"""Installs an application's released packages into a folder of its own, without root."""
 
+import contextlib
+import fcntl
 import os
 import re
 import shutil
+import subprocess
+import sysconfig
+from pathlib import Path
 
-from installation import LIBRARY_SUFFIX, ROOT, run, wheel
-
-NODE = "node@24.24.0"
+ROOT = Path(__file__).resolve().parents[2]
 ENV = {k: v for k, v in os.environ.items() if not re.match("QUORUMLITE_|PYTHON|NODE_OPTIONS", k)}
+# Some drivers contain SQLite, which compiles much sooner with little optimization.
+QUICKLY = {"CFLAGS": "-O1", "CXXFLAGS": "-O1", "CGO_CFLAGS": "-O1"}
 
 
-def install(home, packages, python=None, env=ENV):
-    """Installs from PyPI if `python` is given, and otherwise from npm, unless that is cached."""
-    stamp, wanted = home / "installed.txt", " ".join(packages)
-    if stamp.exists() and stamp.read_text() == wanted:
-        return
-    shutil.rmtree(home, ignore_errors=True)
-    home.mkdir(parents=True)
-    if python:
-        run("uv", "venv", "--quiet", "--python", python, home / "venv")
-        run("uv", "pip", "install", "--quiet", "--python", home / "venv", *packages)
-    else:
+def run(*command, **options):
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, **options).stdout
+
+
+class Packages:
+    """Packages from one registry. Each kind keeps to its own subfolder of `home`."""
+
+    # The folder with the commands, relative to `home`.
+    commands = "bin"
+
+    def __init__(self, *names):
+        self.names = names
+
+    def __repr__(self):
+        return f"{type(self).__name__}{vars(self)}"
+
+    def install(self, home, env, options):
+        raise NotImplementedError
+
+    def environment(self, home, env, options):
+        """Returns `env` with what is needed to install and to run the packages."""
+        return env | {"PATH": f"{home / self.commands}:{env['PATH']}"}
+
+    def version(self, home):
+        return re.split("[=@:]", self.names[0])[-1].removeprefix("v")
+
+
+class PyPI(Packages):
+    """`name==1.2.3`. `python` is a version or a command, if the default does not suit them."""
+
+    commands = "venv/bin"
+
+    def __init__(self, *names, python=None):
+        self.names, self.python = names, python
+
+    def install(self, home, env, options):
+        run("uv", "venv", "--quiet", "--python", self.python or options.python, home / "venv")
+        run("uv", "pip", "install", "--quiet", "--python", home / "venv", *self.names, env=env)
+
+
+class Npm(Packages):
+    """`name@1.2.3`. Of all packages, only the drivers and those in `scripts` run their scripts."""
+
+    commands = "node_modules/.bin"
+
+    def __init__(self, *names, node="24.24.0", scripts=()):
+        self.names, self.node, self.scripts = names, node, scripts
+
+    def environment(self, home, env, options):
+        if self.node:
+            runtime = options.cache / f"node-{self.node}"
+            packages = Npm(f"node@{self.node}", node=None, scripts=("node",))
+            env = env | {"PATH": install(runtime, [packages], options)["PATH"]}
+            # With this, node-gyp downloads no headers.
+            headers = next(runtime.glob("**/include/node/node.h")).parents[2]
+            env["npm_config_nodedir"] = str(headers)
+        return super().environment(home, env, options)
+
+    def install(self, home, env, options):
         (home / "package.json").write_text('{"private": true, "type": "module"}\n')
         flags = ["--loglevel=error", "--no-audit", "--no-fund"]
-        run("npm", "install", "--ignore-scripts", *flags, *packages, cwd=home, env=env)
+        run("npm", "install", "--ignore-scripts", *flags, *self.names, cwd=home, env=env)
         # Other packages' scripts download or compile things that the scenarios do not use.
-        run("npm", "rebuild", *flags, "node", "sqlite3", "better-sqlite3", cwd=home, env=env)
-    stamp.write_text(wanted)
+        run("npm", "rebuild", *flags, "sqlite3", "better-sqlite3", *self.scripts, cwd=home, env=env)
 
 
-def language(application):
-    return "python" if "==" in application.packages[0] else "node"
+class Debian(Packages):
+    """Names without versions, because Debian removes a version when it publishes a fix.
+
+    The packages, and those dependencies that this machine lacks, are unpacked into `home/root`.
+    Their maintainer scripts do not run, so they start no service and configure nothing.
+    """
+
+    commands = "root/usr/bin"
+
+    def install(self, home, env, options):
+        root, archives = home / "root", home / "archives"
+        (archives / "partial").mkdir(parents=True)
+        flags = ["--download-only", "--reinstall", "--no-install-recommends", "--yes"]
+        settings = f"Dir::Cache::archives={archives}", "Debug::NoLocking=1", "APT::Sandbox::User="
+        run("apt-get", "install", *flags, *(f"-o={s}" for s in settings), *self.names)
+        for archive in archives.glob("*.deb"):
+            run("dpkg", "--extract", archive, root)
+        # A link leads to the unpacked file if there is one, and otherwise to this machine's.
+        for link in [path for path in root.rglob("*") if path.is_symlink()]:
+            target = os.path.normpath("/" / link.parent.relative_to(root) / link.readlink())
+            inside = root / target[1:]
+            link.unlink()
+            is_outside = os.path.exists(target) and not os.path.lexists(inside)
+            link.symlink_to(target if is_outside else inside)
+
+    def environment(self, home, env, options):
+        system = sysconfig.get_config_var("MULTIARCH")
+        folders = [home / "root" / lib / sub for lib in ("usr/lib", "lib") for sub in (system, "")]
+        libraries = {"LD_LIBRARY_PATH": ":".join(map(str, folders))}
+        return super().environment(home, env, options) | libraries
+
+    def version(self, home):
+        [archive] = home.glob(f"archives/{self.names[0]}_*.deb")
+        return re.match(r"(\d+:)?([\d.]+)", run("dpkg", "--field", archive, "Version"))[2]
 
 
-def install_application(application, options):
-    """Returns the environment in which the application's commands are found."""
-    home = options.cache / application.name
-    if language(application) == "python":
-        install(home, application.packages, options.python)
-        return ENV | {"PATH": f"{home}/venv/bin:{ENV['PATH']}"}
-    node = options.cache / "node"
-    install(node, [NODE])
-    env = ENV | {"PATH": f"{home}/node_modules/.bin:{node}/node_modules/.bin:{ENV['PATH']}"}
-    # With these, node-gyp downloads no headers, and compiles SQLite in less time.
-    headers = next(node.glob("**/include/node/node.h")).parents[2]
-    build = {"npm_config_nodedir": str(headers), "CFLAGS": "-O1", "CXXFLAGS": "-O1"}
-    install(home, application.packages, env=build | env)
+class Go(Packages):
+    """`example.org/module/cmd/name@v1.2.3`, built into `home/bin` with the build tags `tags`."""
+
+    def __init__(self, *names, tags=""):
+        self.names, self.tags = names, tags
+
+    def install(self, home, env, options):
+        for name in self.names:
+            run("go", "install", f"-tags={self.tags}", name, env=env | {"GOBIN": str(home / "bin")})
+
+
+class Maven(Packages):
+    """`group:artifact:1.2.3`, copied with its dependencies into `home/jars`."""
+
+    def install(self, home, env, options):
+        def coordinates(name):
+            pairs = zip(("groupId", "artifactId", "version"), name.split(":"), strict=True)
+            return "".join(f"<{tag}>{value}</{tag}>" for tag, value in pairs)
+
+        dependencies = "".join(f"<dependency>{coordinates(n)}</dependency>" for n in self.names)
+        (home / "pom.xml").write_text(
+            f"<project><modelVersion>4.0.0</modelVersion>{coordinates('test:scenario:1')}"
+            f"<dependencies>{dependencies}</dependencies></project>"
+        )
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+        run("mvn", "--batch-mode", "--quiet", goal, "-DoutputDirectory=jars", cwd=home, env=env)
+
+
+class Conda(Packages):
+    """`name=1.2.3` from conda-forge."""
+
+    commands = "conda/bin"
+
+    def install(self, home, env, options):
+        flags = ["--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
+        run("micromamba", "create", *flags, "--prefix", home / "conda", *self.names)
+
+
+class Cargo(Packages):
+    """`name@1.2.3` from crates.io, built into `home/bin`."""
+
+    def install(self, home, env, options):
+        run("cargo", "install", "--quiet", "--locked", "--root", home, *self.names, env=env)
+
+
+@contextlib.contextmanager
+def locked(path):
+    """Keeps two runs of the harness from installing into one folder at once."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with open(path, "w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
+def install(home, packages, options):
+    """Installs the packages unless they are cached. Returns the environment that finds them."""
+    env = ENV
+    for kind in packages:
+        env = kind.environment(home, env, options)
+    stamp, wanted = home / "installed.txt", repr(packages)
+    with locked(home.with_name(f"{home.name}.lock")):
+        if not stamp.exists() or stamp.read_text() != wanted:
+            shutil.rmtree(home, ignore_errors=True)
+            home.mkdir()
+            for kind in packages:
+                kind.install(home, QUICKLY | env, options)
+            stamp.write_text(wanted)
     return env
-
-
-def install_quorumlite(options):
-    """Installs both packages apart from the applications. Returns the command for each language."""
-    home = options.cache / "quorumlite"
-    shutil.rmtree(home, ignore_errors=True)
-    install(home, [str(wheel(options.libraries))], options.python)
-    package = home / "node_modules/quorumlite"
-    for folder in "dist", "scripts":
-        shutil.copytree(ROOT / "bindings-node" / folder, package / folder)
-    shutil.copy(ROOT / "bindings-node/package.json", package)
-    library = options.libraries / f"libquorumlite_node.{LIBRARY_SUFFIX}"
-    run("node", package / "scripts/native.mjs", "--library", library)
-    return {"python": [home / "venv/bin/quorumlite"], "node": ["node", package / "dist/cli.js"]}

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass
 from statistics import median
 
-from modes import content
+from common import content
 
 # docs/consistency.md: after any other error, a write has no effect.
 COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"

@@ -16,8 +16,8 @@ import sqlite3
 import time
 
 import quorumlite
+from common import CheckError, check, kill
 from device_rig import ip
-from modes import CheckError, check, kill
 
 from .checks import COMMIT_UNKNOWN, query
 from .machines import wait_for

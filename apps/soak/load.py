@@ -7,7 +7,7 @@ import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
-from modes import check
+from common import check
 
 from .checks import Request
 from .deployment import ACCOUNTS

@@ -10,8 +10,8 @@ import sys
 import time
 from pathlib import Path
 
+from common import CheckError, check
 from device_rig import SERVERS, ip
-from modes import CheckError, check
 
 APP_PORT, HTTP_PORT, RAFT_PORT = 8000, 4001, 7001
 WORKERS = 3

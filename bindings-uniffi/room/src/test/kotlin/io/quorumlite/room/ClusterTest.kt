@@ -34,7 +34,7 @@ import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 
-/** Room's runtime on several nodes. apps/jvm/room.kt covers the code that its compiler generates. */
+/** Room's runtime on several nodes. */
 class ClusterTest {
     @TempDir lateinit var dir: File
     private val address = "127.0.0.1:${freePort()}"

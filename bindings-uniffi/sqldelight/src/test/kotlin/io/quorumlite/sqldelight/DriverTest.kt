@@ -22,7 +22,6 @@ import org.junit.jupiter.api.Timeout
 import org.junit.jupiter.api.assertThrows
 import org.junit.jupiter.api.io.TempDir
 
-/** apps/jvm/sqldelight.kt covers the code that SQLDelight generates. */
 @Timeout(60)
 class DriverTest {
     @TempDir lateinit var dir: File

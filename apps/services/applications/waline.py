@@ -3,9 +3,10 @@
 import contextlib
 import sqlite3
 
-from modes import check
+from common import check
 
-from .application import CLIENTS, PASSWORD, Application
+from ..application import CLIENTS, PASSWORD, Application
+from ..packages import Npm
 
 # Waline's users download a file with these tables. The package does not contain it.
 NOW = "DATETIME DEFAULT (datetime('now', 'localtime'))"
@@ -18,8 +19,10 @@ TABLES = {
 
 
 class Waline(Application):
-    name = "waline"
-    packages = ("@waline/vercel@1.39.3",)
+    title = "Waline"
+    language = "Node.js"
+    instances = "Yes"
+    packages = (Npm("@waline/vercel@1.39.3"),)
     command = "sh -c 'exec node ../../../node_modules/@waline/vercel/vanilla.js $PORT'"
     databases = ("data/waline.sqlite",)
     ready = "/api/comment?path=/0"

@@ -2,15 +2,19 @@
 
 import time
 
-from modes import CheckError, check, free_addresses
+from common import CheckError, check, free_addresses
 
-from .application import PASSWORD, Application
-from .machines import wait_for
+from ..application import PASSWORD, Application
+from ..machines import wait_for
+from ..packages import Npm
 
 
 class N8n(Application):
-    name = "n8n"
-    packages = ("n8n@2.41.1",)
+    title = "n8n"
+    language = "Node.js"
+    instances = "Only with PostgreSQL and Redis"
+    files = "binary data of workflows"
+    packages = (Npm("n8n@2.41.1"),)
     command = "n8n start"
     databases = (".n8n/database.sqlite",)
     ready = "/healthz/readiness"

@@ -2,9 +2,10 @@
 
 import subprocess
 
-from modes import check
+from common import check
 
-from .application import PASSWORD, Application
+from ..application import PASSWORD, Application
+from ..packages import Npm
 
 CONFIGURATION = """
 import { sqliteAdapter } from "@payloadcms/db-sqlite";
@@ -48,8 +49,11 @@ createServer(async (incoming, outgoing) => {
 
 
 class Payload(Application):
-    name = "payload"
-    packages = ("payload@3.90.2", "@payloadcms/db-sqlite@3.90.2")
+    title = "Payload"
+    language = "Node.js"
+    instances = "Yes"
+    files = "uploads, if a collection has them"
+    packages = (Npm("payload@3.90.2", "@payloadcms/db-sqlite@3.90.2"),)
     command = "node server.js"
     before = "payload migrate"
     databases = ("payload.db",)

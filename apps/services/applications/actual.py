@@ -4,9 +4,10 @@ import re
 import uuid
 from datetime import datetime, timezone
 
-from modes import check
+from common import check
 
-from .application import PASSWORD, Application
+from ..application import PASSWORD, Application
+from ..packages import Npm
 
 
 def field(number, value):
@@ -16,8 +17,11 @@ def field(number, value):
 
 
 class Actual(Application):
-    name = "actual"
-    packages = ("@actual-app/sync-server@26.9.0",)
+    title = "Actual"
+    language = "Node.js"
+    instances = "No"
+    files = "the uploaded budgets"
+    packages = (Npm("@actual-app/sync-server@26.9.0"),)
     command = "actual-server"
     databases = ("data/server-files/account.sqlite", "data/user-files/*.sqlite")
     shared = ("data/.migrate", "data/user-files/*.blob")

@@ -3,17 +3,21 @@
 import hmac
 import json
 
-from modes import check
+from common import check
 
-from .application import CLIENTS, PASSWORD, Application
-from .machines import wait_for
+from ..application import CLIENTS, PASSWORD, Application
+from ..machines import wait_for
+from ..packages import PyPI
 
 API, ADMIN = "/_matrix/client/v3", "/_synapse/admin/v1"
 
 
 class Synapse(Application):
-    name = "synapse"
-    packages = ("matrix-synapse==1.163.2",)
+    title = "Synapse"
+    language = "Python"
+    instances = "Only with PostgreSQL and Redis"
+    files = "uploaded media"
+    packages = (PyPI("matrix-synapse==1.163.2"),)
     command = "synapse_homeserver --config-path homeserver.yaml"
     databases = ("homeserver.db",)
     ready = "/_matrix/client/versions"

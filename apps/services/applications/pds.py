@@ -4,7 +4,8 @@ import base64
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from .application import PASSWORD, Application
+from ..application import PASSWORD, Application
+from ..packages import Npm
 
 API, COLLECTION = "/xrpc/com.atproto", "app.bsky.feed.post"
 
@@ -22,15 +23,18 @@ class Directory(BaseHTTPRequestHandler):
 
 
 class Pds(Application):
-    name = "pds"
-    packages = ("@atproto/pds@0.5.35",)
+    title = "Bluesky PDS"
+    language = "Node.js"
+    instances = "No"
+    files = "blobs and each account's key"
+    packages = (Npm("@atproto/pds@0.5.35"),)
     command = "node server.js"
     databases = ("data/",)
     shared = ("data/actors/*/*/key",)
     ready = "/xrpc/_health"
 
-    def __init__(self, env):
-        super().__init__(env)
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
         self.directory = ThreadingHTTPServer(("127.0.0.1", 0), Directory)
         threading.Thread(target=self.directory.serve_forever, daemon=True).start()
         self.accounts, self.current = set(), {}

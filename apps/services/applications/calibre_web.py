@@ -3,9 +3,10 @@
 import re
 import subprocess
 
-from modes import check
+from common import check
 
-from .application import Application
+from ..application import Application
+from ..packages import PyPI
 
 # The package has no library. This one has its tables, and a trigger like Calibre's.
 LIBRARY = """
@@ -21,8 +22,11 @@ with engine.begin() as connection:
 
 
 class CalibreWeb(Application):
-    name = "calibre-web"
-    packages = ("calibreweb==0.6.27",)
+    title = "Calibre-Web"
+    language = "Python"
+    instances = "No"
+    files = "the books and a key"
+    packages = (PyPI("calibreweb==0.6.27"),)
     command = "cps -i 127.0.0.1 -o /dev/stdout"
     databases = ("config/", "library/metadata.db")
     shared = ("config/.key", "library/*/*/*")

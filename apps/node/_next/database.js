@@ -1,3 +1,0 @@
-import Database from "better-sqlite3";
-
-export const db = new Database("app.db");
