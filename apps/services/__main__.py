@@ -9,7 +9,7 @@ import time
 import traceback
 from pathlib import Path
 
-from . import tables
+from . import tables, timing
 from .application import load, names
 from .machines import FAILURES, create_machines
 from .packages import ROOT, install
@@ -34,6 +34,13 @@ def test(application, mode, options):
     return outcome.startswith("passed")
 
 
+def measure(application, home, env, options):
+    cells = timing.measure(application(home, env), application(home, env), options)
+    print(f"{home.name:13}{' | '.join(cells)}", flush=True)
+    if options.table:
+        tables.update(options.table, "Round trip", [tables.link(application), *cells])
+
+
 def parse_options():
     def path(text):
         return Path(text).resolve()
@@ -43,16 +50,20 @@ def parse_options():
     add = parser.add_argument
     add("names", nargs="*", help=f"default: {' '.join(names())}")
     add("--modes", nargs="*", choices=MODES, default=MODES, help="default: all; none only installs")
+    add("--measure", action="store_true", help="time requests instead of running the modes")
+    add("--requests", type=int, default=200, help="how many of each kind to time; default: 200")
     add("--tool", type=path, help="the path of `quorumlite`, with the extension beside it")
     add("--table", type=path, help="the page whose tables get the results")
     add("--cache", type=path, default=cache, help="the folder for the installations")
     add("--python", default="3.13", help="the version or path of the applications' Python")
     add("--timeout", type=int, default=180, help="seconds for one step; default: 180")
     options = parser.parse_args()
-    for name in set(options.names) - set(names()):
-        parser.error(f"there is no application {name}")
+    known = [name for name in names() if not options.measure or load(name).typical_read]
+    for name in set(options.names) - set(known):
+        parser.error(f"{name} is not one of {', '.join(known)}")
+    options.names = options.names or known
     if set(options.modes) - {"original"} and not options.tool:
-        parser.error("the modes single and failover need --tool")
+        parser.error("--measure and the modes single and failover need --tool")
     return options
 
 
@@ -61,13 +72,16 @@ def main():
     # Unwinding kills the processes of the current run.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     failed = []
-    for name in options.names or names():
+    for name in options.names:
         application, home = load(name), options.cache / name
         try:
             env = install(home, application.packages, options)
         except (OSError, subprocess.CalledProcessError) as error:
             print(error, getattr(error, "stdout", ""), file=sys.stderr)
             failed.append(f"{name} (installation)")
+            continue
+        if options.measure:
+            measure(application, home, env, options)
             continue
         outcomes = {mode: test(application(home, env), mode, options) for mode in options.modes}
         failed += [f"{name} ({mode})" for mode in outcomes if not outcomes[mode]]

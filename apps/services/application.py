@@ -1,5 +1,6 @@
 """The base class of the scenarios."""
 
+import base64
 import importlib
 import json
 import pkgutil
@@ -41,6 +42,9 @@ class Application:
     ready = "/"
     # How many writes each client makes before the kill, and again after it.
     writes = 25
+    # A method that sends one request that reads. With it, `--measure` can time the application,
+    # provided that `write` is one request too.
+    typical_read = None
 
     def __init__(self, home, env):
         """`home` is the folder of the installation, and `env` finds its commands."""
@@ -74,10 +78,6 @@ class Application:
     def finish(self, keys):
         """Uses other features at the end. The stored `keys` and the set of databases must stay."""
 
-    def typical_read(self):
-        """Sends one request that reads. An application that defines this can be timed."""
-        raise NotImplementedError
-
     def request(self, path, body=None, *, form=None, method=None, headers=None):
         """Sends bytes, a form or JSON to the active machine. Parses the answer if it is JSON."""
         headers = self.headers | (headers or {})
@@ -95,6 +95,10 @@ class Application:
             raise CheckError(f"{path}: status {error.code}\n{error.read()[:500]}") from None
         is_json = response.headers.get_content_type() == "application/json"
         return json.loads(answer) if is_json and answer else answer
+
+
+def basic_authorization(user, password):
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
 
 
 def names():

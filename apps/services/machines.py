@@ -38,6 +38,8 @@ class Machine:
             flags += ["--before", " && ".join(steps)] if steps else []
             self.command = self.replicated(flags, shlex.split(application.command))
         else:
+            # A program that calls Quorumlite itself leaves that call out.
+            self.env["PLAIN_SQLITE"] = "1"
             self.command = ["sh", "-c", " && ".join([*steps, f"exec {application.command}"])]
 
     def replicated(self, flags, command):

@@ -32,7 +32,10 @@ class Packages:
         return f"{type(self).__name__}{vars(self)}"
 
     def install(self, home, env, options):
-        raise NotImplementedError
+        """Fills an empty `home`."""
+
+    def refresh(self, home):
+        """Runs after `install`, and also when the installation is cached."""
 
     def environment(self, home, env, options):
         """Returns `env` with what is needed to install and to run the packages."""
@@ -162,6 +165,21 @@ class Cargo(Packages):
         run("cargo", "install", "--quiet", "--locked", "--root", home, *self.names, env=env)
 
 
+class Project(Packages):
+    """A Cargo project in this repository. The table shows the version of a dependency."""
+
+    commands = "target/debug"
+
+    def __init__(self, folder, version_of):
+        self.folder, self.version_of = folder, version_of
+
+    def refresh(self, home):
+        run("cargo", "build", "--quiet", "--target-dir", home / "target", cwd=ROOT / self.folder)
+
+    def version(self, home):
+        return run("cargo", "pkgid", self.version_of, cwd=ROOT / self.folder).split("@")[-1].strip()
+
+
 @contextlib.contextmanager
 def locked(path):
     """Keeps two runs of the harness from installing into one folder at once."""
@@ -184,4 +202,6 @@ def install(home, packages, options):
             for kind in packages:
                 kind.install(home, QUICKLY | env, options)
             stamp.write_text(wanted)
+        for kind in packages:
+            kind.refresh(home)
     return env

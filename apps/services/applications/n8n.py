@@ -81,6 +81,9 @@ class N8n(Application):
             rows += page
         return [row["word"] for row in rows]
 
+    def typical_read(self):
+        self.call("executions?limit=20")
+
     def finish(self, keys):
         check(self.call("executions")["count"] >= len(keys), "some executions were not recorded")
         # The statistics appear once a timer has compacted them through a temporary table.

@@ -1,10 +1,9 @@
 """Bluesky's personal data server: a database for each account, created and deleted at run time."""
 
-import base64
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from ..application import PASSWORD, Application
+from ..application import PASSWORD, Application, basic_authorization
 from ..packages import Npm
 
 API, COLLECTION = "/xrpc/com.atproto", "app.bsky.feed.post"
@@ -82,8 +81,6 @@ class Pds(Application):
     def finish(self, keys):
         account = self.create_account("leaving")
         self.post(account, "Goodbye")
-        admin = {
-            "Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
-        }
+        admin = basic_authorization("admin", PASSWORD)
         # This deletes the account's folder, with its database.
         self.request(f"{API}.admin.deleteAccount", {"did": account[0]}, headers=admin)

@@ -78,6 +78,9 @@ class Synapse(Application):
     def read(self):
         return self.messages(self.room)
 
+    def typical_read(self):
+        self.request(f"{API}/rooms/{self.room}/messages?dir=b&limit=20")
+
     def finish(self, keys):
         query = {"room_events": {"search_term": keys[0], "order_by": "rank"}}
         found = self.request(f"{API}/search", {"search_categories": query})
