@@ -7,7 +7,7 @@ from copy import copy
 
 from common import check
 
-from ..application import CLIENTS, PASSWORD, Application
+from ..application import PASSWORD, Application
 from ..packages import Debian
 
 PHP_PACKAGES = "cgi", "common", "mbstring", "sqlite3"
@@ -56,7 +56,6 @@ class PostfixAdmin(Application):
     before = "rm -f php.socket-0"
     command = "lighttpd -D -f lighttpd.conf"
     databases = ("postfix.db",)
-    shared = ("sessions/*",)
     ready = "/users/login.php"
     writes = 10
 
@@ -71,28 +70,30 @@ class PostfixAdmin(Application):
             (folder / name).write_text(text.format(folder=folder, port=port, usr=usr))
         return {"PATH": f"{usr}/sbin:{self.env['PATH']}", "PHP_INI_SCAN_DIR": str(folder / "php")}
 
+    def log_in(self):
+        """Returns a client with a new session, because a kill can leave a session's file empty."""
+        session = copy(self)
+        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor()
+        session.opener = urllib.request.build_opener(*handlers)
+        session.submit("/login.php", {"fUsername": "admin@example.com", "fPassword": PASSWORD})
+        return session
+
     def set_up(self):
-        # PHP locks a session during a request, so concurrent clients need separate sessions.
-        self.sessions = [copy(self) for _ in range(CLIENTS)]
-        for session in self.sessions:
-            handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor()
-            session.opener = urllib.request.build_opener(*handlers)
-            session.submit("/login.php", {"fUsername": "admin@example.com", "fPassword": PASSWORD})
-        self.add(0, "domain", domain="example.com", aliases=0, mailboxes=0, password_expiry=365)
+        self.add("domain", domain="example.com", aliases=0, mailboxes=0, password_expiry=365)
 
     def submit(self, path, form):
         token = re.search(rb'name="token" value="(\w+)"', self.request(path))
         check(token, f"{path} has no form")
         return self.request(path, form=form | {"token": token[1]}).decode()
 
-    def add(self, client, table, **values):
+    def add(self, table, **values):
         form = {f"value[{name}]": value for name, value in (values | {"active": 1}).items()}
-        page = self.sessions[client].submit(f"/edit.php?table={table}", form)
+        page = self.log_in().submit(f"/edit.php?table={table}", form)
         check(re.search("has been (added|created)", page), f"no {table} was added\n{page[-2000:]}")
 
     def write(self, client, key):
-        self.add(client, "alias", localpart=key, domain="example.com", goto="to@example.org")
+        self.add("alias", localpart=key, domain="example.com", goto="to@example.org")
 
     def read(self):
-        table = self.sessions[0].request("/list.php?table=alias&output=csv").decode()
+        table = self.log_in().request("/list.php?table=alias&output=csv").decode()
         return re.findall(r"^(key\w+)@example.com", table, re.MULTILINE)
