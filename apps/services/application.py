@@ -42,6 +42,8 @@ class Application:
     ready = "/"
     # How many writes each client makes before the kill, and again after it.
     writes = 25
+    # Whether Quorumlite cannot reach the application's SQLite, and must say so instead.
+    refused = False
     # A method that sends one request that reads. With it, `--measure` can time the application,
     # provided that `write` is one request too.
     typical_read = None

@@ -1,6 +1,7 @@
 """The steps and the checks that every application goes through. See ../README.md."""
 
 import itertools
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -116,8 +117,28 @@ class Run:
         self.application.set_up()
         return active
 
+    def check_refusal(self):
+        """The command must end, and the user must learn which file is affected and what to do."""
+
+        def find_output():
+            for machine in self.machines:
+                status, output = machine.process.poll(), machine.log.read_text(errors="replace")
+                check(status != 0, f"{machine.name} has ended without an error")
+                if status or "the command has ended" in output:
+                    return output
+            return None
+
+        for machine in self.machines:
+            machine.start()
+        output = wait_for("the command to end", find_output, [], self.timeout)
+        message = f"quorumlite: .*/{re.escape(self.application.databases[0])}.*HTTP API"
+        check(re.search(message, output), f"no message explains the failure\n{output[-1500:]}")
+        return "refused with a message"
+
     def execute(self):
         """Returns a summary."""
+        if self.application.refused and self.machines[0].tool:
+            return self.check_refusal()
         active = self.start()
         with ThreadPoolExecutor(CLIENTS) as pool:
             clients = [pool.submit(self.client, number) for number in range(CLIENTS)]
@@ -139,4 +160,7 @@ class Run:
             self.wait_for(f"{active.name} to be a standby", lambda: "standby" in active.state())
         self.check_keys()
         self.check_databases(names)
+        for machine in self.machines:
+            warned = b"for writing without Quorumlite" in machine.log.read_bytes()
+            check(not warned, f"{machine.name} has warned of a writer that is not replicated")
         return f"writes: {len(keys)}, databases: {len(names)}, back after {pause:.1f} s"

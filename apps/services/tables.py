@@ -28,6 +28,8 @@ def link(application):
 def record_outcomes(path, application, version, outcomes):
     """`outcomes` has True or False for each mode that has run, and None for the others."""
     words = [{True: "passed", False: "**failed**", None: None}[outcome] for outcome in outcomes]
+    if application.refused:
+        words[1:] = ["refused" if word == "passed" else word for word in words[1:]]
     files = f"For {application.files}" if application.files else "No"
     cells = [link(application), version, application.language, *words, application.instances, files]
     update(path, "Version", cells)

@@ -11,7 +11,10 @@ from transactions.relay import measure_round_trip
 from .machines import ROUND_TRIP, create_machines
 from .run import Run
 
-WARM_UP = 20
+# How many writes give the reads something to return.
+ITEMS = 20
+# The first requests fill caches and run the jobs that those writes have left.
+WARM_UP = 40
 # Seconds between two requests. An application may go on working after it has answered, which
 # would slow the other one down.
 PAUSE = 0.1
@@ -56,10 +59,11 @@ def measure(plain, replicated, options):
     ):
         for application, machines in (plain, one), (replicated, three):
             Run(application, machines, options.timeout).start()
+            for number in range(ITEMS):
+                application.write(1, f"key1x{number}")
         round_trip = measure_round_trip(ROUND_TRIP)
-        # The writes come first, so that the reads have something to return.
-        writes = compare(plain, replicated, lambda a, n: a.write(0, f"key0x{n}"), options.requests)
         reads = compare(plain, replicated, lambda a, _: a.typical_read(), options.requests)
+        writes = compare(plain, replicated, lambda a, n: a.write(0, f"key0x{n}"), options.requests)
     check(writes.commits > 0, "the node has counted no commit for a write")
     extra = (writes.replicated - writes.plain) / round_trip / writes.commits
     return [
@@ -67,6 +71,7 @@ def measure(plain, replicated, options):
         f"{reads.plain * 1000:.2f} ms",
         f"{reads.replicated * 1000:.2f} ms",
         f"**{reads.replicated / reads.plain:.2f}**",
+        f"{reads.commits:g}",
         f"{writes.plain * 1000:.1f} ms",
         f"{writes.replicated * 1000:.1f} ms",
         f"{writes.commits:g}",

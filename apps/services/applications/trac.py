@@ -39,7 +39,7 @@ class Trac(Application):
     command = "sh -c 'exec tracd --single-env --hostname 127.0.0.1 --port $PORT trac'"
     # With a pattern, the node's directory is outside `trac`, which must be empty for initenv.
     databases = ("*/db/trac.db",)
-    shared = ("trac/VERSION", "trac/conf/*")
+    shared = ("trac/VERSION", "trac/conf/*", "trac/log/*")
     writes = 10
 
     def configure(self, folder, port):
