@@ -34,7 +34,9 @@ class Buildbot(Application):
     language = "Python"
     instances = "Only with a database server"
     packages = (PyPI("buildbot==4.3.0", "buildbot-worker==4.3.0", "buildbot-www==4.3.0"),)
-    installer = "buildbot create-master --relocatable ."
+    # A master is named after its host and folder. With another name, a successor would wait for
+    # ten minutes before it repeats an interrupted build.
+    installer = """buildbot create-master --relocatable . && echo '; m.name="ci"' >> buildbot.tac"""
     command = "twistd --nodaemon --pidfile= --python=buildbot.tac"
     databases = ("state.sqlite",)
     shared = ("buildbot.tac",)
@@ -67,8 +69,9 @@ class Buildbot(Application):
 
     def finish(self, keys):
         """Every request is built, including the one whose build the kill has interrupted."""
-        deadline = time.monotonic() + 120
-        while waiting := self.find("buildsets", "complete=false&limit=1"):
+        deadlines = {}
+        while waiting := self.find("buildsets", "complete=false&order=bsid&limit=1"):
+            deadline = deadlines.setdefault(waiting[0]["bsid"], time.monotonic() + 90)
             check(time.monotonic() < deadline, f"a request was not built\n{waiting}")
             time.sleep(1)
         failed = self.find("buildsets", "results__ne=0")

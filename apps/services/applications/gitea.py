@@ -1,4 +1,4 @@
-"""Gitea: a Go program that has its own copy of SQLite."""
+"""Gitea: a Go program whose SQLite is linked statically, so that no extension can be loaded."""
 
 import itertools
 
@@ -36,6 +36,7 @@ class Gitea(Application):
     shared = ("data/gitea-repositories/**/*",)
     ready = "/api/healthz"
     writes = 10
+    refused = True
 
     def configure(self, folder, port):
         (folder / "custom/conf").mkdir(parents=True)
