@@ -23,8 +23,7 @@ check() {
 }
 
 check check
-check check rusqlite@0.37
-for version in 0.38 0.39 0.40 0.41 0.42 0.43 0.44; do check "${OTHER_VERSIONS:-tree}" "rusqlite@$version"; done
+for version in 0.38 0.39 0.40 0.41 0.42 0.43 0.44; do check check "rusqlite@$version"; done
 check tree sqlx --features postgres
 check tree sqlx@=0.9.0 --features sqlite
 check tree sea-orm --features sqlx-postgres

@@ -205,7 +205,7 @@ fn copy_pages(
         limits.cancel.reason().map_or(Ok(()), Err)?;
         // The message of the connection is set only when the backup ends.
         let step = backup.step(STEP_PAGES).map_err(|error| match error.sqlite_error() {
-            Some(code) => from_code(code.extended_code.get(), code.to_string()),
+            Some(code) => from_code(code.extended_code.into(), code.to_string()),
             None => convert(error),
         })?;
         let (total, left) =

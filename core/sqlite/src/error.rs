@@ -11,10 +11,10 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 pub(crate) fn convert(error: rusqlite::Error) -> Error {
     match error {
         rusqlite::Error::SqliteFailure(code, message) => {
-            from_code(code.extended_code.get(), message.unwrap_or_else(|| code.to_string()))
+            from_code(code.extended_code.into(), message.unwrap_or_else(|| code.to_string()))
         }
         rusqlite::Error::SqlInputError { error, msg, .. } => {
-            from_code(error.extended_code.get(), msg)
+            from_code(error.extended_code.into(), msg)
         }
         other => sqlite_error(other.to_string()),
     }

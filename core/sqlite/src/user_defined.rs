@@ -57,11 +57,13 @@ impl Connection {
     ) -> Result<()> {
         let mut flags = FunctionFlags::SQLITE_UTF8;
         flags.set(FunctionFlags::SQLITE_DETERMINISTIC, is_deterministic);
-        let function = move |context: &mut Context<'_>| {
-            compute(arguments(context)).map(to_sql).map_err(failure)
-        };
+        let function =
+            move |context: &Context<'_>| compute(arguments(context)).map(to_sql).map_err(failure);
+        // Before version 0.42, rusqlite passes a shared reference.
         self.sqlite
-            .create_scalar_function(name, arity.map_or(-1, i32::from), flags, function)
+            .create_scalar_function(name, arity.map_or(-1, i32::from), flags, move |it| {
+                function(it)
+            })
             .map_err(convert)
     }
 

@@ -19,7 +19,8 @@ type Destructor = ffi::sqlite3_destructor_type;
 /// The first version with all of these functions.
 pub(crate) const MIN_VERSION: c_int = 3_032_000;
 
-/// A copy of the entries of `sqlite3_api_routines` that this crate uses.
+/// A copy of the entries of `sqlite3_api_routines` that this crate uses. For Apple's SQLite, which has no
+/// such table, `bindings-uniffi/src/system_sqlite.rs` lists the same ones.
 #[derive(Clone, Copy)]
 pub(crate) struct Api {
     get_autocommit: unsafe extern "C" fn(*mut sqlite3) -> c_int,

@@ -2,12 +2,15 @@
 //!
 //! All of them skip NULLs, and return NULL if there is no other value.
 
-use rusqlite::functions::{Aggregate, Context};
-use rusqlite::types::{Assign, ValueRef};
-use rusqlite::{Connection, Result, ToSql};
+use std::ffi::c_int;
+use std::ptr::null_mut;
 
-use super::calls::{Call, DETERMINISTIC, argument, keep};
-use crate::{error, memory};
+use rusqlite::ffi::{self, sqlite3_context, sqlite3_value};
+use rusqlite::functions::{Aggregate, Context};
+use rusqlite::{Connection, Result};
+
+use super::calls::{Call, DETERMINISTIC};
+use crate::error;
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for (name, operator) in [
@@ -17,7 +20,25 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     ] {
         conn.create_aggregate_function(name, 1, DETERMINISTIC, operator).map_err(error::convert)?;
     }
-    conn.create_aggregate_function("any_value", 1, DETERMINISTIC, AnyValue).map_err(error::convert)
+    let (name, flags) = (c"any_value".as_ptr(), DETERMINISTIC.bits());
+    // SAFETY: the connection is open, and the two functions form an aggregate of one argument.
+    unsafe {
+        let db = conn.handle();
+        match ffi::sqlite3_create_function_v2(
+            db,
+            name,
+            1,
+            flags,
+            null_mut(),
+            None,
+            Some(keep_first),
+            Some(return_first),
+            None,
+        ) {
+            ffi::SQLITE_OK => Ok(()),
+            _ => Err(error::last_error(db)),
+        }
+    }
 }
 
 struct Bitwise(fn(i64, i64) -> i64);
@@ -37,64 +58,36 @@ impl Aggregate<Option<i64>, Option<i64>> for Bitwise {
     }
 }
 
-/// Keeps the first value. Replicas use the same plan, so they see the rows in the same order.
-struct AnyValue;
-
-impl Aggregate<Option<OwnedValue>, Option<OwnedValue>> for AnyValue {
-    fn init(&self, _: &mut Context<'_>) -> Result<Option<OwnedValue>> {
-        Ok(None)
-    }
-
-    fn step(&self, context: &mut Context<'_>, first: &mut Option<OwnedValue>) -> Result<()> {
-        if first.is_none() {
-            *first = OwnedValue::copy(argument(context, 0))?;
+/// Keeps the first value. This uses the C API, because rusqlite's versions have no common way to
+/// return text that is not UTF-8.
+unsafe extern "C" fn keep_first(
+    context: *mut sqlite3_context,
+    _: c_int,
+    values: *mut *mut sqlite3_value,
+) {
+    // SAFETY: SQLite calls this with one value. It fills the aggregate's memory with zeros at first.
+    unsafe {
+        let size = size_of::<*mut sqlite3_value>() as c_int;
+        let first =
+            ffi::sqlite3_aggregate_context(context, size).cast::<*mut sqlite3_value>().as_mut();
+        let Some(first) = first else { return ffi::sqlite3_result_error_nomem(context) };
+        if first.is_null() && ffi::sqlite3_value_type(*values) != ffi::SQLITE_NULL {
+            *first = ffi::sqlite3_value_dup(*values);
+            if first.is_null() {
+                ffi::sqlite3_result_error_nomem(context);
+            }
         }
-        Ok(())
-    }
-
-    fn finalize(
-        &self,
-        _: &mut Context<'_>,
-        first: Option<Option<OwnedValue>>,
-    ) -> Result<Option<OwnedValue>> {
-        Ok(first.flatten())
     }
 }
 
-/// A copy of a value, which counts towards the statement's memory limit. Text need not be UTF-8.
-struct OwnedValue {
-    /// A number, or an empty text or BLOB whose content is `bytes`.
-    kind: ValueRef<'static>,
-    bytes: Vec<u8>,
-}
-
-impl OwnedValue {
-    /// Returns `None` for NULL.
-    fn copy(value: ValueRef<'_>) -> Result<Option<Self>> {
-        let (kind, bytes) = match value {
-            ValueRef::Null => return Ok(None),
-            ValueRef::Integer(i) => (ValueRef::Integer(i), &[][..]),
-            ValueRef::Real(x) => (ValueRef::Real(x), &[][..]),
-            ValueRef::Text(bytes) => (ValueRef::Text(&[]), bytes),
-            ValueRef::Blob(bytes) => (ValueRef::Blob(&[]), bytes),
-        };
-        keep(bytes.len())?;
-        Ok(Some(OwnedValue { kind, bytes: bytes.to_vec() }))
-    }
-}
-
-impl Drop for OwnedValue {
-    fn drop(&mut self) {
-        memory::take(-(self.bytes.len() as i64));
-    }
-}
-
-impl ToSql for OwnedValue {
-    fn to_sql(&self, result: Assign) -> Result<()> {
-        match self.kind {
-            ValueRef::Text(_) => ValueRef::Text(&self.bytes).to_sql(result),
-            ValueRef::Blob(_) => ValueRef::Blob(&self.bytes).to_sql(result),
-            number => number.to_sql(result),
+unsafe extern "C" fn return_first(context: *mut sqlite3_context) {
+    // SAFETY: SQLite calls this once for each aggregate, whose memory only `keep_first` has set.
+    unsafe {
+        let first =
+            ffi::sqlite3_aggregate_context(context, 0).cast::<*mut sqlite3_value>().as_ref();
+        if let Some(&first) = first.filter(|first| !first.is_null()) {
+            ffi::sqlite3_result_value(context, first);
+            ffi::sqlite3_value_free(first);
         }
     }
 }

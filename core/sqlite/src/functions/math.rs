@@ -7,7 +7,7 @@ use std::f64::consts::PI;
 
 use rusqlite::Connection;
 use rusqlite::functions::Context;
-use rusqlite::types::{Type, Value, ValueRef};
+use rusqlite::types::{Value, ValueRef};
 
 use super::calls::{DETERMINISTIC, define};
 use crate::error;
@@ -78,7 +78,7 @@ pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for Unary(name, f) in ROUNDING {
         define_numeric(conn, name, 1, move |call| {
             let x = number(call, 0)?;
-            Some(call.get_raw(0).as_i64().map_or_else(|_| f(x).into(), Value::Integer))
+            Some(numeric(call, 0)?.as_i64().map_or_else(|_| f(x).into(), Value::Integer))
         })?;
     }
     for Binary(name, f) in BINARY {
@@ -96,15 +96,31 @@ fn define_numeric(
     conn: &Connection,
     name: &str,
     arguments: i32,
-    function: impl Fn(&mut Context<'_>) -> Option<Value> + Send + 'static,
+    function: impl Fn(&Context<'_>) -> Option<Value> + Send + 'static,
 ) -> quorumlite_base::error::Result<()> {
     conn.create_scalar_function(name, arguments, DETERMINISTIC, move |call| Ok(function(call)))
         .map_err(error::convert)
 }
 
-/// Applies numeric affinity to argument `i`, and returns its value if it is then a number.
-fn number(call: &mut Context<'_>, i: usize) -> Option<f64> {
-    match matches!(call[i].numeric_type(), Type::Integer | Type::Real).then(|| call.get_raw(i))? {
+/// Argument `i`, if it is a number after numeric affinity (<https://www.sqlite.org/datatype3.html>).
+fn numeric(call: &Context<'_>, i: usize) -> Option<ValueRef<'static>> {
+    match call.get_raw(i) {
+        ValueRef::Integer(i) => Some(ValueRef::Integer(i)),
+        ValueRef::Real(x) => Some(ValueRef::Real(x)),
+        ValueRef::Text(text) => {
+            let text =
+                str::from_utf8(text).ok()?.trim_matches([' ', '\t', '\n', '\x0b', '\x0c', '\r']);
+            // Rust also accepts words such as "inf".
+            let real =
+                text.parse().ok().filter(|_| text.contains(|it: char| it.is_ascii_digit()))?;
+            Some(text.parse().map_or(ValueRef::Real(real), ValueRef::Integer))
+        }
+        _ => None,
+    }
+}
+
+fn number(call: &Context<'_>, i: usize) -> Option<f64> {
+    match numeric(call, i)? {
         ValueRef::Integer(i) => Some(i as f64),
         real => real.as_f64().ok(),
     }

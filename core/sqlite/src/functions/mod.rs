@@ -35,10 +35,14 @@ pub(crate) fn install(sqlite: &Connection) -> Result<()> {
     math::install(sqlite)?;
     percentile::install(sqlite)?;
     // SQLite's own generator cannot take the recorded seed of one statement.
-    sqlite.create_scalar_function("random", 0, VOLATILE, random).map_err(convert)?;
-    sqlite.create_scalar_function("randomblob", 1, VOLATILE, random_blob).map_err(convert)?;
+    sqlite.create_scalar_function("random", 0, VOLATILE, |_| random()).map_err(convert)?;
+    sqlite
+        .create_scalar_function("randomblob", 1, VOLATILE, |it| random_blob(it))
+        .map_err(convert)?;
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
-    sqlite.create_scalar_function("quorumlite_set_rowid", 1, flags, set_rowid).map_err(convert)?;
+    sqlite
+        .create_scalar_function("quorumlite_set_rowid", 1, flags, |it| set_rowid(it))
+        .map_err(convert)?;
     let mut message = null_mut();
     // SAFETY: the connection is open, and a statically linked extension needs no table of functions.
     let code = unsafe {
@@ -52,7 +56,7 @@ pub(crate) fn install(sqlite: &Connection) -> Result<()> {
 }
 
 /// Sets `last_insert_rowid()`, which an optimistic session must have on the leader too.
-fn set_rowid(context: &mut Context<'_>) -> rusqlite::Result<bool> {
+fn set_rowid(context: &Context<'_>) -> rusqlite::Result<bool> {
     // SAFETY: the connection is open, and calling this function.
     unsafe {
         ffi::sqlite3_set_last_insert_rowid(context.get_connection()?.handle(), context.get(0)?)
@@ -61,11 +65,11 @@ fn set_rowid(context: &mut Context<'_>) -> rusqlite::Result<bool> {
 }
 
 /// As in SQLite, never `i64::MIN`, on which `abs()` overflows.
-fn random(_: &mut Context<'_>) -> rusqlite::Result<i64> {
+fn random() -> rusqlite::Result<i64> {
     fill([0; 8]).map(|bytes| i64::from_le_bytes(bytes).max(-i64::MAX))
 }
 
-fn random_blob(context: &mut Context<'_>) -> rusqlite::Result<Vec<u8>> {
+fn random_blob(context: &Context<'_>) -> rusqlite::Result<Vec<u8>> {
     let length = Call(context).integer(0).unwrap_or(0).max(1) as usize;
     reserve(length).and_then(|()| fill(vec![0; length]))
 }

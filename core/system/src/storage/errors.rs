@@ -24,7 +24,7 @@ pub(crate) fn damaged(reason: impl Display) -> Error {
 
 pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
     // Any other error of rusqlite is about the type of a value.
-    let code = error.sqlite_error().map_or(ffi::SQLITE_CORRUPT, |it| it.extended_code.get());
+    let code = error.sqlite_error().map_or(ffi::SQLITE_CORRUPT, |it| it.extended_code.into());
     let failed = |code, advice: &str| {
         let message = format!("the system database cannot be used: {error}; {advice}");
         Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
