@@ -51,7 +51,7 @@ def parse_options():
     add("names", nargs="*", help=f"default: {' '.join(names())}")
     add("--modes", nargs="*", choices=MODES, default=MODES, help="default: all; none only installs")
     add("--measure", action="store_true", help="time requests instead of running the modes")
-    add("--requests", type=int, default=200, help="how many of each kind to time; default: 200")
+    add("--requests", type=int, default=100, help="how many of each kind to time; default: 100")
     add("--tool", type=path, help="the path of `quorumlite`, with the extension beside it")
     add("--table", type=path, help="the page whose tables get the results")
     add("--cache", type=path, default=cache, help="the folder for the installations")

@@ -12,7 +12,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 ENV = {k: v for k, v in os.environ.items() if not re.match("QUORUMLITE_|PYTHON|NODE_OPTIONS", k)}
 # Some drivers contain SQLite, which compiles much sooner with little optimization.
-QUICKLY = {"CFLAGS": "-O1", "CXXFLAGS": "-O1", "CGO_CFLAGS": "-O1"}
+QUICKLY = {"CFLAGS": "-O1", "CXXFLAGS": "-O1"}
 
 
 def run(*command, **options):
@@ -120,34 +120,6 @@ class Debian(Packages):
         return re.match(r"(\d+:)?([\d.]+)", run("dpkg", "--field", archive, "Version"))[2]
 
 
-class Go(Packages):
-    """`example.org/module/cmd/name@v1.2.3`, built into `home/bin` with the build tags `tags`."""
-
-    def __init__(self, *names, tags=""):
-        self.names, self.tags = names, tags
-
-    def install(self, home, env, options):
-        for name in self.names:
-            run("go", "install", f"-tags={self.tags}", name, env=env | {"GOBIN": str(home / "bin")})
-
-
-class Maven(Packages):
-    """`group:artifact:1.2.3`, copied with its dependencies into `home/jars`."""
-
-    def install(self, home, env, options):
-        def coordinates(name):
-            pairs = zip(("groupId", "artifactId", "version"), name.split(":"), strict=True)
-            return "".join(f"<{tag}>{value}</{tag}>" for tag, value in pairs)
-
-        dependencies = "".join(f"<dependency>{coordinates(n)}</dependency>" for n in self.names)
-        (home / "pom.xml").write_text(
-            f"<project><modelVersion>4.0.0</modelVersion>{coordinates('test:scenario:1')}"
-            f"<dependencies>{dependencies}</dependencies></project>"
-        )
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
-        run("mvn", "--batch-mode", "--quiet", goal, "-DoutputDirectory=jars", cwd=home, env=env)
-
-
 class Conda(Packages):
     """`name=1.2.3` from conda-forge."""
 
@@ -156,13 +128,6 @@ class Conda(Packages):
     def install(self, home, env, options):
         flags = ["--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
         run("micromamba", "create", *flags, "--prefix", home / "conda", *self.names)
-
-
-class Cargo(Packages):
-    """`name@1.2.3` from crates.io, built into `home/bin`."""
-
-    def install(self, home, env, options):
-        run("cargo", "install", "--quiet", "--locked", "--root", home, *self.names, env=env)
 
 
 class Project(Packages):

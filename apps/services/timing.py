@@ -13,8 +13,11 @@ from .run import Run
 
 # How many writes give the reads something to return.
 ITEMS = 20
-# The first requests fill caches and run the jobs that those writes have left.
-WARM_UP = 40
+# The first requests of each kind fill caches and run the jobs that earlier writes have left.
+WARM_UP = 10
+# Seconds of reads before those. The time of a request to n8n varies by a quarter while the compiler
+# and the heap of its process settle.
+SETTLE_TIME = 40
 # Seconds between two requests. An application may go on working after it has answered, which
 # would slow the other one down.
 PAUSE = 0.1
@@ -61,6 +64,10 @@ def measure(plain, replicated, options):
             Run(application, machines, options.timeout).start()
             for number in range(ITEMS):
                 application.write(1, f"key1x{number}")
+        settled = time.monotonic() + SETTLE_TIME
+        while time.monotonic() < settled:
+            plain.typical_read()
+            replicated.typical_read()
         round_trip = measure_round_trip(ROUND_TRIP)
         reads = compare(plain, replicated, lambda a, _: a.typical_read(), options.requests)
         writes = compare(plain, replicated, lambda a, n: a.write(0, f"key0x{n}"), options.requests)

@@ -466,8 +466,9 @@ export const ErrorCode = {
    */
   CONFIG_IMPORT_DIFFERS: "CONFIG_IMPORT_DIFFERS",
   /**
-   * A `--database` of `run` is invalid or differs from the running node's, the application's
-   * SQLite cannot use the extension, or its user is not that of `run`.
+   * A `--database` of `run` is invalid or differs from the running node's, the extension is
+   * missing, the application's SQLite cannot use it or encrypts the file, or its user is not
+   * that of `run`.
    */
   CONFIG_DATABASES: "CONFIG_DATABASES",
   /**

@@ -374,8 +374,9 @@ class ErrorCode:
     """``import_file`` changed after the import, or differs from the file that the cluster
     started from."""
     CONFIG_DATABASES: Final = "CONFIG_DATABASES"
-    """A ``--database`` of ``run`` is invalid or differs from the running node's, the
-    application's SQLite cannot use the extension, or its user is not that of ``run``."""
+    """A ``--database`` of ``run`` is invalid or differs from the running node's, the extension
+    is missing, the application's SQLite cannot use it or encrypts the file, or its user is not
+    that of ``run``."""
     CONFIG_DATABASE_UNKNOWN: Final = "CONFIG_DATABASE_UNKNOWN"
     """The node has no database of this name, or none was named and it has only others than
     ``main``."""

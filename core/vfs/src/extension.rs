@@ -18,7 +18,7 @@ use crate::api::{Api, EntryPoint};
 use crate::errors::report;
 use crate::methods::{Handle, guard};
 use crate::mount::Mount;
-use crate::vfs::{Use, api_of, extend, path_of, register};
+use crate::vfs::{Use, init_connection, path_of, register};
 
 /// The functions with which an entry point can be run in a copy of SQLite.
 struct Exports {
@@ -110,18 +110,6 @@ unsafe fn check_connection(api: &Api, db: *mut sqlite3) -> Result<()> {
         path.display()
     );
     Err(Error::config("CONFIG_DATABASES", message))
-}
-
-pub(crate) unsafe extern "C" fn init_connection(
-    db: *mut sqlite3,
-    _: *mut *mut c_char,
-    table: *const *const c_void,
-) -> c_int {
-    // SAFETY: SQLite calls this as an entry point, for each new connection.
-    unsafe {
-        let api = Api::from_table(table).and_then(|api| api_of(api.vfs_find));
-        api.map_or(ffi::SQLITE_OK, |api| extend(api, db))
-    }
 }
 
 unsafe extern "C" fn init_in_place(

@@ -22,7 +22,6 @@ use crate::api::{Api, FindVfs};
 use crate::connection::Connection;
 use crate::database_file::{DatabaseFile, Status};
 use crate::errors::report;
-use crate::extension::init_connection;
 use crate::methods::{DEFERRED_SLEEP, File, Handle, Sqlite, guard};
 use crate::mount::Mount;
 use crate::spool::Spool;
@@ -196,6 +195,19 @@ pub(crate) unsafe fn api_of(find: FindVfs) -> Option<&'static Api> {
 pub(crate) unsafe fn extend(api: &'static Api, db: *mut sqlite3) -> c_int {
     // SAFETY: see above.
     unsafe { crate::functions::install(api, db).max(crate::conditions::install(api, db)) }
+}
+
+/// The entry point that [extends](extend) each new connection.
+pub(crate) unsafe extern "C" fn init_connection(
+    db: *mut sqlite3,
+    _: *mut *mut c_char,
+    table: *const *const c_void,
+) -> c_int {
+    // SAFETY: SQLite calls this as an entry point, for each new connection.
+    unsafe {
+        let api = Api::from_table(table).and_then(|api| api_of(api.vfs_find));
+        api.map_or(ffi::SQLITE_OK, |api| extend(api, db))
+    }
 }
 
 /// In milliseconds since the start of the Julian period.

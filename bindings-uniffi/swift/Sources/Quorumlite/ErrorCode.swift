@@ -362,8 +362,9 @@ public enum ErrorCode {
     /// `import_file` changed after the import, or differs from the file that the cluster
     /// started from.
     public static let `configImportDiffers` = "CONFIG_IMPORT_DIFFERS"
-    /// A `--database` of `run` is invalid or differs from the running node's, the application's
-    /// SQLite cannot use the extension, or its user is not that of `run`.
+    /// A `--database` of `run` is invalid or differs from the running node's, the extension is
+    /// missing, the application's SQLite cannot use it or encrypts the file, or its user is not
+    /// that of `run`.
     public static let `configDatabases` = "CONFIG_DATABASES"
     /// The node has no database of this name, or none was named and it has only others than
     /// `main`.

@@ -475,8 +475,9 @@ public object ErrorCode {
      */
     public const val CONFIG_IMPORT_DIFFERS: String = "CONFIG_IMPORT_DIFFERS"
     /**
-     * A `--database` of `run` is invalid or differs from the running node's, the application's
-     * SQLite cannot use the extension, or its user is not that of `run`.
+     * A `--database` of `run` is invalid or differs from the running node's, the extension is
+     * missing, the application's SQLite cannot use it or encrypts the file, or its user is not
+     * that of `run`.
      */
     public const val CONFIG_DATABASES: String = "CONFIG_DATABASES"
     /**
