@@ -13,7 +13,8 @@ cargo run --quiet --manifest-path "$example/Cargo.toml" | diff - <(printf '1 sql
 # check COMMAND DEPENDENCY...: the project has its lock file before it adds our crate.
 check() {
     local command=$1 && shift
-    rm -rf "$work/app" && cargo new --quiet --vcs none "$work/app" && cd "$work/app"
+    cd "$(mktemp -d -p "$work")"
+    cargo init --quiet --vcs none --name app
     [ $# = 0 ] || cargo add --quiet "$@"
     cargo generate-lockfile --quiet
     cargo add --quiet --path "$root/core"
