@@ -27,6 +27,8 @@ RUN = [*TOOL, "run", "--database", "app.db", "--"]
 EXTENSION = Path(quorumlite.__file__).parent / "extension/quorumlite.so"
 CREATE = "CREATE TABLE IF NOT EXISTS t(v)"
 PLAIN = "INSERT INTO t VALUES (1)"
+# A program without the VFS may be locked out after its first commit.
+ONE_COMMIT = f"BEGIN; {CREATE}; {PLAIN}; COMMIT"
 # Only a SQLite with the VFS has this function.
 INSERT = "INSERT INTO t VALUES (uuid7())"
 SQL = f"{CREATE}; {INSERT}"
@@ -220,7 +222,7 @@ def assert_explained(errors: str, text: str = "for writing without Quorumlite") 
 
 def test_a_static_program_is_reported_and_loses_nothing() -> None:
     static = compile_program("-static", "-lsqlite3", "-lm")
-    assert_explained(call(*RUN, static, CREATE, PLAIN))
+    assert_explained(call(*RUN, static, ONE_COMMIT))
     assert count_rows() == 1
     # Here the node has the file open, because another program is using it.
     script = "import sqlite3, subprocess, sys; db = sqlite3.connect('app.db'); "
@@ -288,7 +290,7 @@ def test_a_sqlite_that_is_too_old(tmp_path: Path) -> None:
     source = Path(crate).with_name("sqlite3") / "sqlite3.c"
     call("cc", "-shared", "-fPIC", "-o", "libsqlite3.so.0", source)
     program = compile_program("-l:libsqlite3.so.0", "-L.", f"-Wl,-rpath,{tmp_path}")
-    errors = call(*RUN, program, CREATE, PLAIN)
+    errors = call(*RUN, program, ONE_COMMIT)
     assert_explained(errors)
     assert "older than 3.32" in errors
     assert count_rows() == 1

@@ -230,7 +230,8 @@ impl Watcher {
                 let Some(name) = self.name_of(&path) else { continue };
                 // A folder may have other files that are open for writing.
                 let is_database = || {
-                    self.reported.contains_key(&name)
+                    is_kept(&path)
+                        || self.reported.contains_key(&name)
                         || Path::new(&format!("{}-wal", path.display())).exists()
                 };
                 if is_foreign(&read(process.join("fdinfo").join(descriptor.file_name())))
