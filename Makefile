@@ -59,8 +59,9 @@ demo: ## Load real data into three processes while their leader is killed
 	@rm -f $(STAMPS)/python
 	$(BIN)/python examples/python/cluster.py $(DEMO_FLAGS)
 
+# The README goes on to `quorumlite run`, which needs the extension.
 demo-build: $(STAMPS)/venv
-	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python --no-default-features $(DEMO_FEATURES)
+	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python -p quorumlite-extension --no-default-features $(DEMO_FEATURES)
 
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 # docs-test hides our jar in Maven's local repository, so it must not run beside drivers-test.

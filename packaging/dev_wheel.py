@@ -3,8 +3,7 @@
 dev_wheel.py requirements        prints the requirements of the extra `dev`
 dev_wheel.py pack LIBRARY OUT    replaces the folder OUT with a wheel that contains LIBRARY
 
-The wheel also gets the SQLite extension, if cargo has built it beside LIBRARY. Only
-`quorumlite run` needs that, so the demo does not build it.
+The wheel also gets the SQLite extension, which cargo must have built beside LIBRARY.
 
 Maturin only writes the metadata. Its own build selects one package, so cargo would resolve other
 features than for the workspace and compile the core a second time.
@@ -29,9 +28,9 @@ def pack(library, out):
         ignore = shutil.ignore_patterns("__pycache__", "*.so")
         shutil.copytree(PACKAGE / "python", tree, ignore=ignore)
         shutil.copy(library, tree / "quorumlite/_quorumlite.abi3.so")
-        if (extension := library.with_stem("libquorumlite")).exists():
-            (tree / "quorumlite/extension").mkdir(exist_ok=True)
-            shutil.copy(extension, tree / f"quorumlite/extension/quorumlite{library.suffix}")
+        (tree / "quorumlite/extension").mkdir(exist_ok=True)
+        extension = library.with_stem("libquorumlite")
+        shutil.copy(extension, tree / f"quorumlite/extension/quorumlite{library.suffix}")
         options = ["--metadata-directory", tree, "--interpreter", sys.executable]
         run(BIN / "maturin", "pep517", "write-dist-info", *options, cwd=PACKAGE, capture=True)
         shutil.rmtree(out, ignore_errors=True)
