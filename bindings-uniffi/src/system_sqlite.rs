@@ -6,11 +6,12 @@
 
 #![allow(unsafe_code)]
 
-use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::ffi::{CString, c_char, c_int, c_void};
 use std::ptr::null_mut;
 use std::sync::{LazyLock, OnceLock};
 
 use libloading::Library;
+use quorumlite::pages::SQLITE_FUNCTIONS;
 use quorumlite::{Error, driver};
 
 use crate::connection::DatabaseFile;
@@ -28,32 +29,6 @@ const LIBRARY: &str =
 const SQLITE_OK: c_int = 0;
 const SQLITE_OK_LOAD_PERMANENTLY: c_int = 256;
 
-/// The functions that the VFS calls, with their positions in `sqlite3_api_routines`.
-const FUNCTIONS: [(usize, &CStr); 22] = [
-    (50, c"sqlite3_declare_vtab"),
-    (60, c"sqlite3_get_autocommit"),
-    (65, c"sqlite3_last_insert_rowid"),
-    (67, c"sqlite3_libversion_number"),
-    (68, c"sqlite3_malloc"),
-    (80, c"sqlite3_result_error"),
-    (82, c"sqlite3_result_int"),
-    (85, c"sqlite3_result_text"),
-    (103, c"sqlite3_value_bytes"),
-    (109, c"sqlite3_value_text"),
-    (119, c"sqlite3_create_module_v2"),
-    (127, c"sqlite3_file_control"),
-    (141, c"sqlite3_vfs_find"),
-    (142, c"sqlite3_vfs_register"),
-    (152, c"sqlite3_next_stmt"),
-    (153, c"sqlite3_sql"),
-    (162, c"sqlite3_create_function_v2"),
-    (180, c"sqlite3_db_filename"),
-    (184, c"sqlite3_stmt_busy"),
-    (185, c"sqlite3_stmt_readonly"),
-    (187, c"sqlite3_uri_boolean"),
-    (251, c"sqlite3_database_file_object"),
-];
-const AUTO_EXTENSION: usize = 192;
 /// More than any version of SQLite has, so that the VFS finds a null for a function that is not listed.
 const TABLE_SIZE: usize = 512;
 
@@ -89,11 +64,13 @@ impl SystemSqlite {
         unsafe {
             let library: &Library = Box::leak(Box::new(Library::new(LIBRARY)?));
             let mut table = [0; TABLE_SIZE];
-            for (position, name) in FUNCTIONS {
-                let missing = |_| format!("it lacks {name:?}, so it is older than version 3.32");
-                table[position] = *library.get::<*const c_void>(name).map_err(missing)? as usize;
+            for (name, position) in SQLITE_FUNCTIONS {
+                let missing = |_| format!("it lacks {name}, so it is older than version 3.32");
+                table[position] = match name {
+                    "sqlite3_auto_extension" => auto_extension as *const () as usize,
+                    _ => *library.get::<*const c_void>(name).map_err(missing)? as usize,
+                };
             }
-            table[AUTO_EXTENSION] = auto_extension as *const () as usize;
             let open = *library.get::<Open>(c"sqlite3_open")?;
             let close = *library.get::<Close>(c"sqlite3_close")?;
             let (mut db, mut message) = (null_mut(), null_mut());

@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
-use quorumlite_base::env::runtime::runtime;
+use quorumlite_base::env::runtime::{Runtime, runtime};
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::per_process::PerProcess;
+use quorumlite_base::sync::Mutex;
 use quorumlite_pages::Places;
 use quorumlite_vfs::{Mount, Options};
 
@@ -98,7 +100,26 @@ fn check_covers(mount: &Mount, database: &Path) -> Result<()> {
 
 /// The caller may be a task of another runtime, on which `block_on` would panic.
 fn open(config: Config) -> Result<Node> {
-    let (threads, (opened, result)) = (Box::leak(Box::new(runtime()?)), mpsc::channel());
-    threads.spawn(async move { _ = opened.send(Node::open(config).await) });
+    static RUNTIME: PerProcess<Mutex<Option<Runtime>>> = PerProcess::new();
+    let (opened, result) = mpsc::channel();
+    let open = async move { _ = opened.send(Node::open(config).await) };
+    match &mut *RUNTIME.get().lock() {
+        Some(threads) => threads.spawn(open),
+        none => none.insert(runtime()?).spawn(open),
+    };
     result.recv().unwrap_or_else(|_| Err(Error::closed()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_run_does_not_replicate_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let mount = mount(&[dir.path().join("data/")]).unwrap();
+        check_covers(&mount, &dir.path().join("data/app.db")).unwrap();
+        let error = check_covers(&mount, &dir.path().join("other.db")).unwrap_err();
+        assert!(error.message().contains("add --database"), "{error}");
+    }
 }

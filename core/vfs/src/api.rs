@@ -19,8 +19,35 @@ type Destructor = ffi::sqlite3_destructor_type;
 /// The first version with all of these functions.
 pub(crate) const MIN_VERSION: c_int = 3_032_000;
 
-/// A copy of the entries of `sqlite3_api_routines` that this crate uses. For Apple's SQLite, which has no
-/// such table, `bindings-uniffi/src/system_sqlite.rs` lists the same ones.
+/// The functions of SQLite that the VFS calls, with their positions in `sqlite3_api_routines`. New
+/// versions only append to that table, which `sqlite3ext.h` defines.
+pub const SQLITE_FUNCTIONS: [(&str, usize); 23] = [
+    ("sqlite3_declare_vtab", 50),
+    ("sqlite3_get_autocommit", 60),
+    ("sqlite3_last_insert_rowid", 65),
+    ("sqlite3_libversion_number", 67),
+    ("sqlite3_malloc", 68),
+    ("sqlite3_result_error", 80),
+    ("sqlite3_result_int", 82),
+    ("sqlite3_result_text", 85),
+    ("sqlite3_value_bytes", 103),
+    ("sqlite3_value_text", 109),
+    ("sqlite3_create_module_v2", 119),
+    ("sqlite3_file_control", 127),
+    ("sqlite3_vfs_find", 141),
+    ("sqlite3_vfs_register", 142),
+    ("sqlite3_next_stmt", 152),
+    ("sqlite3_sql", 153),
+    ("sqlite3_create_function_v2", 162),
+    ("sqlite3_db_filename", 180),
+    ("sqlite3_stmt_busy", 184),
+    ("sqlite3_stmt_readonly", 185),
+    ("sqlite3_uri_boolean", 187),
+    ("sqlite3_auto_extension", 192),
+    ("sqlite3_database_file_object", 251),
+];
+
+/// A copy of the entries of `sqlite3_api_routines` that this crate uses.
 #[derive(Clone, Copy)]
 pub(crate) struct Api {
     get_autocommit: unsafe extern "C" fn(*mut sqlite3) -> c_int,
@@ -74,44 +101,44 @@ pub(crate) struct Running<'a> {
 
 impl Api {
     /// Returns `None` if that SQLite is too old, or has no table because it was built without extensions.
-    /// The numbers are positions in `sqlite3ext.h`, to which
-    /// new versions only append.
     ///
     /// # Safety
     /// `table` must be the `sqlite3_api_routines` that SQLite has passed to an extension.
     pub(crate) unsafe fn from_table(table: *const *const c_void) -> Option<Api> {
-        unsafe fn entry<F>(table: *const *const c_void, position: usize) -> Option<F> {
+        unsafe fn entry<F>(table: *const *const c_void, name: &str) -> Option<F> {
+            let (_, position) = SQLITE_FUNCTIONS.into_iter().find(|(known, _)| *known == name)?;
             // SAFETY: the table has a pointer to a function of the type `F` there, or null.
             unsafe { table.add(position).cast::<Option<F>>().read() }
         }
         (!table.is_null()).then_some(())?;
         // SAFETY: every version has the first entry, and the check shows that it has the others.
         unsafe {
-            let version: unsafe extern "C" fn() -> c_int = entry(table, 67)?;
+            let version: unsafe extern "C" fn() -> c_int =
+                entry(table, "sqlite3_libversion_number")?;
             (version() >= MIN_VERSION).then_some(())?;
             Some(Api {
-                get_autocommit: entry(table, 60)?,
-                malloc: entry(table, 68)?,
-                declare_vtab: entry(table, 50)?,
-                last_insert_rowid: entry(table, 65)?,
-                result_error: entry(table, 80)?,
-                result_int: entry(table, 82)?,
-                result_text: entry(table, 85)?,
-                value_bytes: entry(table, 103)?,
-                value_text: entry(table, 109)?,
-                create_module: entry(table, 119)?,
-                file_control: entry(table, 127)?,
-                create_function: entry(table, 162)?,
-                db_filename: entry(table, 180)?,
-                auto_extension: entry(table, 192)?,
-                vfs_find: entry(table, 141)?,
-                vfs_register: entry(table, 142)?,
-                next_stmt: entry(table, 152)?,
-                sql: entry(table, 153)?,
-                stmt_busy: entry(table, 184)?,
-                stmt_readonly: entry(table, 185)?,
-                uri_boolean: entry(table, 187)?,
-                database_file_object: entry(table, 251)?,
+                get_autocommit: entry(table, "sqlite3_get_autocommit")?,
+                malloc: entry(table, "sqlite3_malloc")?,
+                declare_vtab: entry(table, "sqlite3_declare_vtab")?,
+                last_insert_rowid: entry(table, "sqlite3_last_insert_rowid")?,
+                result_error: entry(table, "sqlite3_result_error")?,
+                result_int: entry(table, "sqlite3_result_int")?,
+                result_text: entry(table, "sqlite3_result_text")?,
+                value_bytes: entry(table, "sqlite3_value_bytes")?,
+                value_text: entry(table, "sqlite3_value_text")?,
+                create_module: entry(table, "sqlite3_create_module_v2")?,
+                file_control: entry(table, "sqlite3_file_control")?,
+                create_function: entry(table, "sqlite3_create_function_v2")?,
+                db_filename: entry(table, "sqlite3_db_filename")?,
+                auto_extension: entry(table, "sqlite3_auto_extension")?,
+                vfs_find: entry(table, "sqlite3_vfs_find")?,
+                vfs_register: entry(table, "sqlite3_vfs_register")?,
+                next_stmt: entry(table, "sqlite3_next_stmt")?,
+                sql: entry(table, "sqlite3_sql")?,
+                stmt_busy: entry(table, "sqlite3_stmt_busy")?,
+                stmt_readonly: entry(table, "sqlite3_stmt_readonly")?,
+                uri_boolean: entry(table, "sqlite3_uri_boolean")?,
+                database_file_object: entry(table, "sqlite3_database_file_object")?,
             })
         }
     }

@@ -38,6 +38,7 @@ mod snapshot;
 mod spool;
 mod vfs;
 
+pub use api::SQLITE_FUNCTIONS;
 pub use conditions::{CONDITIONS_TABLE, condition_statement};
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_at_start, register_bundled, register_in};
