@@ -67,7 +67,7 @@ OVERLOAD = re.compile("_(with|from|to)$")
 EXCEPTIONS = {
     "a function of the package": {"Node": "open"},
     "a step of a verb that takes a block or a stream": {
-        "Node": "attempts begin begin_backup begin_load load_warnings migrator",
+        "Node": "attempts begin begin_backup begin_load load_warnings migrator databases_migrator",
         "Transaction": "commit rollback begin_savepoint end_savepoint release_savepoint "
         "rollback_to_savepoint",
     },
@@ -86,8 +86,7 @@ EXCEPTIONS = {
         "Session": "create_aggregate create_collation create_function load_extension",
     },
     "for the HTTP server and the command line tool": {
-        "Node": "ack_feed admin database databases execute_each read_feed restored stored_backups "
-        "sync_database",
+        "Node": "ack_feed admin execute_each read_feed restored stored_backups sync_database",
     },
 }
 

@@ -17,10 +17,11 @@ from unittest.mock import patch
 
 import pages
 import postgres
+import tenants
 from clients import Client, Postgres, Sqlite, start_nodes
 from relay import measure_round_trip
 
-PARTS = ("requests", "writes", "pauses")
+PARTS = ("requests", "writes", "pauses", "writers", "databases")
 # Longer than a node keeps the write lock after its last transaction.
 LOCK_LINGER = 0.1
 
@@ -144,6 +145,8 @@ def main():
     parser.add_argument("--delays", nargs="+", type=float, default=[0, 2, 20], help="in ms")
     parser.add_argument("--seconds", type=float, default=2, help="of each measurement (2)")
     parser.add_argument("--rounds", type=int, default=5, help="of writes and pauses (5)")
+    parser.add_argument("--databases", type=int, default=10_000, help="how many (10,000)")
+    parser.add_argument("--kilobytes", type=int, default=50, help="of each of those (50)")
     parser.add_argument("--no-postgresql", action="store_true")
     parser.add_argument("--baseline", type=Path, help="another build, from pip install --target")
     parser.add_argument("--dir", type=Path, default="/var/tmp", help="on the disk to measure")
@@ -158,6 +161,10 @@ def main():
         report_writes(options)
     if "pauses" in options.parts:
         report_pauses(options)
+    if "writers" in options.parts:
+        tenants.report_writers(options)
+    if "databases" in options.parts:
+        tenants.report_databases(options)
 
 
 if __name__ == "__main__":

@@ -51,6 +51,7 @@ pub struct Config {
     pub import_file: Option<String>,
     pub token: Option<String>,
     pub read_leases: Option<bool>,
+    pub database: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -189,6 +190,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.read_leases {
             out = out.read_leases(v);
+        }
+        if let Some(v) = from.database {
+            out = out.database(v);
         }
         out.validate()?;
         Ok(out)
@@ -489,6 +493,7 @@ pub struct TokenInfo {
     pub rights: String,
     pub issued_at_ms: f64,
     pub expires_at_ms: Option<f64>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -498,6 +503,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             rights: from.rights.as_str().to_owned(),
             issued_at_ms: from.issued_at_ms as f64,
             expires_at_ms: from.expires_at_ms.map(|v| v as f64),
+            databases: from.databases,
         }
     }
 }
@@ -511,6 +517,27 @@ pub struct ContentHash {
 impl From<quorumlite::ContentHash> for ContentHash {
     fn from(from: quorumlite::ContentHash) -> Self {
         Self { hash: from.hash, index: from.index as f64 }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct MigrationProgress {
+    pub database: String,
+    pub done: u32,
+    pub total: u32,
+    pub migrated: u32,
+    pub failed: u32,
+}
+
+impl From<quorumlite::MigrationProgress> for MigrationProgress {
+    fn from(from: quorumlite::MigrationProgress) -> Self {
+        Self {
+            database: from.database,
+            done: from.done,
+            total: from.total,
+            migrated: from.migrated,
+            failed: from.failed,
+        }
     }
 }
 

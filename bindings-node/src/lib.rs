@@ -6,6 +6,7 @@
 mod backup;
 mod config;
 mod convert;
+mod databases;
 mod directory;
 mod driver;
 mod events;

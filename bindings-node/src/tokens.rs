@@ -14,12 +14,15 @@ pub fn issue_token(
     name: String,
     rights: String,
     expires: Option<f64>,
+    databases: Option<Vec<String>>,
     cancel: Cancel<'_>,
 ) -> Call {
     let node = node.node.clone();
     // The core refuses a lifetime of 0.
     let expires = expires.map(|ms| Duration::try_from_secs_f64(ms / 1e3).unwrap_or_default());
-    Call::detached(cancel, async move { node.issue_token(&name, rights.parse()?, expires).await })
+    Call::detached(cancel, async move {
+        node.issue_token(&name, rights.parse()?, expires, databases).await
+    })
 }
 
 #[napi]

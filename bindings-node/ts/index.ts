@@ -6,7 +6,13 @@ export { EventStream } from "./events.js";
 export type { Feed } from "./feed.js";
 export { Lock, type LockHolder, type LockOptions } from "./lock.js";
 export { startLogging } from "./logging.js";
-export type { MigrateOptions, Migration, MigrationReport } from "./migration.js";
+export type {
+  CreateDatabaseOptions,
+  MigrateDatabasesOptions,
+  MigrateOptions,
+  Migration,
+  MigrationReport,
+} from "./migration.js";
 export { Node, open } from "./node.js";
 export type { Outbox, OutboxWrite } from "./outbox.js";
 export { Session } from "./session.js";

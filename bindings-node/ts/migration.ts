@@ -5,7 +5,7 @@ import { QuorumliteError } from "./errors.js";
 import { type NativeMigration, type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type Transaction, runCallback } from "./transaction.js";
-import type { Dates, SignalOptions } from "./types.js";
+import type { Dates, MigrationProgress, SignalOptions } from "./types.js";
 
 type Run = (tx: Transaction) => unknown;
 
@@ -28,6 +28,18 @@ export interface MigrateOptions extends SignalOptions {
    * as long as it makes progress, and the wait ends after 10 minutes.
    */
   timeoutMs?: number | undefined;
+}
+
+/** Options of `createDatabase`. */
+export interface CreateDatabaseOptions extends SignalOptions {
+  /** A folder as for `migrate`. They run in the transaction that creates the database. */
+  migrations?: string | URL | undefined;
+}
+
+/** Options of `migrateDatabases`. */
+export interface MigrateDatabasesOptions extends SignalOptions {
+  /** Called after each database. An exception ends the call. */
+  progress?: ((progress: MigrationProgress) => void) | undefined;
 }
 
 /** The result of `node.migrate`: lists of versions in ascending order. */
@@ -86,5 +98,24 @@ export async function migrate(
     }
   } finally {
     await migrator.close();
+  }
+}
+
+/** Implements `node.migrateDatabases`. */
+export async function migrateDatabases(
+  node: NativeNode,
+  pattern: string,
+  folder: string,
+  options: unknown,
+): Promise<number> {
+  const o = check.options(options, "migrateDatabases", ["progress", "signal"]);
+  const [show, signal] = [o.progress ?? (() => {}), check.signal(o.signal)];
+  if (typeof show !== "function") throw new TypeError("progress must be a function");
+  const migrator = native.databasesMigrator(node, pattern, folder);
+  for (let migrated = 0; ; ) {
+    const progress = await call(signal, (cancel) => migrator.next(cancel));
+    if (!progress) return migrated;
+    migrated = progress.migrated;
+    show(progress);
   }
 }

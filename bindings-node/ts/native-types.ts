@@ -15,6 +15,7 @@ import type {
   TokenInfo,
   LogRecord,
   Member,
+  MigrationProgress,
   Recovery,
   ScriptSummary,
   StatementInfo,
@@ -287,8 +288,22 @@ export interface Native {
     name: string,
     rights: string,
     expires: number | undefined,
+    databases: string[] | undefined,
     cancel: Cancel,
   ): Pending<string>;
+  databases(node: NativeNode, cancel: Cancel): Pending<string[]>;
+  database(node: NativeNode, name: string, cancel: Cancel): Pending<NativeNode>;
+  createDatabase(
+    node: NativeNode,
+    name: string,
+    folder: string | undefined,
+    cancel: Cancel,
+  ): Pending<NativeNode>;
+  databasesMigrator(
+    node: NativeNode,
+    pattern: string,
+    folder: string,
+  ): { next(cancel: Cancel): Pending<MigrationProgress | null> };
   revokeToken(node: NativeNode, name: string, cancel: Cancel): Pending<void>;
   tokens(node: NativeNode, cancel: Cancel): Pending<TokenInfo[]>;
   dropFeed(node: NativeNode, name: string, cancel: Cancel): Pending<void>;

@@ -10,7 +10,15 @@ import { type EventStream, toEvents } from "./events.js";
 import { type Feed, createFeed, openFeed } from "./feed.js";
 import * as locks from "./lock.js";
 import type { Lock, LockHolder, LockOptions } from "./lock.js";
-import { type MigrateOptions, type Migration, type MigrationReport, migrate } from "./migration.js";
+import {
+  type CreateDatabaseOptions,
+  type MigrateDatabasesOptions,
+  type MigrateOptions,
+  type Migration,
+  type MigrationReport,
+  migrate,
+  migrateDatabases,
+} from "./migration.js";
 import { type AdminArguments, type NativeNode, native } from "./native.js";
 import { type Outbox, outboxOf } from "./outbox.js";
 import { call, unwrap } from "./outcome.js";
@@ -146,6 +154,8 @@ export class Node {
   readonly #native: NativeNode;
   readonly #dates: Dates | undefined;
   #closing: Promise<void> | undefined;
+  /** The handle from `open`. Garbage collection of that would close the node. */
+  #opened: Node = this;
 
   static {
     make = (opened, dates) => new Node(MADE_BY_OPEN, opened, dates);
@@ -542,7 +552,7 @@ export class Node {
   }
 
   /**
-   * Returns a `token` for `open`, with which one device replicates the whole database. The cluster
+   * Returns a `token` for `open`, with which one device replicates some databases. The cluster
    * keeps only its hash, so it cannot be shown again. See docs/devices.md.
    *
    * @param name The device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its
@@ -551,14 +561,18 @@ export class Node {
    * certificates.
    */
   async issueToken(name: string, options?: TokenOptions): Promise<string> {
-    const o = check.options(options, "issueToken", ["rights", "expires", "signal"]);
+    const o = check.options(options, "issueToken", ["rights", "expires", "databases", "signal"]);
     const rights = check.optional(o.rights, "rights", check.text) ?? "read";
     const expires = o.expires ?? undefined;
     if (expires !== undefined && typeof expires !== "number") {
       throw new TypeError("expires must be a number of milliseconds");
     }
+    const databases = check.optional(o.databases, "databases", (list) => {
+      if (!Array.isArray(list)) throw new TypeError("databases must be an array of names");
+      return list.map((each) => check.text(each, "databases"));
+    });
     return call(check.signal(o.signal), (cancel) =>
-      native.issueToken(this.#native, check.text(name, "name"), rights, expires, cancel),
+      native.issueToken(this.#native, check.text(name, "name"), rights, expires, databases, cancel),
     );
   }
 
@@ -742,6 +756,88 @@ export class Node {
     options?: MigrateOptions,
   ): Promise<MigrationReport> {
     return migrate(this.#native, this.#dates, migrations, options);
+  }
+
+  /**
+   * Lists the databases: first `main`, then the others by name. A device has only its own.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
+   */
+  async databases(options?: SignalOptions): Promise<string[]> {
+    const signal = check.signalOption(options, "databases");
+    return call(signal, (cancel) => native.databases(this.#native, cancel));
+  }
+
+  /**
+   * Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the database
+   * `name`. Its other methods act on the node. It is cheap, needs no `close`, and works until the
+   * node is closed. See docs/databases.md.
+   *
+   * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`).
+   * @example
+   * ```ts
+   * await node.createDatabase("users/ann");
+   * const ann = await node.database("users/ann");
+   * await ann.execute("CREATE TABLE note(text TEXT)");
+   * ```
+   */
+  async database(name: string, options?: SignalOptions): Promise<Node> {
+    check.text(name, "name");
+    const signal = check.signalOption(options, "database");
+    return this.#wrap(await call(signal, (cancel) => native.database(this.#native, name, cancel)));
+  }
+
+  /**
+   * Creates a database on all nodes, and returns a handle on it, as `database` does.
+   *
+   * @param name 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
+   * @throws {@link QuorumliteError}
+   * - `Config` if it exists (`CONFIG_DATABASE_EXISTS`), or the name is invalid
+   *   (`CONFIG_DATABASE_NAME`).
+   * - Other kinds if a migration fails. Nothing is created.
+   */
+  async createDatabase(name: string, options?: CreateDatabaseOptions): Promise<Node> {
+    const o = check.options(options, "createDatabase", ["migrations", "signal"]);
+    const folder = check.optional(o.migrations, "migrations", check.path);
+    const created = await call(check.signal(o.signal), (cancel) =>
+      native.createDatabase(this.#native, check.text(name, "name"), folder, cancel),
+    );
+    return this.#wrap(created);
+  }
+
+  #wrap(handle: NativeNode): Node {
+    const database = make(handle, this.#dates);
+    database.#opened = this.#opened;
+    chosenConsistency.set(handle, chosenConsistency.get(this.#native));
+    return database;
+  }
+
+  /**
+   * Deletes a database on all nodes and devices, with its feeds and keys.
+   *
+   * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`), or for
+   * `main` (`CONFIG_DATABASE_NAME`).
+   */
+  async dropDatabase(name: string, options?: CallOptions): Promise<void> {
+    const nodeId = check.text(name, "name");
+    await this.#admin("drop_database", { nodeId, ...check.callOptions(options, "dropDatabase") });
+  }
+
+  /**
+   * Applies a folder of migrations to all databases that match `pattern`, and returns how many had
+   * pending ones. After a crash or an error, calling this again continues with those that are left.
+   *
+   * @param pattern Such as `users/*`. A `*` stands for any text, and never matches `main`.
+   * @throws {@link QuorumliteError} As for `migrate`. If a database fails, the others are still
+   * migrated, and the error then names the first one.
+   */
+  async migrateDatabases(
+    pattern: string,
+    migrations: string | URL,
+    options?: MigrateDatabasesOptions,
+  ): Promise<number> {
+    const folder = check.path(migrations, "migrations");
+    return migrateDatabases(this.#native, check.text(pattern, "pattern"), folder, options);
   }
 
   /** Returns this node's metrics in the Prometheus text format, without waiting. */

@@ -325,4 +325,9 @@ export interface TokenOptions extends SignalOptions {
   rights?: Rights;
   /** The token's lifetime from now, in milliseconds. By default there is no limit. */
   expires?: number;
+  /**
+   * Names, or patterns such as `teams/7/*`. The device learns nothing about other databases.
+   * Default: this handle's database.
+   */
+  databases?: readonly string[];
 }

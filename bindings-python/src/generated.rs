@@ -139,6 +139,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "read_leases", convert::boolean).map(Some)? {
         out = out.read_leases(v);
     }
+    if let Some(v) = options::optional(from, "database", convert::required_text)? {
+        out = out.database(v);
+    }
     Ok(out)
 }
 
@@ -399,6 +402,7 @@ pub(crate) struct TokenInfo {
     pub rights: String,
     pub issued_at_ms: u64,
     pub expires_at_ms: Option<u64>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -408,6 +412,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             rights: from.rights.as_str().to_owned(),
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
+            databases: from.databases,
         }
     }
 }
@@ -420,6 +425,26 @@ pub(crate) struct ContentHash {
 impl From<quorumlite::ContentHash> for ContentHash {
     fn from(from: quorumlite::ContentHash) -> Self {
         Self { hash: from.hash, index: from.index }
+    }
+}
+
+pub(crate) struct MigrationProgress {
+    pub database: String,
+    pub done: u32,
+    pub total: u32,
+    pub migrated: u32,
+    pub failed: u32,
+}
+
+impl From<quorumlite::MigrationProgress> for MigrationProgress {
+    fn from(from: quorumlite::MigrationProgress) -> Self {
+        Self {
+            database: from.database,
+            done: from.done,
+            total: from.total,
+            migrated: from.migrated,
+            failed: from.failed,
+        }
     }
 }
 
@@ -640,6 +665,7 @@ impl<'py> IntoPyObject<'py> for TokenInfo {
         dict.set_item("rights", self.rights)?;
         dict.set_item("issued_at_ms", self.issued_at_ms)?;
         dict.set_item("expires_at_ms", self.expires_at_ms)?;
+        dict.set_item("databases", self.databases)?;
         Ok(dict)
     }
 }
@@ -653,6 +679,22 @@ impl<'py> IntoPyObject<'py> for ContentHash {
         let dict = PyDict::new(py);
         dict.set_item("hash", self.hash)?;
         dict.set_item("index", self.index)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for MigrationProgress {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("database", self.database)?;
+        dict.set_item("done", self.done)?;
+        dict.set_item("total", self.total)?;
+        dict.set_item("migrated", self.migrated)?;
+        dict.set_item("failed", self.failed)?;
         Ok(dict)
     }
 }

@@ -36,6 +36,11 @@ impl Handle {
         handle
     }
 
+    /// A handle on another database of the node with this `key`. Closing it leaves that node open.
+    pub(crate) fn borrowed(process: &'static Process, key: u64, node: Node) -> Self {
+        Handle { process, key, node: Mutex::new(Some(node)), shared: Some(Mutex::new(None)) }
+    }
+
     /// The node, unless this is a child of its process, the interpreter is exiting, or it was
     /// closed. The order matters: after a fork not even the lock may be touched.
     pub(crate) fn node(&self) -> Result<Node, Failure> {

@@ -5,6 +5,7 @@ mod arrow;
 mod backup;
 mod calls;
 mod convert;
+mod databases;
 mod delivery;
 mod directory;
 mod driver;
@@ -44,6 +45,10 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::{
         backup::{NativeBackup, NativeUpload},
+        databases::{
+            NativeDatabasesMigrator, create_database, databases_migrator, list_databases,
+            open_database,
+        },
         directory::{check, recover_lost_quorum},
         driver::{close_lingering, driver_file, parse_url, register_vfs},
         feed::{NativeFeed, create_feed, drop_feed, list_feeds, open_feed, resume_feed},

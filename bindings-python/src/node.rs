@@ -97,6 +97,12 @@ impl NativeNode {
         begun.and_then(|call| Ok((call, self.handle.node()?))).map_err(|f| f.into_py(py))
     }
 
+    /// Returns a function that wraps a handle on another database of this node.
+    pub(crate) fn wrapper(&self) -> impl FnOnce(Node) -> Success + Send + use<> {
+        let (process, key) = (self.handle.process, self.handle.key);
+        move |node| Success::new(NativeNode { handle: Handle::borrowed(process, key, node) })
+    }
+
     fn start<F>(&self, py: Python<'_>, work: F) -> PyResult<Operation>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,

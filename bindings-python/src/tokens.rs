@@ -18,13 +18,15 @@ pub(crate) fn issue_token(
     name: Any<'_, '_>,
     rights: Any<'_, '_>,
     expires: Option<f64>,
+    databases: Option<Vec<String>>,
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let (name, rights) =
         (convert::required_text("name", name)?, options::parsed("rights", rights)?);
     // The core refuses a lifetime of 0.
     let expires = expires.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
-    let work = async move { node.issue_token(&name, rights, expires).await.map(Success::new) };
+    let work =
+        async move { node.issue_token(&name, rights, expires, databases).await.map(Success::new) };
     Operation::start_inline(py, &call, work)
 }
 

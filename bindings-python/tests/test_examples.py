@@ -232,7 +232,10 @@ def test_todo_list(tmp_path: Path, free_port: Callable[[], int]) -> None:
 
         browsers = {name: fetch(f"{url}/events") for name, url in urls.items()}
         expect()
+        write("n2", "/add?user=bob", "first", text="tea")
         write("n1", "/add", "first", text="milk")
+        bobs = next(server_events(fetch(f"{urls['n3']}/events?user=bob"), "todos"))
+        assert [todo["text"] for todo in bobs] == ["tea"]
         expect({"id": 1, "text": "milk", "done": 0})
 
         leader = next(s["leader"] for s in server_events(browsers["n1"], "status") if s["leader"])

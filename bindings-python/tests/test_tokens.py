@@ -150,9 +150,9 @@ def test_no_credential_reaches_a_device(tmp_path: Path) -> None:
                 "f", webhook=quorumlite.Webhook("http://127.0.0.1:1/visible", "shop")
             )
             tokens.append(member.issue_token("peer", "write"))
-            until(lambda: len(device.tokens()) == 2)
+            device.query("SELECT 1", consistency="linearizable")
             seen = repr([device.status(), device.feeds(), device.tokens()]).encode()
-    # A device can request any part of the member's log and database.
+    # A replica with the secret, or a backup, has the member's log and database.
     files = [file for name in ("till", "member") for file in (tmp_path / name).rglob("*")]
     stored = b"".join(file.read_bytes() for file in files if file.is_file())
     assert b"/visible" in stored

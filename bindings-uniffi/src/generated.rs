@@ -135,6 +135,7 @@ pub struct Config {
     pub import_file: Option<String>,
     pub token: Option<String>,
     pub read_leases: Option<bool>,
+    pub database: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -273,6 +274,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.read_leases {
             out = out.read_leases(v);
+        }
+        if let Some(v) = from.database {
+            out = out.database(v);
         }
         out.validate()?;
         Ok(out)
@@ -573,6 +577,7 @@ pub struct TokenInfo {
     pub rights: Rights,
     pub issued_at_ms: u64,
     pub expires_at_ms: Option<u64>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -582,6 +587,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             rights: Into::into(from.rights),
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
+            databases: from.databases,
         }
     }
 }
@@ -595,6 +601,27 @@ pub struct ContentHash {
 impl From<quorumlite::ContentHash> for ContentHash {
     fn from(from: quorumlite::ContentHash) -> Self {
         Self { hash: from.hash, index: from.index }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct MigrationProgress {
+    pub database: String,
+    pub done: u32,
+    pub total: u32,
+    pub migrated: u32,
+    pub failed: u32,
+}
+
+impl From<quorumlite::MigrationProgress> for MigrationProgress {
+    fn from(from: quorumlite::MigrationProgress) -> Self {
+        Self {
+            database: from.database,
+            done: from.done,
+            total: from.total,
+            migrated: from.migrated,
+            failed: from.failed,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod commit;
 mod config;
 mod connection;
 mod core_types;
+mod databases;
 mod direct;
 mod directory;
 mod error;

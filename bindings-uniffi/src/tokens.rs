@@ -14,12 +14,14 @@ impl NativeNode {
         name: String,
         rights: Rights,
         expires: Option<f64>,
+        databases: Option<Vec<String>>,
     ) -> Result<String> {
         let node = self.node.clone();
         // The core refuses a lifetime of 0.
         let expires =
             expires.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
-        detachable(async move { node.issue_token(&name, rights.into(), expires).await }).await
+        detachable(async move { node.issue_token(&name, rights.into(), expires, databases).await })
+            .await
     }
 
     /// Revokes a token.

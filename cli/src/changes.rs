@@ -27,7 +27,7 @@ pub struct ChangesArgs {
     /// The data directory.
     dir: PathBuf,
     /// Consume this feed instead of a temporary one. Printed changes are acknowledged.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes", "database"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes"])]
     feed: Option<String>,
     #[command(flatten)]
     capture: CaptureArgs,
@@ -50,13 +50,13 @@ pub fn changes(args: ChangesArgs) -> Result<(), Failure> {
 
 /// Closes the feed even after Ctrl-C, SIGTERM or an error.
 async fn consume(node: &Node, args: ChangesArgs) -> Result<(), Failure> {
+    let node = args.database.open(node).await?;
     let (mut temporary, mut consumer) = (None, None);
     let signal = shutdown_signal()?;
     let printing = async {
         let name = match args.feed {
             Some(name) => name,
             None => {
-                let node = args.database.open(node).await?;
                 let guard = node.temporary_feed().await?;
                 let name = guard.name.clone();
                 // Set first, because an interrupted call may still create the feed.

@@ -157,6 +157,14 @@ Examples:
   quorumlite changes data/app --table person
   quorumlite changes data/app --feed audit >> audit.jsonl")]
     Changes(crate::changes::ChangesArgs),
+    /// List the databases, or create, drop or migrate them.
+    #[command(after_help = "\
+Examples:
+  quorumlite databases data/app
+  quorumlite databases data/app create users/ann --migrations migrations
+  quorumlite databases data/app migrate 'users/*' migrations
+  quorumlite databases data/app drop users/ann")]
+    Databases(crate::databases::DatabasesArgs),
     /// List the change feeds, or create, drop or resume one.
     #[command(after_help = "\
 Examples:

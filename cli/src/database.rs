@@ -11,7 +11,7 @@ const MAX_NAMES: usize = 10;
 
 #[derive(Debug, Clone, Args)]
 pub struct DatabaseArg {
-    /// One of the node's databases, as the shell's `.databases` lists them. The default is `main`.
+    /// One of the node's databases, as `quorumlite databases` lists them. The default is `main`.
     #[arg(long = "database", value_name = "NAME", id = "database")]
     pub name: Option<String>,
 }

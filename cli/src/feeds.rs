@@ -50,11 +50,15 @@ enum Action {
     Drop {
         /// The feed's name.
         name: String,
+        #[command(flatten)]
+        database: DatabaseArg,
     },
     /// Resume a feed's webhook after the cluster was restored from a backup.
     Resume {
         /// The feed's name.
         name: String,
+        #[command(flatten)]
+        database: DatabaseArg,
     },
 }
 
@@ -78,7 +82,7 @@ impl CaptureArgs {
     }
 }
 
-/// Runs the action, if any, and then lists the feeds.
+/// Runs the action, if any, and then lists the feeds of all databases.
 pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
     let FeedsArgs { dir, action, node } = args;
     require_database(&dir)?;
@@ -93,11 +97,17 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
                     .create_feed(&name, capture.into_options(webhook))
                     .await?;
             }
-            Some(Action::Drop { name }) => node.drop_feed(&name).await?,
-            Some(Action::Resume { name }) => node.resume_feed(&name).await?,
+            Some(Action::Drop { name, database }) => {
+                database.open(node).await?.drop_feed(&name).await?
+            }
+            Some(Action::Resume { name, database }) => {
+                database.open(node).await?.resume_feed(&name).await?
+            }
             None => {}
         }
-        Ok(node.feeds().await?)
+        // This waits until the replica is as fresh as the node's reads.
+        node.feeds().await?;
+        Ok(node.status()?.feeds)
     })?;
     let mut out = Output::standard();
     if json {

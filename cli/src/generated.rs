@@ -461,6 +461,7 @@ pub struct TokenInfo {
     pub rights: String,
     pub issued_at_ms: u64,
     pub expires_at_ms: Option<u64>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -470,6 +471,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             rights: from.rights.as_str().to_owned(),
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
+            databases: from.databases,
         }
     }
 }

@@ -12,6 +12,7 @@ mod connect;
 mod console;
 mod data;
 mod database;
+mod databases;
 mod duration;
 mod environment;
 mod failure;
@@ -98,6 +99,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Restore(restore) => restore::restore(restore, json),
         Command::Verify(verify) => restore::verify(verify, json),
         Command::Changes(changes) => changes::changes(changes),
+        Command::Databases(args) => databases::databases(args, json),
         Command::Feeds(feeds) => feeds::feeds(feeds, json),
         Command::Tokens(tokens) => tokens::tokens(tokens, json),
         Command::Status(status) => overview::status(status, json),

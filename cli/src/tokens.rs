@@ -33,7 +33,11 @@ enum Action {
     Issue {
         /// The device's name.
         name: String,
-        /// `read` or `write`. Either lets the device copy the whole database.
+        /// A database that the device receives, or a pattern such as 'teams/7/*'. May be repeated. The
+        /// default is `main`.
+        #[arg(long = "database", value_name = "NAME")]
+        databases: Option<Vec<String>>,
+        /// `read` or `write`. Either lets the device copy all of those databases.
         #[arg(long, default_value = "read")]
         rights: Rights,
         /// The token's lifetime. By default it does not expire.
@@ -52,9 +56,10 @@ pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
     let TokensArgs { dir, action, node } = args;
     require_database(&dir)?;
     let (connection, mut out) = (NodeConnection::new(&dir, &node)?, Output::standard());
-    if let Some(Action::Issue { name, rights, expires }) = action {
-        let token = connection
-            .once(async move |node| Ok(node.issue_token(&name, rights, expires).await?))?;
+    if let Some(Action::Issue { name, databases, rights, expires }) = action {
+        let token = connection.once(async move |node| {
+            Ok(node.issue_token(&name, rights, expires, databases).await?)
+        })?;
         writeln!(out, "{}", if json { json!({ "token": token }).to_string() } else { token })?;
         return Ok(out.flush()?);
     }
@@ -76,7 +81,8 @@ pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
 fn write_token(token: &TokenInfo, out: &mut dyn Write) -> io::Result<()> {
     let time =
         |ms: u64| Timestamp::from_second((ms / 1000).cast_signed()).map_err(io::Error::other);
-    write!(out, "{} ({}): issued {}, ", token.name, token.rights, time(token.issued_at_ms)?)?;
+    write!(out, "{} ({} {}): ", token.name, token.rights, token.databases.join(", "))?;
+    write!(out, "issued {}, ", time(token.issued_at_ms)?)?;
     match token.expires_at_ms.map(time).transpose()? {
         None => writeln!(out, "does not expire"),
         Some(end) if end <= Timestamp::now() => writeln!(out, "expired {end}"),

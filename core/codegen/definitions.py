@@ -32,6 +32,7 @@ OUTPUT_FILES = {
     "FeedInfo": "base/src/status.rs",
     "TokenInfo": "base/src/token.rs",
     "ContentHash": "base/src/status.rs",
+    "MigrationProgress": "base/src/status.rs",
     "Event": "base/src/events.rs",
     "CheckReport": "cluster/src/check.rs",
     "Finding": "cluster/src/check.rs",

@@ -151,7 +151,7 @@ def python():
 def cli():
     # cli/src/node_options.rs declares these, because the tool treats them specially.
     special = {"secret", "ca", "cert", "key", "role", "consistency", "timeout", "credentials"}
-    special |= {"accepted_secrets", "token"}
+    special |= {"accepted_secrets", "token", "database"}
     flags = [f for f in OPTIONS if f.name not in special and f.kind != "struct"]
     style = Style(lambda name: name, "null", config="")
     names = {"path": "FILE", "u32": "COUNT", "duration": "SECONDS", "bytes": "BYTES"}

@@ -63,6 +63,9 @@ pub struct Owner {
     /// The defaults of its handles, as in `Statement.settings`.
     #[prost(uint32, tag = "10")]
     pub settings: u32,
+    /// The database of a handle whose options name none.
+    #[prost(string, tag = "11")]
+    pub database: ::prost::alloc::string::String,
 }
 /// An option of `open`. Its value may be a secret.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -298,8 +301,9 @@ pub mod subscription_call {
         #[prost(message, tag = "12")]
         CheckKey(super::CheckKey),
         /// Answered with `names`.
+        /// Lists those that match one of these patterns.
         #[prost(message, tag = "13")]
-        Databases(super::Empty),
+        Databases(super::Names),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -525,6 +529,8 @@ pub struct IssueToken {
     pub rights: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "3")]
     pub expires_us: ::core::option::Option<u64>,
+    #[prost(string, repeated, tag = "4")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepVoters {

@@ -30,6 +30,7 @@
 //! | read and write atomically | [`Node::transaction`], [`Node::session`] |
 //! | react to changes | [`Node::watch`], [`Node::feed`] |
 //! | change the schema | [`Node::migrate`] |
+//! | give each user a database | [`Node::create_database`], [`Node::database`], [`Node::migrate_databases`] |
 //! | run a job on one node at a time | [`Node::lock`] |
 //! | back up and restore | [`Node::backup`], [`Node::load`], [`Config::backups`] |
 //! | monitor the cluster | [`Node::status`], [`Node::events`] |
@@ -93,7 +94,8 @@ pub use http::console::Console;
 pub use local::{ReadOptions, WriteOptions};
 pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
-    MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
+    DatabasesMigrator, MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations,
+    Migrator,
 };
 pub use node::{AdminCommand, Node, Outbox, OutboxWrite, TemporaryFeed};
 pub use offline::{check, recover_lost_quorum};
@@ -105,7 +107,9 @@ pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use quorumlite_base::role::Role;
 pub use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
-pub use quorumlite_base::status::{ContentHash, FeedInfo, Member, SnapshotProgress, Status};
+pub use quorumlite_base::status::{
+    ContentHash, FeedInfo, Member, MigrationProgress, SnapshotProgress, Status,
+};
 pub use quorumlite_base::token::{Rights, TokenInfo};
 pub use quorumlite_base::value::Value;
 pub use quorumlite_base::voter_policy::VoterPolicy;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::DataDirectory;
-pub use quorumlite_pages::{FOLDER, MAIN, Places, resolve};
+pub use quorumlite_pages::{FOLDER, MAIN, Places, names, resolve};
 pub use quorumlite_vfs::{
     Mount, NAME as VFS_NAME, Options, SQLITE_FUNCTIONS, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision,
     register_bundled, register_in,

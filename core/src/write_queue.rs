@@ -1,7 +1,7 @@
-//! [`WriteQueue`]: writes whose callers do not wait. While one group is in flight the next
+//! [`WriteQueues`]: writes whose callers do not wait. While one group is in flight the next
 //! accumulates, so hundreds share one log entry and one round trip.
 //!
-//! Groups are sent one at a time to preserve call order. An unanswered group is resent with the
+//! A database's groups are sent one at a time to preserve call order. An unanswered group is resent with the
 //! same request IDs.
 
 use std::collections::VecDeque;
@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use quorumlite_base::boxed::Boxed;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
@@ -17,6 +18,7 @@ use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::consensus::stopped_maybe_applied;
 use quorumlite_cluster::{MAX_GROUP_BYTES, MAX_GROUP_WRITES, Write};
+use quorumlite_sqlite::PerDatabase;
 use quorumlite_system::CommandResult;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
@@ -76,9 +78,58 @@ impl fmt::Debug for QueuedWrite {
     }
 }
 
-/// The queue of one handle.
+/// The queues of one handle. Each database has its own, so that a locked one does not delay the others.
 #[derive(Default)]
-pub(crate) struct WriteQueue {
+pub(crate) struct WriteQueues {
+    all: PerDatabase<WriteQueue>,
+    is_closed: Mutex<bool>,
+    /// The error for writes lost on closing.
+    loss: Mutex<Option<Error>>,
+}
+
+impl WriteQueues {
+    /// Appends a write to the queue of `database`.
+    pub(crate) fn enter(
+        &self,
+        database: &Arc<str>,
+        write: Write,
+        sender: &(impl GroupSender + Clone),
+        runtime: &env::Spawner,
+    ) -> Result<PendingAdmission> {
+        let is_closed = self.is_closed.lock();
+        if *is_closed {
+            return Err(Error::closed());
+        }
+        Ok(self.all.get(database, WriteQueue::default).enter(database, write, sender, runtime))
+    }
+
+    /// Waits until every write that is queued for `database` now has its result.
+    pub(crate) async fn flush(&self, database: &str, deadline: Instant) -> Result<()> {
+        self.all.get(database, WriteQueue::default).flush(deadline).await
+    }
+
+    /// Rejects new writes and waits a limited time for admitted ones.
+    pub(crate) async fn close(&self) {
+        *self.is_closed.lock() = true;
+        let all = self.all.all();
+        let losses = join_all(all.iter().map(|queue| queue.close())).await;
+        let (unsent, sent) = losses.into_iter().fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
+        if unsent + sent > 0 {
+            let error = lost(unsent, sent);
+            tracing::warn!(%error, "timed out waiting for enqueued writes while closing");
+            *self.loss.lock() = Some(error);
+        }
+    }
+
+    /// Returns the error for writes lost on closing, once.
+    pub(crate) fn take_loss(&self) -> Option<Error> {
+        self.loss.lock().take()
+    }
+}
+
+/// Its sender task keeps it alive while it has writes.
+#[derive(Default)]
+struct WriteQueue {
     state: Mutex<State>,
     /// All writes numbered below this have finished.
     settled: watch::Sender<u64>,
@@ -100,14 +151,10 @@ struct State {
     sent: Option<u64>,
     /// The sender task is running.
     running: bool,
-    closed: bool,
-    /// The error for writes lost on closing; reported once.
-    loss: Option<Error>,
 }
 
 struct Waiting {
     number: u64,
-    database: Arc<str>,
     write: Write,
     outcome: watch::Sender<Outcome>,
     /// Notified on admission.
@@ -122,41 +169,33 @@ impl Waiting {
 
 impl WriteQueue {
     /// Appends a write, and starts the sender if it is idle.
-    pub(crate) fn enter(
+    fn enter(
         self: &Arc<Self>,
         database: &Arc<str>,
         write: Write,
         sender: &(impl GroupSender + Clone),
         runtime: &env::Spawner,
-    ) -> Result<PendingAdmission> {
+    ) -> PendingAdmission {
         let (outcome, receiver) = watch::channel(None);
         let (notify, entered) = oneshot::channel();
         let mut state = self.state.lock();
-        if state.closed {
-            return Err(Error::closed());
-        }
+
         let number = state.next_number;
         state.next_number += 1;
-        state.waiting.push_back(Waiting {
-            number,
-            database: database.clone(),
-            write,
-            outcome,
-            entered: Some(notify),
-        });
+        state.waiting.push_back(Waiting { number, write, outcome, entered: Some(notify) });
         state.let_in();
         if !state.running {
             state.running = true;
-            let (queue, sender) = (self.clone(), sender.clone());
-            runtime.spawn(async move { queue.send_all(&sender).await });
+            let (queue, database, sender) = (self.clone(), database.clone(), sender.clone());
+            runtime.spawn(async move { queue.send_all(&database, &sender).await });
         }
         drop(state);
         let slot = QueueSlot { queue: self.clone(), number: Some(number) };
-        Ok(PendingAdmission { write: QueuedWrite { outcome: receiver }, entered, slot })
+        PendingAdmission { write: QueuedWrite { outcome: receiver }, entered, slot }
     }
 
     /// Waits until every write that is queued now has its result.
-    pub(crate) async fn flush(&self, deadline: Instant) -> Result<()> {
+    async fn flush(&self, deadline: Instant) -> Result<()> {
         let number = self.state.lock().next_number;
         let mut settled = self.settled.subscribe();
         let all = settled.wait_for(|settled| *settled >= number);
@@ -257,10 +296,7 @@ impl State {
 
     /// Takes the next group to send.
     fn take_group(&mut self) -> Vec<Waiting> {
-        let joins = |next: &&Waiting| next.database == self.waiting[0].database;
-        let count = group_len(
-            self.waiting.iter().take(self.let_in).take_while(joins).map(|next| &next.write),
-        );
+        let count = group_len(self.waiting.iter().take(self.let_in).map(|next| &next.write));
         let group: Vec<_> = self.waiting.drain(..count).collect();
         self.let_in -= group.len();
         self.sent = group.first().map(|first| first.number);
@@ -270,7 +306,7 @@ impl State {
 
 impl WriteQueue {
     /// Sends one group after the other, until none is left.
-    async fn send_all(&self, sender: &dyn GroupSender) {
+    async fn send_all(&self, database: &str, sender: &dyn GroupSender) {
         loop {
             let group = {
                 let mut state = self.state.lock();
@@ -281,13 +317,12 @@ impl WriteQueue {
                 }
                 group
             };
-            let (size, database): (usize, _) =
-                (group.iter().map(Waiting::size).sum(), group[0].database.clone());
+            let size: usize = group.iter().map(Waiting::size).sum();
             let (writes, outcomes): (Vec<_>, Vec<_>) =
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
             let results = tokio::select! {
                 biased;
-                results = sender.send_group(&database, writes, env::now() + FOREVER) => results,
+                results = sender.send_group(database, writes, env::now() + FOREVER) => results,
                 () = self.abandoned.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); outcomes.len()]
                 }
@@ -310,11 +345,11 @@ impl WriteQueue {
         self.settled.send_replace(state.sent.or(first).unwrap_or(state.next_number));
     }
 
-    /// Rejects new writes and waits a limited time for admitted ones.
-    pub(crate) async fn close(&self) {
+    /// Waits a limited time for the admitted writes. Returns how many are unsent then, and how many in flight.
+    async fn close(&self) -> (usize, usize) {
         let upto = {
             let mut state = self.state.lock();
-            state.closed = true;
+
             // Writes that are not yet admitted fail with `Closed`.
             let let_in = state.let_in;
             state.waiting.truncate(let_in);
@@ -324,30 +359,20 @@ impl WriteQueue {
         let mut settled = self.settled.subscribe();
         let all = settled.wait_for(|settled| *settled >= upto);
         if env::timeout(CLOSE_WAIT, all).await.is_ok() {
-            return;
+            return (0, 0);
         }
         let mut state = self.state.lock();
-        if state.open == 0 {
-            return;
-        }
         let unsent = std::mem::take(&mut state.waiting);
         let sent = state.open - unsent.len();
         (state.let_in, state.open) = (0, sent);
         state.open_bytes -= unsent.iter().map(Waiting::size).sum::<usize>();
-        let error = lost(unsent.len(), sent);
-        tracing::warn!(%error, "timed out waiting for enqueued writes while closing");
-        state.loss = Some(error);
         self.publish(&state);
         drop(state);
         self.abandoned.cancel();
-        for waiting in unsent {
+        for waiting in &unsent {
             waiting.outcome.send_replace(Some(Err(Error::closed())));
         }
-    }
-
-    /// Returns the error for writes lost on closing, once.
-    pub(crate) fn take_loss(&self) -> Option<Error> {
-        self.state.lock().loss.take()
+        (unsent.len(), sent)
     }
 }
 

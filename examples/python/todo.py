@@ -1,10 +1,11 @@
-"""A shared to-do list that keeps updating in every browser when a server is killed.
+"""To-do lists with a database for each user. They keep updating when a server is killed.
 
     pip install quorumlite
     python todo.py 1          # and 2, and 3, each in its own terminal
 
 Open http://127.0.0.1:8001 and http://127.0.0.1:8002 side by side. Each page names the leader: kill
-that process and keep typing. Start it again, and it catches up.
+that process and keep typing. Start it again, and it catches up. Add ?user=bob to the address for
+another user's list. A real application would take the name from its login.
 
 Each browser has a live query, whose results arrive as server-sent events. If its server dies, it
 moves to the next one and resends unanswered writes, which idempotency keys make safe.
@@ -18,6 +19,7 @@ import sys
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
 
 import quorumlite
 
@@ -27,9 +29,8 @@ SERVERS = [f"http://127.0.0.1:{HTTP + number}" for number in (1, 2, 3)]
 PEERS = [f"127.0.0.1:{RAFT + number}" for number in (1, 2, 3)]
 PAGE = Path(__file__).with_suffix(".html").read_text("utf-8")
 
-SCHEMA = """CREATE TABLE IF NOT EXISTS todo(
-    id INTEGER PRIMARY KEY AUTOINCREMENT, text TEXT NOT NULL, done INTEGER NOT NULL DEFAULT 0
-) STRICT"""
+MIGRATIONS = Path(__file__).with_name("todo_migrations")
+
 WRITES = {
     "/add": "INSERT INTO todo(text) VALUES (:text)",
     "/check": "UPDATE todo SET done = :done WHERE id = :id",
@@ -42,10 +43,22 @@ class Handler(BaseHTTPRequestHandler):
 
     node: quorumlite.Node
 
+    def database(self) -> quorumlite.Node:
+        """The database of the request's user. Their first visit creates it."""
+        name = "users/" + parse_qs(urlsplit(self.path).query).get("user", ["ann"])[0]
+        with suppress(quorumlite.ConfigError):
+            return self.node.database(name)
+        try:
+            return self.node.create_database(name, MIGRATIONS)
+        except quorumlite.ConfigError as error:
+            if error.code != "CONFIG_DATABASE_EXISTS":
+                raise
+            return self.node.database(name)  # Another request was quicker.
+
     def do_GET(self) -> None:
-        if self.path == "/":
+        if (path := urlsplit(self.path).path) == "/":
             self.respond(200, "text/html", PAGE.replace("$SERVERS", json.dumps(SERVERS)))
-        elif self.path == "/events":
+        elif path == "/events":
             with suppress(ConnectionError, quorumlite.ClosedError):
                 self.stream_todos()
         else:
@@ -53,7 +66,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def stream_todos(self) -> None:
         """Send the list now and after each change, until the browser disconnects."""
-        with self.node.watch("SELECT id, text, done FROM todo ORDER BY id") as watch:
+        with self.database().watch("SELECT id, text, done FROM todo ORDER BY id") as watch:
             self.respond(200, "text/event-stream")
             while True:
                 if (rows := watch.next(timeout=1)) is not None:
@@ -63,12 +76,12 @@ class Handler(BaseHTTPRequestHandler):
                 self.send_event("status", {"server": status.node_id, "leader": status.leader_id})
 
     def do_POST(self) -> None:
-        key = self.headers["Idempotency-Key"]
+        path, key = urlsplit(self.path).path, self.headers["Idempotency-Key"]
         try:
             params = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            if self.path not in WRITES or not key:
+            if path not in WRITES or not key:
                 raise ValueError(f"expected one of {list(WRITES)} and an Idempotency-Key header")
-            self.node.execute(WRITES[self.path], params, key=key)
+            self.database().execute(WRITES[path], params, key=key)
         except (quorumlite.UnavailableError, quorumlite.TimeoutError, quorumlite.ClosedError):
             self.respond(503)
         except (quorumlite.Error, OverflowError, TypeError, ValueError) as error:
@@ -106,7 +119,7 @@ def main(number: int) -> None:
         secret=os.environ.get("SECRET", "change me"),
         timeout=60,
     ) as node:
-        node.execute(SCHEMA)
+        node.migrate_databases("users/*", MIGRATIONS)
         Handler.node = node
         with ThreadingHTTPServer(("127.0.0.1", HTTP + number), Handler) as server:
             print(f"n{number} (process {os.getpid()}) serves {SERVERS[number - 1]}", flush=True)

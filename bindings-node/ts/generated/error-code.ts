@@ -476,6 +476,10 @@ export const ErrorCode = {
    * `main`.
    */
   CONFIG_DATABASE_UNKNOWN: "CONFIG_DATABASE_UNKNOWN",
+  /** `create_database` was given the name of an existing database. */
+  CONFIG_DATABASE_EXISTS: "CONFIG_DATABASE_EXISTS",
+  /** The name for a new database is invalid, or `main` was to be dropped. */
+  CONFIG_DATABASE_NAME: "CONFIG_DATABASE_NAME",
   /**
    * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
    * combined with `join`, `peers` or the learner role.
@@ -584,6 +588,8 @@ export const ErrorCode = {
   FORBIDDEN_TOKEN: "FORBIDDEN_TOKEN",
   /** The device's token does not allow this call or statement. */
   FORBIDDEN_RIGHTS: "FORBIDDEN_RIGHTS",
+  /** The device's token does not name this database, or the database was dropped. */
+  FORBIDDEN_DATABASE: "FORBIDDEN_DATABASE",
   /** The peer has a different secret. */
   FORBIDDEN_SECRET: "FORBIDDEN_SECRET",
   /** The backup store rejected the credentials or denied access. */

@@ -47,6 +47,7 @@ export const OPTIONS = {
     ["importFile", "import_file", "path"],
     ["token", "token", "text"],
     ["readLeases", "read_leases", "bool"],
+    ["database", "database", "text"],
   ],
   Backups: [
     ["url", "url", "url"],

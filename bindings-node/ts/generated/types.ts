@@ -228,6 +228,11 @@ export interface NodeOptions {
    * default; turn it off on a distant member whose reads may be slow.
    */
   readLeases?: boolean | undefined;
+  /**
+   * The database that this handle or connection uses, which must exist. The default is `main`,
+   * or on a device whose token does not cover that, the first database that the token names.
+   */
+  database?: string | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -569,6 +574,8 @@ export interface TokenInfo {
   issuedAtMs: number;
   /** When the token expires or has expired, in milliseconds since 1970, if ever. */
   expiresAtMs: number | null;
+  /** The names and patterns of the databases that the device may use. */
+  databases: string[];
 }
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */
@@ -577,6 +584,20 @@ export interface ContentHash {
   hash: string;
   /** The applied log index at which the hash was computed. */
   index: number;
+}
+
+/** How far `migrate_databases` has come. */
+export interface MigrationProgress {
+  /** The database that has just been finished. */
+  database: string;
+  /** The number of databases that are finished, whatever the outcome. */
+  done: number;
+  /** The number of databases that match the pattern. */
+  total: number;
+  /** How many of the finished ones had pending migrations, which are now applied. */
+  migrated: number;
+  /** How many of the finished ones have failed. */
+  failed: number;
 }
 
 /** A change on a node or in its cluster. */

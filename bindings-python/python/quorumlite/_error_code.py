@@ -380,6 +380,10 @@ class ErrorCode:
     CONFIG_DATABASE_UNKNOWN: Final = "CONFIG_DATABASE_UNKNOWN"
     """The node has no database of this name, or none was named and it has only others than
     ``main``."""
+    CONFIG_DATABASE_EXISTS: Final = "CONFIG_DATABASE_EXISTS"
+    """``create_database`` was given the name of an existing database."""
+    CONFIG_DATABASE_NAME: Final = "CONFIG_DATABASE_NAME"
+    """The name for a new database is invalid, or ``main`` was to be dropped."""
     CONFIG_BOOT: Final = "CONFIG_BOOT"
     """``boot`` or ``restore`` was interrupted or found other files in the directory; or
     ``boot`` is combined with ``join``, ``peers`` or the learner role."""
@@ -464,6 +468,8 @@ class ErrorCode:
     cluster. Local reads still work."""
     FORBIDDEN_RIGHTS: Final = "FORBIDDEN_RIGHTS"
     """The device's token does not allow this call or statement."""
+    FORBIDDEN_DATABASE: Final = "FORBIDDEN_DATABASE"
+    """The device's token does not name this database, or the database was dropped."""
     FORBIDDEN_SECRET: Final = "FORBIDDEN_SECRET"
     """The peer has a different secret."""
     FORBIDDEN_STORE: Final = "FORBIDDEN_STORE"

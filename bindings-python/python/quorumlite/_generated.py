@@ -175,6 +175,10 @@ class Options(TypedDict, total=False):
     """Lets this member take a read lease while it reads at ``acknowledged``, so that those
     reads use no network. Writes on all nodes then wait until this one has applied them. It is
     on by default; turn it off on a distant member whose reads may be slow."""
+    database: str | None
+    """The database that this handle or connection uses, which must exist. The default is
+    ``main``, or on a device whose token does not cover that, the first database that the token
+    names."""
 
 
 _ARGUMENTS = """
@@ -287,7 +291,10 @@ _ARGUMENTS = """
         read_leases: Lets this member take a read lease while it reads at ``acknowledged``, so
             that those reads use no network. Writes on all nodes then wait until this one has
             applied them. It is on by default; turn it off on a distant member whose reads may
-            be slow."""
+            be slow.
+        database: The database that this handle or connection uses, which must exist. The
+            default is ``main``, or on a device whose token does not cover that, the first
+            database that the token names."""
 
 
 def expand_options(function: _F) -> _F:
@@ -340,6 +347,7 @@ def expand_options(function: _F) -> _F:
         import_file: Path | None = None,
         token: str | None = None,
         read_leases: bool = True,
+        database: str | None = None,
     ) -> Any:
         return function(
             dir,
@@ -387,6 +395,7 @@ def expand_options(function: _F) -> _F:
             import_file=import_file,
             token=token,
             read_leases=read_leases,
+            database=database,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -812,6 +821,8 @@ class TokenInfo(Record):
     """When the token was issued, in milliseconds since 1970 by the leader's clock."""
     expires_at_ms: int | None
     """When the token expires or has expired, in milliseconds since 1970, if ever."""
+    databases: list[str]
+    """The names and patterns of the databases that the device may use."""
 
 
 def make_token_info(fields: dict[str, Any]) -> TokenInfo:
@@ -820,6 +831,7 @@ def make_token_info(fields: dict[str, Any]) -> TokenInfo:
         fields["rights"],
         fields["issued_at_ms"],
         fields["expires_at_ms"],
+        fields["databases"],
     )
 
 
@@ -836,6 +848,31 @@ def make_content_hash(fields: dict[str, Any]) -> ContentHash:
     return ContentHash(
         fields["hash"],
         fields["index"],
+    )
+
+
+class MigrationProgress(Record):
+    """How far ``migrate_databases`` has come."""
+
+    database: str
+    """The database that has just been finished."""
+    done: int
+    """The number of databases that are finished, whatever the outcome."""
+    total: int
+    """The number of databases that match the pattern."""
+    migrated: int
+    """How many of the finished ones had pending migrations, which are now applied."""
+    failed: int
+    """How many of the finished ones have failed."""
+
+
+def make_migration_progress(fields: dict[str, Any]) -> MigrationProgress:
+    return MigrationProgress(
+        fields["database"],
+        fields["done"],
+        fields["total"],
+        fields["migrated"],
+        fields["failed"],
     )
 
 

@@ -50,7 +50,11 @@ fn commands_use_the_chosen_database() {
     let feeds = succeed(home, "feeds data/.quorumlite create audit --database b.db", "");
     assert!(feeds.starts_with("audit (all tables of b.db): "), "{feeds}");
     succeed(home, "load data/.quorumlite - --database b.db", "INSERT INTO t VALUES (2);");
-    let changes = succeed(home, "changes data/.quorumlite --feed audit --idle-timeout 0.5", "");
+    let changes = succeed(
+        home,
+        "changes data/.quorumlite --database b.db --feed audit --idle-timeout 0.5",
+        "",
+    );
     assert!(changes.contains(r#""after":{"a":2}"#), "{changes}");
     let dump = succeed(home, "dump data/.quorumlite --database b.db", "");
     assert!(dump.contains("VALUES(1)") && dump.contains("VALUES(2)"), "{dump}");

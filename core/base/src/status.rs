@@ -249,3 +249,18 @@ pub struct ContentHash {
     /// The applied log index at which the hash was computed.
     pub index: u64,
 }
+
+/// How far `migrate_databases` has come.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct MigrationProgress {
+    /// The database that has just been finished.
+    pub database: String,
+    /// The number of databases that are finished, whatever the outcome.
+    pub done: u32,
+    /// The number of databases that match the pattern.
+    pub total: u32,
+    /// How many of the finished ones had pending migrations, which are now applied.
+    pub migrated: u32,
+    /// How many of the finished ones have failed.
+    pub failed: u32,
+}

@@ -8,9 +8,9 @@ use crate::error::Error;
 /// What a device may do with its token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rights {
-    /// Keeps a replica of the whole database.
+    /// Keeps a replica of the token's databases.
     Read,
-    /// Also inserts, updates and deletes rows in any of the application's tables.
+    /// Also inserts, updates and deletes rows in any of their tables.
     Write,
 }
 
@@ -56,6 +56,8 @@ pub struct TokenInfo {
     pub issued_at_ms: u64,
     /// When the token expires or has expired, in milliseconds since 1970, if ever.
     pub expires_at_ms: Option<u64>,
+    /// The names and patterns of the databases that the device may use.
+    pub databases: Vec<String>,
 }
 
 /// A caller that has presented a token instead of the cluster's credentials.
@@ -65,6 +67,6 @@ pub struct Device {
     pub id: u64,
     /// The token's name.
     pub name: String,
-    /// The SHA-256 hash of the token's key. It is public: every replica has it.
+    /// The SHA-256 hash of the token's key. Every member has it.
     pub key_hash: [u8; 32],
 }

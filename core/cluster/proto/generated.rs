@@ -111,6 +111,17 @@ pub struct CommitRequest {
     /// See `system.Receipts`. Only the leader sets it, for its own commits.
     #[prost(bool, tag = "9")]
     pub skips_read_leases: bool,
+    /// Set if these are the last commits under a lease, which the leader ends as soon as it has decided them.
+    #[prost(message, optional, tag = "10")]
+    pub ends_lease: ::core::option::Option<LeaseId>,
+}
+/// See `LeasesRequest.instance` and `DatabaseLease.id`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseId {
+    #[prost(fixed64, tag = "1")]
+    pub instance: u64,
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommitResponse {
@@ -490,7 +501,8 @@ pub struct FollowResponse {
     pub leader: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub term: u64,
-    /// The member's applied index and the age of that state, if known.
+    /// The member's applied index and the age of that state, if known. For a device with a token, it is the
+    /// last index that concerns its databases.
     #[prost(uint64, tag = "6")]
     pub applied_index: u64,
     #[prost(uint64, optional, tag = "7")]
@@ -499,7 +511,7 @@ pub struct FollowResponse {
     #[prost(uint64, tag = "8")]
     pub held_us: u64,
 }
-/// Requests a page image that includes a log index.
+/// Requests a page image that includes a log index. A device with a token gets a `system.View` instead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PinImageRequest {
     #[prost(uint64, tag = "1")]

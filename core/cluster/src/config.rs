@@ -59,6 +59,8 @@ pub struct Config {
     pub(crate) announce: bool,
     pub(crate) read_leases: bool,
     #[doc(hidden)]
+    pub database: Option<String>,
+    #[doc(hidden)]
     pub socket: bool,
     #[doc(hidden)]
     pub role: Role,
@@ -420,6 +422,13 @@ impl Config {
         self.read_leases = read_leases;
         self
     }
+
+    /// The database that this handle or connection uses, which must exist. The default is `main`, or on a
+    /// device whose token does not cover that, the first database that the token names.
+    pub fn database(mut self, name: impl Into<String>) -> Self {
+        self.database = Some(name.into());
+        self
+    }
 }
 
 impl Config {
@@ -448,6 +457,7 @@ impl Config {
             insecure: false,
             announce: false,
             read_leases: true,
+            database: None,
             socket: true,
             role: Role::Voter,
             keeps_role: false,

@@ -11,7 +11,7 @@ use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compa
 
 use crate::consensus::{Consensus, codec};
 use crate::databases::Databases;
-use crate::devices::DeviceAccess;
+use crate::devices::{DeviceAccess, lower_indexes};
 use crate::dial_out::source::Source;
 use crate::maintenance::backups::BackupService;
 use crate::membership::service::MembershipService;
@@ -169,8 +169,9 @@ async fn answer_replica(
     body: Bytes,
 ) -> Result<Bytes> {
     let (services, method) = accept(services, admitted, method)?;
-    match method {
+    let answer = match method {
         Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => {
+            let request = body.clone();
             let answer = match method {
                 Method::FetchDatabase => {
                     // A replica with the cluster's secret has no token, but may be as slow as one that has.
@@ -180,9 +181,10 @@ async fn answer_replica(
                 }
                 _ => services.source.handle(&peer, method, body).await?,
             };
-            // A long poll must not return what was written after a revocation.
-            peer.device.iter().try_for_each(|device| services.devices.rights(device).map(drop))?;
-            Ok(answer)
+            if let Some(device) = &peer.device {
+                services.devices.confirm(device, method, request).await?;
+            }
+            return Ok(answer);
         }
         Method::ReadIndex => Box::pin(services.reads.relay_read_index(body)).await,
         Method::Acknowledge => Box::pin(services.acknowledger.relay(body)).await,
@@ -192,9 +194,13 @@ async fn answer_replica(
             "only a member may send this request: make the call on a member",
         )),
         _ if services.consensus.leadership.is_leader() => {
-            answer(Some(services), Ok(()), true, method as u32, body).await
+            answer(Some(services.clone()), Ok(()), true, method as u32, body).await
         }
         _ => Box::pin(services.router.relay(method, body)).await,
+    };
+    match &peer.device {
+        Some(device) => Box::pin(lower_indexes(&services.replica, device, method, answer)).await,
+        None => answer,
     }
 }
 

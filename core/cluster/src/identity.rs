@@ -10,6 +10,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
+use quorumlite_pages::MAIN;
 use quorumlite_system::{Database, FeatureVersions};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traffic};
 use sha2::{Digest, Sha256};
@@ -82,6 +83,18 @@ impl Identity {
     /// The token with which this device was opened.
     pub fn token(&self) -> Option<&Token> {
         self.token.as_ref()
+    }
+
+    /// The names and patterns in that token.
+    pub(crate) fn token_databases(&self) -> Option<&[String]> {
+        self.token().map(|token| &token.databases[..])
+    }
+
+    /// The database of a handle whose options name none: `main`, unless this device has only others. It is
+    /// then the first that its token names.
+    pub fn default_database(&self) -> &str {
+        let names = self.token_databases().filter(|all| all.iter().all(|name| name != MAIN));
+        names.into_iter().flatten().find(|name| !name.contains('*')).map_or(MAIN, |name| name)
     }
 
     /// Reports this feature version in later handshakes.

@@ -100,7 +100,7 @@ fn accepts_gzip(request: &HeaderMap) -> bool {
 /// a 401. With the flag `login`, an anonymous caller gets a 401, so that the browser asks for one.
 pub async fn session(
     State(state): State<AppState>,
-    Extension(Caller { user, permissions }): Extension<Caller>,
+    Extension(Caller { user, permissions, .. }): Extension<Caller>,
     flags: Flags,
 ) -> Result<Response, ApiError> {
     let needs_credentials = flags.has("login") || state.options.token.is_some();

@@ -44,6 +44,8 @@ pub fn table() -> Vec<Route> {
         Route::new(POST, "/api/tokens/{name}", ALL, cluster::issue_token),
         Route::new(DELETE, "/api/tokens/{name}", ALL, cluster::revoke_token),
         Route::new(GET, "/api/databases", QUERY, databases::list),
+        Route::new(PUT, "/api/databases/{name}", ALL, databases::create),
+        Route::new(DELETE, "/api/databases/{name}", ALL, databases::delete),
         Route::new(GET, "/api/backups", STATUS, backup::health),
         Route::new(GET, "/api/feeds", STATUS, streams::list_feeds),
         Route::new(PUT, "/api/feeds/{name}", QUERY.and(EXECUTE), streams::create_feed),

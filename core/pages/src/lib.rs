@@ -45,6 +45,7 @@ mod error;
 mod file;
 mod files;
 mod lock_file;
+pub mod names;
 mod page;
 mod places;
 pub mod proto;

@@ -17,7 +17,7 @@ use quorumlite_base::host::fork;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_pages::MAIN;
+use quorumlite_pages::{MAIN, names};
 use quorumlite_vfs::{Mount, Native, Options, capture_error};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
@@ -131,17 +131,35 @@ impl Connection {
     /// # Errors
     /// `Unavailable` if the node or the file cannot be reached.
     pub fn open(mount: &Arc<Mount>, database: &str, options: Options) -> Result<Connection> {
+        Connection::open_with(mount, database, options, database == MAIN)
+    }
+
+    /// As [`Connection::open`]. If it `may_create` the database, its first commit does that.
+    pub fn open_with(
+        mount: &Arc<Mount>,
+        database: &str,
+        options: Options,
+        may_create: bool,
+    ) -> Result<Connection> {
         initialize()?;
         mount.is_open().then_some(()).ok_or_else(Error::closed)?;
         let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        flags.set(OpenFlags::SQLITE_OPEN_CREATE, database == MAIN);
+        flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
         let path = mount.path(database);
+        if may_create && database != MAIN && mount.places().has_place(database) {
+            // Opening reports a failure.
+            _ = path.parent().map(std::fs::create_dir_all);
+        }
         let (opened, cause) = capture_error(|| {
             rusqlite::Connection::open_with_flags_and_vfs(&path, flags, quorumlite_vfs::NAME)
         });
-        let sqlite = opened.map_err(|error| cause.unwrap_or_else(|| convert(error)))?;
+        let sqlite = opened.map_err(|error| match cause {
+            Some(cause) => cause,
+            None if !may_create && !path.exists() => names::unknown(database),
+            None => convert(error),
+        })?;
         // SAFETY: the result is dropped before the connection.
-        let native = unsafe { Native::new(sqlite.handle(), options) }.ok_or_else(|| {
+        let mut native = unsafe { Native::new(sqlite.handle(), options) }.ok_or_else(|| {
             Error::config(
                 "CONFIG_DATABASES",
                 format!(
@@ -150,6 +168,7 @@ impl Connection {
                 ),
             )
         })?;
+        native.set_must_exist(!may_create);
         Connection::new(sqlite, Some(native), database)
     }
 

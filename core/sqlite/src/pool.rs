@@ -19,6 +19,7 @@ use quorumlite_vfs::{Mount, Options};
 use rusqlite::limits::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::PerDatabase;
 use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, MAX_RESULT_BYTES};
 
@@ -34,7 +35,7 @@ const MAX_ATTEMPTS: u32 = 10;
 /// the connection of another query.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(2);
 const MAX_DESCRIPTOR_WAITS: u32 = 100;
-/// The limit on transactions and streams. Each may block a thread, of which Tokio has 512.
+/// The limit on the transactions and streams of one database. Each may block a thread.
 const MAX_HOLDERS: usize = 256;
 
 /// The bounds of one query.
@@ -52,9 +53,11 @@ pub struct Pool {
     mount: Arc<Mount>,
     /// The most recently used last. `None` after closing.
     idle: Mutex<Option<Vec<Connection>>>,
+    /// The limit for one database. All together have twice as many, so that one cannot delay the others.
     max_queries: usize,
     queries: Arc<Semaphore>,
-    holders: Arc<Semaphore>,
+    queries_by_database: PerDatabase<Semaphore>,
+    holders: PerDatabase<Semaphore>,
     /// The connections have used up the descriptors of the process.
     lacks_files: AtomicBool,
     /// Held by the query that gets the next connection then.
@@ -74,13 +77,15 @@ impl Pool {
     pub fn new(mount: Arc<Mount>) -> Arc<Pool> {
         let max_queries =
             (4 * std::thread::available_parallelism().map_or(1, usize::from)).clamp(16, 128);
-        let [queries, holders] = [max_queries, MAX_HOLDERS].map(|it| Arc::new(Semaphore::new(it)));
+        let (queries, holders) =
+            (Arc::new(Semaphore::new(2 * max_queries)), PerDatabase::default());
         let (idle, quick) = (Mutex::new(Some(Vec::new())), [const { AtomicU64::new(0) }; _]);
         Arc::new(Pool {
             mount,
             idle,
             max_queries,
             queries,
+            queries_by_database: PerDatabase::default(),
             holders,
             lacks_files: AtomicBool::new(false),
             turn: Mutex::default(),
@@ -94,7 +99,7 @@ impl Pool {
 
     /// The number of queries that are running, without those of transactions and streams.
     pub fn running(&self) -> usize {
-        self.max_queries - self.queries.available_permits()
+        2 * self.max_queries - self.queries.available_permits()
     }
 
     /// Closes the idle connections now, and the others when they return.
@@ -103,13 +108,23 @@ impl Pool {
         idle.inspect(|_| self.mount.close());
     }
 
-    /// Waits for the right to keep a connection between calls.
+    /// Waits for the right to keep a connection to `database` between calls. Those who wait for the write
+    /// lock of one database do not delay the users of another.
     ///
     /// # Errors
     /// `BUSY_TRANSACTIONS`.
-    pub async fn admit_holder(&self, deadline: Instant) -> Result<OwnedSemaphorePermit> {
+    pub async fn admit_holder(
+        &self,
+        database: &str,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit> {
         let advice = "transactions and streams at once: end them sooner, and close unused ones";
-        admit(&self.holders, deadline, || busy("BUSY_TRANSACTIONS", MAX_HOLDERS, advice)).await
+        let permits = self.holders_of(database);
+        admit(&permits, deadline, || busy("BUSY_TRANSACTIONS", MAX_HOLDERS, advice)).await
+    }
+
+    fn holders_of(&self, database: &str) -> Arc<Semaphore> {
+        self.holders.get(database, || Semaphore::new(MAX_HOLDERS))
     }
 
     /// Borrows a connection, or opens one. Blocks.
@@ -119,8 +134,8 @@ impl Pool {
         let open = || {
             let mut connection = Connection::open(&self.mount, database, options)?;
             // The same connection serves every call while they do not overlap, so one large cache is enough.
-            let is_alone =
-                self.running() <= 1 && self.holders.available_permits() + 1 >= MAX_HOLDERS;
+            let is_alone = self.running() <= 1
+                && self.holders_of(database).available_permits() + 1 >= MAX_HOLDERS;
             let kibibytes = if database == MAIN && is_alone { 16_384 } else { 2000 };
             // This also opens the files. The caller's statement meets any other error again.
             match connection.run(&format!("PRAGMA cache_size = -{kibibytes}"), &Limits::none()) {
@@ -159,10 +174,12 @@ impl Pool {
         work: impl Fn(&mut Connection, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let advice = "reads at once: send fewer, cancel unneeded ones, or allow more time";
-        let permit = admit(&self.queries, read.deadline, || {
-            busy("BUSY_READ_QUEUE", self.max_queries, advice)
-        })
-        .await?;
+        let busy = || busy("BUSY_READ_QUEUE", self.max_queries, advice);
+        let own = self.queries_by_database.get(database, || Semaphore::new(self.max_queries));
+        let permit = (
+            admit(&own, read.deadline, busy).await?,
+            admit(&self.queries, read.deadline, busy).await?,
+        );
         let limits = Limits { cancel: Cancel::child([&read.cancel]), ..read.limits() };
         let (pool, database, _on_drop) =
             (self.clone(), database.to_owned(), limits.cancel.on_drop());
@@ -313,7 +330,7 @@ impl Read {
 impl Pooled {
     /// Keeps the connection out of the pool if `error` may be its fault.
     pub fn discard_after(&mut self, error: &Error) {
-        self.is_broken |= error.code() == "DATABASE_REPLACED"
+        self.is_broken |= matches!(error.code(), "DATABASE_REPLACED" | "CONFIG_DATABASE_UNKNOWN")
             || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Corruption);
     }
 }

@@ -13,7 +13,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::settings::ConnectionSettings;
-use quorumlite_pages::{MAIN, Shared};
+use quorumlite_pages::Shared;
 use quorumlite_sqlite::{Origin, Pool};
 use quorumlite_system::Fence;
 use quorumlite_vfs::Options;
@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::local::LocalNode;
 use crate::remote::RemoteNode;
-use crate::write_queue::WriteQueue;
+use crate::write_queue::WriteQueues;
 
 /// A handle on one database.
 #[derive(Clone)]
@@ -54,6 +54,8 @@ pub(crate) struct Sql {
     /// Set if the caller is part of the active instance of `quorumlite run`.
     pub(crate) fence: Option<Fence>,
     pub(crate) has_token: bool,
+    /// Its transactions may create the database.
+    pub(crate) creates_database: bool,
 }
 
 /// Evaluates the same expression for both variants.
@@ -67,17 +69,18 @@ macro_rules! both {
 }
 
 impl Backend {
-    /// A handle on the main database of a node in this process.
+    /// A handle on the default database of a node in this process.
     pub(crate) fn local(node: LocalNode) -> Backend {
-        let sql = Sql::new(node.pool(), node.settings(), node.has_token());
+        let sql = Sql::new(node.pool(), node.default_database(), node.settings(), node.has_token());
         Backend { opened: Opened::Local(node), sql }
     }
 
-    /// A client's handle on the main database.
+    /// A client's handle on the default database.
     pub(crate) fn remote(node: RemoteNode) -> Backend {
         let link = node.last_link();
         let sql = Sql::new(
             node.pool(),
+            &link.owner().database,
             ConnectionSettings::from_bits(link.owner().settings),
             link.owner().has_token,
         );
@@ -172,7 +175,7 @@ impl Backend {
     }
 
     /// A handle keeps its queue after a takeover, which preserves the order of its writes.
-    pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
+    pub(crate) fn queue(&self) -> &Arc<WriteQueues> {
         both!(self, node => node.queue())
     }
 
@@ -194,9 +197,22 @@ impl Backend {
 }
 
 impl Sql {
-    fn new(pool: &Arc<Pool>, settings: ConnectionSettings, has_token: bool) -> Arc<Sql> {
-        let (pool, database, origin) = (pool.clone(), MAIN.into(), Origin::Application);
-        Arc::new(Sql { pool, database, origin, settings, fence: None, has_token })
+    fn new(
+        pool: &Arc<Pool>,
+        database: &str,
+        settings: ConnectionSettings,
+        has_token: bool,
+    ) -> Arc<Sql> {
+        let (pool, database, origin) = (pool.clone(), database.into(), Origin::Application);
+        Arc::new(Sql {
+            pool,
+            database,
+            origin,
+            settings,
+            fence: None,
+            has_token,
+            creates_database: false,
+        })
     }
 }
 

@@ -35,7 +35,11 @@ impl Backend {
     }
 
     /// Makes later reads at `session` include the log index `index`.
-    pub(crate) fn advance_to(&self, index: u64) {
+    pub(crate) fn advance_to(&self, mut index: u64) {
+        // After a crash, the files of a device are ahead of its index until it connects again.
+        if self.sql.has_token {
+            index = index.min(self.shared().applied());
+        }
         // A needless store would invalidate the cache line on other cores.
         if index > self.position() {
             self.shared().session_index.fetch_max(index, SeqCst);

@@ -96,10 +96,13 @@ impl SharedConnection {
         // The holder of the write lock must not wait for those who wait for it.
         let mut permit = None;
         if state.needs_permit() {
+            let sql = inner.node.sql();
             permit = Some(
                 inner
                     .closed
-                    .unless(inner.node.sql().pool.admit_holder(inner.node.deadline(inner.timeout)))
+                    .unless(
+                        sql.pool.admit_holder(&sql.database, inner.node.deadline(inner.timeout)),
+                    )
                     .await?,
             );
         }

@@ -208,6 +208,12 @@ impl State {
                     connection.native().set_speculative(sql.has_token);
                     (Source::Own(connection.into()), settings.or(sql.settings))
                 }
+                _ if sql.creates_database => {
+                    let mut connection =
+                        Connection::open_with(sql.pool.mount(), &sql.database, options, true)?;
+                    connection.set_policy(Scope::Write, sql.origin);
+                    (Source::Own(connection.into()), sql.settings)
+                }
                 _ => {
                     let scope = if self.options.read_only { Scope::Query } else { Scope::Write };
                     (

@@ -45,6 +45,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("import_file", "path"),
     ("token", "text"),
     ("read_leases", "bool"),
+    ("database", "text"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -90,6 +91,7 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("import_file", UrlValue::Text(v)) => config.import_file(v),
         ("token", UrlValue::Text(v)) => config.token(v),
         ("read_leases", UrlValue::Bool(v)) => config.read_leases(v),
+        ("database", UrlValue::Text(v)) => config.database(v),
         _ => config,
     })
 }

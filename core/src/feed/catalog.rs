@@ -1,4 +1,5 @@
-//! Creates, drops, resumes and lists feeds. [`Node`](crate::Node) documents these calls.
+//! Creates, drops, resumes and lists feeds. [`Node`](crate::Node) documents these calls. Except for
+//! [`create`], they take a feed's full name.
 
 use std::time::Duration;
 
@@ -45,7 +46,14 @@ pub(crate) async fn acknowledge(node: &Backend, name: &str, position: u64) -> Re
     node.command(feeds::acknowledge(name, position, None), node.deadline(None)).await
 }
 
+/// The feeds of the database of `node`.
 pub(crate) async fn list(node: &Backend) -> Result<Vec<FeedInfo>> {
+    let mut all = list_all(node).await?;
+    all.retain(|feed| *feed.database == *node.sql().database);
+    Ok(all)
+}
+
+pub(crate) async fn list_all(node: &Backend) -> Result<Vec<FeedInfo>> {
     match node.route() {
         Route::Local(local) => {
             node.catch_up_at(None).await?;

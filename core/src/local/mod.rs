@@ -31,7 +31,7 @@ pub(crate) use supervisor::MOVE_PREFIX;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::write_queue::WriteQueue;
+use crate::write_queue::WriteQueues;
 
 /// A handle to a node in this process. Clones close together.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ struct Handle {
     is_weak: bool,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
-    queue: Arc<WriteQueue>,
+    queue: Arc<WriteQueues>,
     closed: AtomicBool,
     /// Cancelled when closing has finished.
     ended: CancellationToken,
@@ -130,7 +130,7 @@ impl LocalNode {
         &self.handle.writes
     }
 
-    pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
+    pub(crate) fn queue(&self) -> &Arc<WriteQueues> {
         &self.handle.queue
     }
 
@@ -149,6 +149,10 @@ impl LocalNode {
     /// The default settings of its SQL.
     pub(crate) fn settings(&self) -> ConnectionSettings {
         self.handle.defaults.settings
+    }
+
+    pub(crate) fn default_database(&self) -> &str {
+        self.handle.core.replica.identity.default_database()
     }
 
     pub(crate) fn has_token(&self) -> bool {

@@ -69,6 +69,13 @@ impl LocalNode {
         if core.reads.needs_refresh(level, options.max_staleness) {
             boxed(core.reads.refresh(deadline)).await;
         }
+        // An index from another node may belong to a database that this device does not follow.
+        let after = match self.has_token() && after > self.shared().applied() {
+            true => {
+                after.min(core.reads.shared_read_index(Consistency::Linearizable, deadline).await?)
+            }
+            false => after,
+        };
         let index = after.max(match level {
             Consistency::None | Consistency::Session => 0,
             _ if self.is_current(level, None) == Some(true) => 0,

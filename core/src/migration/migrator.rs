@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::settings::ConnectionSetting;
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_sqlite::deferred_violation;
 
 use super::definition::{Migration, Migrations, Work, invalid_migration};
@@ -258,7 +258,7 @@ impl Run {
                 self.take_lock().await?;
                 continue;
             };
-            let statements = Statements::of(&migration, lock.guard());
+            let statements = Statements::of(&migration, Some(lock.guard()));
             let statements = statements.map_err(|e| e.context(migration.title()))?;
             let keys_off = statements.are_keys_off();
             let result = match self.run_in_transaction(statements).await {
@@ -298,10 +298,14 @@ impl Run {
 
     async fn take_lock(&mut self) -> Result<()> {
         self.lock = None;
+        let name = match &*self.node.backend.sql().database {
+            quorumlite_pages::MAIN => LOCK.to_owned(),
+            database => quorumlite_system::leases::fit_name(format!("{LOCK}:{database}")),
+        };
         // After a crash and a restart, the lease would otherwise start again.
-        release_abandoned(&self.node.backend, LOCK).await?;
+        release_abandoned(&self.node.backend, &name).await?;
         let options = LockOptions { ttl: None, timeout: Some(self.timeout) };
-        self.lock = Some(self.node.lock(LOCK, options).await?);
+        self.lock = Some(self.node.lock(&name, options).await?);
         Ok(())
     }
 
@@ -315,22 +319,7 @@ impl Run {
                 self.transaction.insert(attempts.begin()?.managed()).clone()
             }
         };
-        let defaults = self.node.backend.sql().settings;
-        let configure =
-            |settings| transaction.call(move |state, _| state.connection()?.configure(settings));
-        // In a dry run, the previous migration has used the same transaction.
-        configure(defaults).await?;
-        for (statement, origin) in statements.all {
-            match transaction
-                .call(|state, limits| state.run_into(statement, limits, Some(&mut |_| Ok(()))))
-                .await
-            {
-                // It would tune only the connection, as `journal_mode` or `cache_size` do.
-                Err(error) if error.code() == "FORBIDDEN_PRAGMA" => {}
-                result => _ = result.map_err(|e| origin.of(e))?,
-            }
-        }
-        configure(statements.settings.or(defaults)).await?;
+        run_statements(&transaction, statements, self.node.backend.sql().settings).await?;
         Ok(transaction)
     }
 
@@ -338,11 +327,7 @@ impl Run {
     async fn finish(&self, keys_off: bool) -> Result<()> {
         let transaction = self.transaction.as_ref().ok_or_else(Error::closed)?;
         transaction.check()?;
-        if keys_off
-            && self.node.backend.sql().settings.get(ConnectionSetting::ForeignKeys) != Some(false)
-        {
-            check_references(transaction).await?;
-        }
+        check_references(transaction, keys_off, self.node.backend.sql().settings).await?;
         if self.dry_run { Ok(()) } else { transaction.commit_managed().await.map(drop) }
     }
 
@@ -391,8 +376,39 @@ impl Run {
     }
 }
 
-/// Fails if a row lacks its parent.
-async fn check_references(transaction: &Transaction) -> Result<()> {
+/// Runs the SQL of one migration, and leaves its settings in force.
+pub(super) async fn run_statements(
+    transaction: &Transaction,
+    statements: Statements,
+    defaults: ConnectionSettings,
+) -> Result<()> {
+    let configure =
+        |settings| transaction.call(move |state, _| state.connection()?.configure(settings));
+    // The previous migration may have used the same transaction.
+    configure(defaults).await?;
+    for (statement, origin) in statements.all {
+        match transaction
+            .call(|state, limits| state.run_into(statement, limits, Some(&mut |_| Ok(()))))
+            .await
+        {
+            // It would tune only the connection, as `journal_mode` or `cache_size` do.
+            Err(error) if error.code() == "FORBIDDEN_PRAGMA" => {}
+            result => _ = result.map_err(|e| origin.of(e))?,
+        }
+    }
+    configure(statements.settings.or(defaults)).await?;
+    Ok(())
+}
+
+/// Fails if a row lacks its parent, after a migration that has turned the default of foreign keys off.
+pub(super) async fn check_references(
+    transaction: &Transaction,
+    keys_off: bool,
+    defaults: ConnectionSettings,
+) -> Result<()> {
+    if !keys_off || defaults.get(ConnectionSetting::ForeignKeys) == Some(false) {
+        return Ok(());
+    }
     let sql =
         "SELECT min(\"table\"), parent, count(*) FROM pragma_foreign_key_check HAVING count(*) > 0";
     let rows = transaction.query(sql, ()).await?;

@@ -30,8 +30,8 @@ impl Statements {
     ///
     /// # Errors
     /// If the SQL contains a statement that cannot be part of a migration.
-    pub(super) fn of(migration: &Migration, guard: String) -> Result<Statements> {
-        let ours = [guard.into()].into_iter().chain(record(migration));
+    pub(super) fn of(migration: &Migration, guard: Option<String>) -> Result<Statements> {
+        let ours = guard.map(Statement::from).into_iter().chain(record(migration));
         let all = ours.map(|statement| (statement, Origin::Internal)).collect();
         let settings = ConnectionSettings::default()
             .with(ConnectionSetting::ForeignKeys, migration.keys_off.then_some(false));

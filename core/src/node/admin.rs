@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::proto::Method;
+use quorumlite_system::Fence;
 
 use super::Node;
 use crate::backend::Route;
@@ -17,7 +18,7 @@ use crate::protocol::admin_call::Call;
 pub struct AdminCommand {
     /// The name of the [`Node`] method, such as `promote`.
     pub name: String,
-    /// The member to act on.
+    /// The member or the database to act on.
     pub node_id: String,
     /// Whether to skip the method's safety check.
     pub force: bool,
@@ -48,7 +49,7 @@ impl Node {
     ) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
             match self.backend.route() {
-                Route::Local(node) => run(node, command, timeout).await,
+                Route::Local(node) => run(node, command, self.backend.sql().fence, timeout).await,
                 Route::Remote(node) => {
                     let AdminCommand { name, node_id, force } = command;
                     let command = protocol::AdminCommand { name, node_id, force };
@@ -59,7 +60,12 @@ impl Node {
     }
 }
 
-async fn run(node: &LocalNode, command: AdminCommand, timeout: Option<Duration>) -> Result<()> {
+async fn run(
+    node: &LocalNode,
+    command: AdminCommand,
+    fence: Option<Fence>,
+    timeout: Option<Duration>,
+) -> Result<()> {
     let AdminCommand { name, node_id, force } = command;
     let (core, deadline) = (node.core()?, node.deadline(timeout));
     let membership = &core.membership;
@@ -79,6 +85,7 @@ async fn run(node: &LocalNode, command: AdminCommand, timeout: Option<Duration>)
         "remove_member" => {
             membership.change_member(Method::RemoveMember, &node_id, force, deadline).await?
         }
+        "drop_database" => core.databases.drop_database(&node_id, fence, deadline).await?,
         "reset_clock" => {
             let position = membership.reset_clock(deadline).await?;
             core.replica.wait_applied(position, deadline).await?;

@@ -1,25 +1,31 @@
-//! The databases of a node.
+//! Listing, using, creating and dropping the databases of a node. See `docs/databases.md`.
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::MAIN;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_pages::{MAIN, names};
 
-use super::Node;
+use super::{AdminCommand, Node};
 use crate::backend::Route;
+use crate::migration::{self, Migrations};
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{Empty, reply, unexpected};
+use crate::protocol::{Names, reply, unexpected};
 
 impl Node {
-    /// The names of the node's databases: first `main`, on which [`Node::open`] gives a handle, and then
-    /// the files that `quorumlite run` replicates, sorted. The answer is as fresh as this handle's reads.
+    /// The names of the node's databases: first `main`, and then the others, sorted. A device has only
+    /// those of its token. The answer is as fresh as this handle's reads.
     ///
     /// # Errors
     /// As [`Node::query`].
     pub fn databases(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
         boxed(async move {
             self.backend.catch_up_at(None).await?;
-            let others = self.stored_databases().await?.into_iter().filter(|name| name != MAIN);
-            Ok([MAIN.to_owned()].into_iter().chain(others).collect())
+            let mut all = self.stored_databases().await?;
+            let has_main = all.extract_if(.., |name| name == MAIN).count() > 0;
+            if has_main || !self.backend.sql().has_token {
+                all.insert(0, MAIN.to_owned());
+            }
+            Ok(all)
         })
     }
 
@@ -27,39 +33,128 @@ impl Node {
     /// `main` only after its first commit.
     #[doc(hidden)]
     pub async fn stored_databases(&self) -> Result<Vec<String>> {
+        self.find_databases(vec![MAIN.to_owned(), "*".to_owned()]).await
+    }
+
+    /// The name of the database that this handle uses.
+    #[doc(hidden)]
+    pub fn database_name(&self) -> &str {
+        &self.backend.sql().database
+    }
+
+    pub(crate) async fn select_databases(&self, pattern: &str) -> Result<Vec<String>> {
+        self.find_databases(vec![pattern.to_owned()]).await
+    }
+
+    /// As [`Node::stored_databases`], for those that match one of `patterns`.
+    pub(crate) async fn find_databases(&self, patterns: Vec<String>) -> Result<Vec<String>> {
         match self.backend.route() {
             Route::Local(node) => {
-                let catalog = node.core()?.consensus.store().catalog();
+                let catalog = node.core()?.consensus.store().select(&patterns);
                 Ok(catalog.into_iter().map(|(name, _)| name).collect())
             }
-            Route::Remote(node) => match node.look_up(Call::Databases(Empty {})).await? {
-                Some(reply::Body::Names(list)) => Ok(list.names),
-                _ => Err(unexpected()),
-            },
+            Route::Remote(node) => {
+                match node.look_up(Call::Databases(Names { names: patterns })).await? {
+                    Some(reply::Body::Names(list)) => Ok(list.names),
+                    _ => Err(unexpected()),
+                }
+            }
         }
     }
 
-    /// The same handle on another of the node's [databases](Node::databases). Closing either closes both.
+    /// A handle whose SQL, live queries, feeds, idempotency keys, migrations and backups belong to the
+    /// database `name`. Its other calls act on the node, as this handle's do.
+    ///
+    /// It holds no resources, so it is cheap to get one for each request. It works until this handle is
+    /// closed, and closing it does nothing.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// node.create_database("users/ann", None).await?;
+    /// let ann = node.database("users/ann").await?;
+    /// ann.execute("CREATE TABLE note(text TEXT)", ()).await?;
+    /// assert_eq!(node.databases().await?, ["main", "users/ann"]);
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
     /// `Config` (`CONFIG_DATABASE_UNKNOWN`) if there is none of this name; as [`Node::query`].
-    pub async fn database(&self, name: &str) -> Result<Node> {
-        let is_in = |names: Vec<String>| names.iter().any(|known| known == name);
+    pub fn database(&self, name: &str) -> impl Future<Output = Result<Node>> + Send {
+        let name = name.to_owned();
+        boxed(async move { self.check_exists(&name).await.map(|()| self.on_database(&name)) })
+    }
+
+    pub(crate) async fn check_exists(&self, name: &str) -> Result<()> {
+        self.backend.check_open()?;
+        let is_known = async || {
+            self.select_databases(name).await.map(|all| all.iter().any(|known| known == name))
+        };
         // A known name must work without a leader, as reads at `none` do.
-        if name == MAIN || is_in(self.stored_databases().await?) || is_in(self.databases().await?) {
-            return self.backend.check_open().map(|()| self.on_database(name));
+        if name == MAIN || is_known().await? {
+            return Ok(());
         }
-        let message = format!(
-            "the node has no database {name:?}: use {MAIN:?}, or a path relative to the first --database"
-        );
-        Err(Error::config("CONFIG_DATABASE_UNKNOWN", message))
+        // Another node may have created it a moment ago.
+        match self.backend.catch_up_at(Some(Consistency::Acknowledged)).await {
+            Err(error)
+                if matches!(error.code(), "OFFLINE" | "SUSPENDED")
+                    && self.backend.is_dial_out() => {}
+            caught_up => caught_up?,
+        }
+        is_known().await?.then_some(()).ok_or_else(|| names::unknown(name))
+    }
+
+    /// Creates the database `name` on all nodes, and returns a [handle](Node::database) on it. It is
+    /// empty, or has all of `migrations`: they run in the transaction that creates it.
+    ///
+    /// A name has 1 to 200 bytes, and must be valid as a relative path, such as `users/ann`.
+    ///
+    /// # Errors
+    /// `Config` if it exists (`CONFIG_DATABASE_EXISTS`) or the name is invalid (`CONFIG_DATABASE_NAME`);
+    /// that of a migration; otherwise as [`Node::execute`]. Nothing is created then, unless the error says
+    /// that it [may be applied](Error::maybe_applied).
+    pub fn create_database(
+        &self,
+        name: &str,
+        migrations: Option<Migrations>,
+    ) -> impl Future<Output = Result<Node>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            names::check_new(&name)?;
+            if self.backend.sql().has_token {
+                let message =
+                    "a device with a token cannot create a database: call that on a member";
+                return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+            } else if name == MAIN {
+                return Err(migration::already_exists(MAIN));
+            }
+            let database = self.on_database(&name);
+            let backend = database.backend.clone().with(|sql| sql.creates_database = true);
+            migration::create(&Node { backend, ..database.clone() }, migrations).await?;
+            Ok(database)
+        })
+    }
+
+    /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys. Tokens
+    /// that name it lose that name, so they do not cover a later database that has it.
+    ///
+    /// This waits for a transaction that holds its write lock. Each node keeps the file for an hour, in
+    /// `databases/dropped` of its data directory.
+    ///
+    /// # Errors
+    /// `Config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for `main`
+    /// (`CONFIG_DATABASE_NAME`); otherwise as [`Node::execute`].
+    pub fn drop_database(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
+        self.admin(AdminCommand::on_member("drop_database", name), None)
     }
 
     pub(crate) fn on_database(&self, name: &str) -> Node {
-        if *self.backend.sql().database == *name {
-            return self.clone();
+        let mut node = Node { is_borrowed: true, ..self.clone() };
+        if *self.backend.sql().database != *name {
+            node.backend = node.backend.with(|sql| sql.database = name.into());
+            node.dispatcher = Default::default();
         }
-        let backend = self.backend.clone().with(|sql| sql.database = name.into());
-        Node { backend, dispatcher: Default::default(), ..self.clone() }
+        node
     }
 }

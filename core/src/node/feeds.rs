@@ -33,8 +33,8 @@ impl Node {
     /// # Errors
     /// `Config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed. Otherwise as [`Node::execute`].
     pub fn drop_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
-        let name = name.to_owned();
-        boxed(async move { catalog::remove(&self.backend, &name).await })
+        let name = self.full_name(name);
+        boxed(async move { catalog::remove(&self.backend, &name?).await })
     }
 
     /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
@@ -42,11 +42,11 @@ impl Node {
     /// # Errors
     /// As [`Node::drop_feed`].
     pub fn resume_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
-        let name = name.to_owned();
-        boxed(async move { catalog::resume(&self.backend, &name).await })
+        let name = self.full_name(name);
+        boxed(async move { catalog::resume(&self.backend, &name?).await })
     }
 
-    /// Lists the feeds by name. The answer is as fresh as this handle's reads.
+    /// Lists the feeds of this handle's database by name. The answer is as fresh as this handle's reads.
     ///
     /// # Errors
     /// As [`Node::query`].
@@ -73,7 +73,10 @@ impl Node {
     /// `Config`: `CONFIG_FEED_UNKNOWN`, or `CONFIG_FEED` if the feed has a webhook. `Unavailable`
     /// or `Timeout` without a quorum; `Closed`.
     pub fn feed(&self, name: &str) -> impl Future<Output = Result<Feed>> + Send {
-        boxed(Feed::open(self.backend.clone(), self.lock_queues.clone(), name.to_owned()))
+        let name = self.full_name(name);
+        boxed(
+            async move { Feed::open(self.backend.clone(), self.lock_queues.clone(), name?).await },
+        )
     }
 
     /// Reads about 1 MiB of the commits after the position `after`, by default the acknowledged
@@ -90,7 +93,8 @@ impl Node {
         after: Option<u64>,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<Vec<Commit>>> + Send {
-        boxed(source::read(&self.backend, name.to_owned(), after, timeout))
+        let name = self.full_name(name);
+        boxed(async move { source::read(&self.backend, name?, after, timeout).await })
     }
 
     /// Acknowledges all commits up to `position`, for callers of [`Node::read_feed`]. Unlike
@@ -99,7 +103,11 @@ impl Node {
     /// # Errors
     /// As [`Node::feed`] and [`Node::execute`]; `CONFIG_FEED` if the feed has not reached `position`.
     pub fn ack_feed(&self, name: &str, position: u64) -> impl Future<Output = Result<()>> + Send {
-        let name = name.to_owned();
-        boxed(async move { catalog::acknowledge(&self.backend, &name, position).await })
+        let name = self.full_name(name);
+        boxed(async move { catalog::acknowledge(&self.backend, &name?, position).await })
+    }
+
+    fn full_name(&self, feed: &str) -> Result<String> {
+        quorumlite_system::feeds::full_name(&self.backend.sql().database, feed)
     }
 }

@@ -20,6 +20,7 @@ mod writes;
 use std::sync::Arc;
 
 pub use admin::AdminCommand;
+use futures_util::future::OptionFuture;
 pub use outbox::{Outbox, OutboxWrite};
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
@@ -45,6 +46,8 @@ pub struct Node {
     pub(crate) dispatcher: Arc<LazyDispatcher>,
     /// Completes with the latest [`Outbox::add_batch`], for which the next one waits.
     last_outbox_add: Arc<Mutex<Option<oneshot::Receiver<()>>>>,
+    /// It comes from [`Node::database`], and does not close the node.
+    is_borrowed: bool,
 }
 
 impl Node {
@@ -58,6 +61,7 @@ impl Node {
             lock_queues: Arc::default(),
             dispatcher: Arc::default(),
             last_outbox_add: Arc::default(),
+            is_borrowed: false,
         }
     }
 
@@ -76,13 +80,14 @@ impl Node {
     /// dropping the future does not stop the shutdown.
     ///
     /// Before the node stops, its HTTP server gets [`DRAIN_TIMEOUT`](crate::http::DRAIN_TIMEOUT) to
-    /// answer the requests in progress.
+    /// answer the requests in progress. Closing a handle from [`Node::database`] does nothing.
     ///
     /// # Errors
     /// `Timeout` (`QUEUE_NOT_WRITTEN`), once, if queued writes did not finish. The handle is
     /// closed.
     pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        self.backend.close()
+        let closing = (!self.is_borrowed).then(|| self.backend.close());
+        async move { OptionFuture::from(closing).await.unwrap_or(Ok(())) }
     }
 }
 

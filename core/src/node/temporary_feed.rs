@@ -29,7 +29,9 @@ impl Node {
             let name = format!("changes-{:016x}", random_u64()?);
             let stop = Cancel::child([self.backend.closing()]);
             if let Route::Remote(node) = self.backend.route() {
-                let register = request::Body::from(Call::TemporaryFeed(name.clone()));
+                let full_name =
+                    quorumlite_system::feeds::full_name(&self.backend.sql().database, &name)?;
+                let register = request::Body::from(Call::TemporaryFeed(full_name));
                 let first = node.create_object(register.clone()).await?;
                 node.keep_object(register, Some(first), stop.clone(), hold);
             }

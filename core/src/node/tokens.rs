@@ -14,29 +14,36 @@ use crate::protocol::{Empty, IssueToken, to_micros, unexpected};
 
 impl Node {
     /// Returns a token for [`Config::token`](crate::Config::token), with which one device can
-    /// replicate the **whole** database. The cluster keeps only its hash, so it cannot be shown again.
+    /// replicate `databases`, and learns nothing about others. The default is this handle's database. In a
+    /// name, `*` stands for any text, and never matches `main`. The cluster keeps only the token's hash, so it
+    /// cannot be shown again.
     ///
     /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced and
     /// the device keeps its outbox. `expires` is the lifetime from now; `None` means no limit.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_TOKEN`) for an invalid name or lifetime, or a node without a secret or
+    /// `Config` (`CONFIG_TOKEN`) for an invalid name, lifetime or list, or a node without a secret or
     /// certificates. Otherwise as [`Node::execute`]; after an unknown outcome, call it again.
     pub fn issue_token(
         &self,
         name: &str,
         rights: Rights,
         expires: Option<Duration>,
+        databases: Option<Vec<String>>,
     ) -> impl Future<Output = Result<String>> + Send {
         let name = name.to_owned();
+        let databases = databases.unwrap_or_else(|| vec![self.backend.sql().database.to_string()]);
         boxed(async move {
             match self.backend.route() {
                 Route::Local(node) => {
-                    node.core()?.tokens.issue(&name, rights, expires, node.deadline(None)).await
+                    node.core()?
+                        .tokens
+                        .issue(&name, rights, expires, databases, node.deadline(None))
+                        .await
                 }
                 Route::Remote(node) => {
                     let (rights, expires_us) = (rights.to_string(), expires.map(to_micros));
-                    let call = Call::IssueToken(IssueToken { name, rights, expires_us });
+                    let call = Call::IssueToken(IssueToken { name, rights, expires_us, databases });
                     match node.call_once(call.into(), None).await? {
                         Some(Body::Text(token)) => Ok(token),
                         _ => Err(unexpected()),

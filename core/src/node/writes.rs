@@ -196,7 +196,10 @@ impl Node {
     /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them; `Closed`.
     pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
         self.backend.check_open()?;
-        self.backend.queue().flush(self.backend.deadline(timeout)).await
+        self.backend
+            .queue()
+            .flush(&self.backend.sql().database, self.backend.deadline(timeout))
+            .await
     }
 
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one

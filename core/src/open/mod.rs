@@ -64,12 +64,23 @@ impl Node {
             // Spawn a task, so that a half-opened directory is closed even if the caller cancels.
             let abandoned = CancellationToken::new();
             let _waiting = abandoned.clone().drop_guard();
-            env::spawn(open(config, abandoned)).await.unwrap_or_else(|e| {
+            env::spawn(open_database(config, abandoned)).await.unwrap_or_else(|e| {
                 let message = format!("opening the node did not complete: {e}");
                 Err(Error::new(ErrorKind::Unavailable, "START_FAILED", message))
             })
         })
     }
+}
+
+/// Opens the node, and chooses the database of the handle.
+async fn open_database(config: Config, abandoned: CancellationToken) -> Result<Node> {
+    let name = config.database.clone();
+    let node = boxed(open(config, abandoned)).await?;
+    let Some(name) = name else { return Ok(node) };
+    if let Err(error) = node.check_exists(&name).await {
+        return node.close().await.and(Err(error));
+    }
+    Ok(Node::on(node.backend.with(|sql| sql.database = name.into())))
 }
 
 async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {

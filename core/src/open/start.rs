@@ -61,5 +61,6 @@ fn describe(core: &ClusterCore, node: &LocalNode, config: &Config, http_port: u1
         is_dial_out: node.is_dial_out(),
         has_token: node.has_token(),
         settings: node.settings().to_bits(),
+        database: node.default_database().to_owned(),
     }
 }

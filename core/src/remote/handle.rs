@@ -21,7 +21,7 @@ use super::link::{CallError, Link};
 use super::status_cache::StatusCache;
 use crate::local::LocalNode;
 use crate::protocol::{Reply, request};
-use crate::write_queue::WriteQueue;
+use crate::write_queue::WriteQueues;
 
 /// How long closing waits for writes in flight.
 const WRITES_WAIT: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ struct Handle {
     host: Option<LocalNode>,
     pool: Arc<Pool>,
     memory: Arc<SharedMemory>,
-    queue: Arc<WriteQueue>,
+    queue: Arc<WriteQueues>,
     status_cache: StatusCache,
     closed: AtomicBool,
     closing: Cancel,
@@ -182,7 +182,7 @@ impl RemoteNode {
         self.dialer().claims.to_vec()
     }
 
-    pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
+    pub(crate) fn queue(&self) -> &Arc<WriteQueues> {
         &self.handle.queue
     }
 

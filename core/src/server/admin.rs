@@ -34,9 +34,11 @@ pub(super) async fn handle(
             node.keep_voters(call.policy.as_ref().map(policy_from_proto), timeout).await?;
             None
         }
-        Call::IssueToken(protocol::IssueToken { name, rights, expires_us }) => {
+        Call::IssueToken(protocol::IssueToken { name, rights, expires_us, databases }) => {
             let expires = expires_us.map(Duration::from_micros);
-            Some(Body::Text(node.issue_token(&name, rights.parse()?, expires).await?))
+            Some(Body::Text(
+                node.issue_token(&name, rights.parse()?, expires, Some(databases)).await?,
+            ))
         }
         Call::RevokeToken(name) => node.revoke_token(&name).await.map(|()| None)?,
         Call::Tokens(_) => Some(Body::Records(Records::of(node.tokens().await?))),
@@ -88,7 +90,7 @@ impl Drop for FeedGuard {
         }
         let (node, feed) = (Node::new(self.node.clone()), std::mem::take(&mut self.name));
         self.node.runtime().spawn(async move {
-            let dropped = node.drop_feed(&feed).await;
+            let dropped = crate::feed::catalog::remove(&node.backend, &feed).await;
             if let Some(error) = dropped.err().filter(|e| e.code() != "CONFIG_FEED_UNKNOWN") {
                 tracing::warn!(%feed, %error, "cannot drop a temporary feed");
             }

@@ -49,8 +49,10 @@ pub(super) async fn handle(
             let key = Key::from_bytes(&check.key).ok_or_else(|| malformed("a key"))?;
             local.check_key(&check.database, key).await.map(|()| None)?
         }
-        Call::Databases(_) => Some(Body::Names(Names { names: node.stored_databases().await? })),
-        Call::Feeds(_) => Some(Body::Records(Records::of(node.feeds().await?))),
+        Call::Databases(patterns) => {
+            Some(Body::Names(Names { names: node.find_databases(patterns.names).await? }))
+        }
+        Call::Feeds(_) => Some(Body::Records(Records::of(catalog::list_all(&node.backend).await?))),
         Call::FindFeed(name) => {
             Some(Body::Number(catalog::find_without_webhook(&node.backend, &name).await?.start))
         }

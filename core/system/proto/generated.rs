@@ -82,6 +82,9 @@ pub struct Receipts {
     /// The commit may be answered before it is acknowledged: its sender leads, and waits for the read leases.
     #[prost(bool, tag = "3")]
     pub skips_read_leases: bool,
+    /// The application drops the database, so its feeds go too, and tokens lose its name.
+    #[prost(bool, tag = "4")]
+    pub drops_database: bool,
 }
 /// Who has made a request, and what the log must remember about it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -252,6 +255,9 @@ pub struct IssueToken {
     pub may_write: bool,
     #[prost(int64, optional, tag = "4")]
     pub lifetime_us: ::core::option::Option<i64>,
+    /// See `StoredToken.databases`.
+    #[prost(string, repeated, tag = "5")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateFeed {
@@ -478,6 +484,12 @@ pub struct StoredToken {
     pub issued_us: i64,
     #[prost(sint64, optional, tag = "5")]
     pub expires_us: ::core::option::Option<i64>,
+    /// Names and patterns.
+    #[prost(string, repeated, tag = "6")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The log index at which it was issued, or last lost the name of a dropped database.
+    #[prost(uint64, tag = "7")]
+    pub changed_index: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredFeeds {
@@ -527,4 +539,26 @@ pub struct StoredRecord {
     pub timestamp_us: i64,
     #[prost(message, optional, tag = "3")]
     pub part: ::core::option::Option<RecordPart>,
+}
+/// What a device with a token gets instead of the system database.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct View {
+    #[prost(message, optional, tag = "1")]
+    pub applied: ::core::option::Option<StoredApplied>,
+    /// The databases that the token covers.
+    #[prost(message, repeated, tag = "2")]
+    pub catalog: ::prost::alloc::vec::Vec<CatalogEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CatalogEntry {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub state: ::core::option::Option<::quorumlite_pages::proto::State>,
+}
+/// The `StoredToken.databases` for which a device has got its view.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredPatterns {
+    #[prost(string, repeated, tag = "1")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

@@ -35,6 +35,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 pub mod values;
+mod view;
 mod writer;
 
 pub use check::{catalog_of, check_database, verify_image};

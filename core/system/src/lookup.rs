@@ -91,7 +91,8 @@ impl<'a> Lookups<'a> {
             let all = shared.tokens.borrow();
             let stored =
                 all.get(&device.name).filter(|it| it.may_write && it.device_id == device.id);
-            if let Err(error) = tokens::valid(stored, &device.key_hash, self.now_us) {
+            let token = tokens::valid(stored, &device.key_hash, self.now_us);
+            if let Err(error) = token.and_then(|token| token.check_covers(self.database)) {
                 return Ok(Some(Err(error)));
             }
         }

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod damage;
+mod databases;
 mod exactly_once;
 mod feeds;
 

@@ -63,7 +63,7 @@ async fn handle_command(dir: &Path) {
             Ok(node) => node,
             Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code()),
         };
-    let token = first.issue_token("device", Rights::Write, None).await.expect("a token");
+    let token = first.issue_token("device", Rights::Write, None, None).await.expect("a token");
     let device = Config::new(dir.join("device")).role(Role::Learner).join([address]).token(token);
     let mut other = match Node::open(device.clone()).await {
         Ok(node) => node,

@@ -31,7 +31,7 @@ async fn rotate(dir: &std::path::Path, secure: impl Fn(Config, Stage) -> Config)
     let plain = Config::new(dir.join("member")).listen(&address);
     let open = async |stage| Node::open(secure(plain.clone(), stage)).await.unwrap();
     let device = async |node: &Node, name: &str| {
-        let token = node.issue_token(name, Rights::Write, None).await.unwrap();
+        let token = node.issue_token(name, Rights::Write, None, None).await.unwrap();
         let config = Config::new(dir.join(name)).role(Role::Learner).join([&address]).token(&token);
         assert!(!format!("{config:?}").contains(&token));
         write(&config).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_device_follows_a_rotation_of_the_authority_and_checks_host_names() {
         config.ca(ca).cert(cert).key(key)
     };
     let member = rotate(dir.path(), secure).await;
-    let token = member.issue_token("named", Rights::Write, None).await.unwrap();
+    let token = member.issue_token("named", Rights::Write, None, None).await.unwrap();
     let other_name = member.status().unwrap().address.unwrap().replace("127.0.0.1", "localhost");
     let device = Config::new(dir.path().join("named")).role(Role::Learner).token(token);
     assert_distrusts(&device.join([other_name])).await;
@@ -96,7 +96,7 @@ async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
     let server = Node::open(member(dir.path(), "n1", &address, &[])).await.unwrap();
     server.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let token = server.issue_token("phone", Rights::Write, None).await.unwrap();
+    let token = server.issue_token("phone", Rights::Write, None, None).await.unwrap();
     let config = Config::new(dir.path().join("phone")).role(Role::Learner).join([&address]);
     let device = Node::open(config.token(token).timeout(TEST_TIMEOUT)).await.unwrap();
     let backup = dir.path().join("backup.db");

@@ -111,6 +111,8 @@ pub struct TokenContent {
     pub device_id: u64,
     #[prost(bool, tag = "5")]
     pub may_write: bool,
+    #[prost(string, repeated, tag = "6")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a device has stored of the last `HelloReply`.
 #[derive(Clone, PartialEq, ::prost::Message)]

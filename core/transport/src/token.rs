@@ -27,6 +27,8 @@ pub struct Token {
     pub device_id: u64,
     /// For the device's information. Members use the replicated rights.
     pub rights: Rights,
+    /// Likewise.
+    pub databases: Vec<String>,
     pub trust: Trust,
 }
 
@@ -54,6 +56,7 @@ impl Token {
             host_names: self.trust.host_names,
             device_id: self.device_id,
             may_write: self.rights == Rights::Write,
+            databases: self.databases,
         };
         format!("{PREFIX}{}", to_text(&content))
     }
@@ -64,11 +67,17 @@ impl FromStr for Token {
 
     fn from_str(text: &str) -> Result<Token> {
         let parse = || {
-            let TokenContent { credential, authorities, host_names, device_id, may_write } =
-                from_text(text.trim().strip_prefix(PREFIX)?)?;
+            let TokenContent {
+                credential,
+                authorities,
+                host_names,
+                device_id,
+                may_write,
+                databases,
+            } = from_text(text.trim().strip_prefix(PREFIX)?)?;
             let rights = if may_write { Rights::Write } else { Rights::Read };
             let trust = Trust { authorities, host_names };
-            Some(Token { credential: credential?, device_id, rights, trust })
+            Some(Token { credential: credential?, device_id, rights, databases, trust })
         };
         parse().ok_or_else(|| {
             let message = "the token is incomplete or damaged: pass the whole text that \

@@ -19,7 +19,9 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{self, Change, Condition, Empty, Grant, Open};
-use quorumlite_pages::{ChangeEncoder, Pages, Paths, Shape, SharedMemory, set_shows_wal};
+use quorumlite_pages::{
+    ChangeEncoder, MAIN, Pages, Paths, Shape, SharedMemory, names, set_shows_wal,
+};
 
 use crate::client::{Client, should_retry};
 use crate::dirty_pages::split;
@@ -44,6 +46,8 @@ pub(crate) struct Connection {
     pub(crate) client: Client,
     /// Transactions write without the lock, and their commits are discarded.
     pub(crate) is_speculative: bool,
+    /// The connection fails unless its database exists, so it cannot bring a dropped one back.
+    pub(crate) must_exist: bool,
     /// See [`crate::Native::begin_lazily`].
     pub(crate) is_lazy: bool,
     pub(crate) has_lost_snapshot: bool,
@@ -110,6 +114,7 @@ impl Connection {
             paths: mount.places.paths(&name),
             options: mount.options(),
             is_speculative: false,
+            must_exist: name != MAIN && !mount.places.has_place(&name),
             is_lazy: false,
             has_lost_snapshot: false,
             attachment: Attachment::default(),
@@ -138,6 +143,10 @@ impl Connection {
     /// The shape of the last snapshot. It has zeros if the database does not exist.
     pub(crate) fn shape(&self) -> Shape {
         self.snapshot.shape()
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.snapshot.state.exists()
     }
 
     pub(crate) fn is_writing(&self) -> bool {
@@ -258,7 +267,9 @@ impl Connection {
         let database = self.name.clone();
         let opened = self.call(Call::Open(Open { database, is_damaged }))?.opened;
         let opened = opened.unwrap_or_default();
-        if self.id != 0 && self.id != opened.id {
+        if self.must_exist && opened.id == 0 {
+            return Err(names::unknown(&self.name));
+        } else if self.id != 0 && self.id != opened.id {
             let message = "the database was deleted or replaced after this connection had opened it: \
                            open a new connection";
             return Err(Error::new(ErrorKind::Conflict, "DATABASE_REPLACED", message));

@@ -47,6 +47,16 @@ impl Native {
         self.connection().is_speculative = is_speculative;
     }
 
+    /// Whether the connection fails unless its database exists. Otherwise its first commit creates that.
+    pub fn set_must_exist(&mut self, must_exist: bool) {
+        self.connection().must_exist = must_exist;
+    }
+
+    /// Whether the database exists in the transaction's snapshot.
+    pub fn exists(&mut self) -> bool {
+        self.connection().exists()
+    }
+
     /// Whether the connection may wait for the node. If not, such a call fails instead.
     pub fn set_may_block(&mut self, may_block: bool) {
         self.connection().client.never_blocks = !may_block;

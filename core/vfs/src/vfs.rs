@@ -342,8 +342,13 @@ fn open_database(
         true => private::create_file(&path, Existing::Keep),
         false => std::fs::File::create_new(&path),
     };
-    let mut file =
-        Box::new(DatabaseFile::new(Connection::new(mount, name), dir, has(c"immutable")));
+    let connection = Connection::new(mount, name);
+    let must_exist = connection.must_exist;
+    let mut file = Box::new(DatabaseFile::new(connection, dir, has(c"immutable")));
+    // Only the node creates such a file, and the first transaction says if it is missing.
+    if must_exist {
+        return Ok(file);
+    }
     // Applications expect the file from now on. Another node may have created it a moment ago.
     let creates = flags & ffi::SQLITE_OPEN_CREATE != 0 && !path.is_file();
     let failure = creates.then(create).and_then(|created| created.err()?.raw_os_error());

@@ -26,6 +26,7 @@ from .._types import (
 )
 from .backup import load_backup, write_backup
 from .cluster import AsyncClusterMethods
+from .databases import AsyncDatabaseMethods
 from .feed import AsyncFeedMethods
 from .lock import AsyncLock
 from .outbox import AsyncOutbox
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class AsyncNode(AsyncClusterMethods, AsyncFeedMethods, AsyncTokenMethods):
+class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, AsyncTokenMethods):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.
@@ -59,10 +60,8 @@ class AsyncNode(AsyncClusterMethods, AsyncFeedMethods, AsyncTokenMethods):
     ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
-    __slots__ = ("__weakref__", "_dir")
+    __slots__ = ("__weakref__",)
     _CREATED_BY = "await quorumlite.aio.open(dir, ...)"
-
-    _dir: str
 
     @classmethod
     def _of(cls, native: NativeNode, dir: str) -> Self:
@@ -658,7 +657,7 @@ class AsyncNode(AsyncClusterMethods, AsyncFeedMethods, AsyncTokenMethods):
     def __del__(self) -> None:
         # The native object closes the node in the background.
         native = getattr(self, "_native", None)
-        if native is not None and not native.forked and not native.closed:
+        if native is not None and self._owner is None and not native.forked and not native.closed:
             message = f"unclosed {self!r}; use 'await node.close()' or 'async with'"
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 

@@ -25,6 +25,7 @@ from .._types import (
 )
 from .backup import load_backup, write_backup
 from .cluster import ClusterMethods
+from .databases import DatabaseMethods
 from .feed import FeedMethods
 from .lock import Lock
 from .outbox import Outbox
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class Node(ClusterMethods, FeedMethods, TokenMethods):
+class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.
@@ -57,9 +58,8 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
-    __slots__ = ("__weakref__", "_dir")
+    __slots__ = ("__weakref__",)
     _CREATED_BY = "quorumlite.open(dir, ...)"
-    _dir: str
 
     @classmethod
     def _of(cls, native: NativeNode, dir: str) -> Self:
@@ -640,7 +640,12 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
 
     def __del__(self) -> None:
         native = getattr(self, "_native", None)
-        if native is not None and (not native.forked) and (not native.closed):
+        if (
+            native is not None
+            and self._owner is None
+            and (not native.forked)
+            and (not native.closed)
+        ):
             message = f"unclosed {self!r}; use 'node.close()' or 'with'"
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import timedelta
 
 from .. import _quorumlite
@@ -17,9 +18,14 @@ class TokenMethods(Handle[NativeNode]):
     __slots__ = ()
 
     def issue_token(
-        self, name: str, rights: Rights = "read", expires: float | timedelta | None = None
+        self,
+        name: str,
+        rights: Rights = "read",
+        expires: float | timedelta | None = None,
+        *,
+        databases: Sequence[str] | None = None,
     ) -> str:
-        """Return a ``token`` for ``open``, with which one device replicates the whole database.
+        """Return a ``token`` for ``open``, with which one device replicates some databases.
 
         The cluster keeps only its hash, so it cannot be shown again.
 
@@ -28,13 +34,15 @@ class TokenMethods(Handle[NativeNode]):
                 its token is replaced and the device keeps its outbox.
             rights: ``"write"`` also lets the device change rows in any table.
             expires: The lifetime from now, in seconds. By default there is no limit.
+            databases: Names, or patterns such as ``teams/7/*``. The device learns nothing about
+                others. The default is this handle's database.
 
         Raises:
             ConfigError: An argument is invalid, or the node has no secret or certificates
                 (``CONFIG_TOKEN``).
         """
         seconds = expires.total_seconds() if isinstance(expires, timedelta) else expires
-        return _quorumlite.issue_token(self._native, name, rights, seconds).wait()
+        return _quorumlite.issue_token(self._native, name, rights, seconds, databases).wait()
 
     def revoke_token(self, name: str) -> None:
         """Revoke a token and disconnect its device, which keeps the data that it has.

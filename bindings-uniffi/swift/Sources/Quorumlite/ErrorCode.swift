@@ -369,6 +369,10 @@ public enum ErrorCode {
     /// The node has no database of this name, or none was named and it has only others than
     /// `main`.
     public static let `configDatabaseUnknown` = "CONFIG_DATABASE_UNKNOWN"
+    /// `create_database` was given the name of an existing database.
+    public static let `configDatabaseExists` = "CONFIG_DATABASE_EXISTS"
+    /// The name for a new database is invalid, or `main` was to be dropped.
+    public static let `configDatabaseName` = "CONFIG_DATABASE_NAME"
     /// `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
     /// combined with `join`, `peers` or the learner role.
     public static let `configBoot` = "CONFIG_BOOT"
@@ -450,6 +454,8 @@ public enum ErrorCode {
     public static let `forbiddenToken` = "FORBIDDEN_TOKEN"
     /// The device's token does not allow this call or statement.
     public static let `forbiddenRights` = "FORBIDDEN_RIGHTS"
+    /// The device's token does not name this database, or the database was dropped.
+    public static let `forbiddenDatabase` = "FORBIDDEN_DATABASE"
     /// The peer has a different secret.
     public static let `forbiddenSecret` = "FORBIDDEN_SECRET"
     /// The backup store rejected the credentials or denied access.

@@ -70,9 +70,9 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
 
 /// What a device may do with its token.
 public enum Rights: String, Sendable, Hashable, CaseIterable {
-    /// Keeps a replica of the whole database.
+    /// Keeps a replica of the token's databases.
     case read
-    /// Also inserts, updates and deletes rows in any of the application's tables.
+    /// Also inserts, updates and deletes rows in any of their tables.
     case write
 
     var native: QuorumliteFFI.Rights {
@@ -236,6 +236,10 @@ public struct Config: Sendable, Hashable {
     /// use no network. Writes on all nodes then wait until this one has applied them. It is on
     /// by default; turn it off on a distant member whose reads may be slow.
     public var readLeases: Bool
+    /// The database that this handle or connection uses, which must exist. The default is
+    /// `main`, or on a device whose token does not cover that, the first database that the
+    /// token names.
+    public var database: String?
 
     public init(
         directory: String,
@@ -282,7 +286,8 @@ public struct Config: Sendable, Hashable {
         maxDatabaseBytes: UInt64? = nil,
         importFile: String? = nil,
         token: String? = nil,
-        readLeases: Bool = true
+        readLeases: Bool = true,
+        database: String? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -329,6 +334,7 @@ public struct Config: Sendable, Hashable {
         self.importFile = importFile
         self.token = token
         self.readLeases = readLeases
+        self.database = database
     }
 
     var native: QuorumliteFFI.Config {
@@ -377,7 +383,8 @@ public struct Config: Sendable, Hashable {
             maxDatabaseBytes: maxDatabaseBytes,
             importFile: importFile,
             token: token,
-            readLeases: readLeases
+            readLeases: readLeases,
+            database: database
         )
     }
 }
@@ -814,6 +821,8 @@ public struct TokenInfo: Sendable, Hashable {
     public let issuedAtMs: UInt64
     /// When the token expires or has expired, in milliseconds since 1970, if ever.
     public let expiresAtMs: UInt64?
+    /// The names and patterns of the databases that the device may use.
+    public let databases: [String]
 }
 
 extension TokenInfo {
@@ -822,6 +831,7 @@ extension TokenInfo {
         rights = Rights(native.rights)
         issuedAtMs = native.issuedAtMs
         expiresAtMs = native.expiresAtMs
+        databases = native.databases
     }
 }
 
@@ -837,6 +847,30 @@ extension ContentHash {
     init(_ native: QuorumliteFFI.ContentHash) {
         hash = native.hash
         index = native.index
+    }
+}
+
+/// How far `migrate_databases` has come.
+public struct MigrationProgress: Sendable, Hashable {
+    /// The database that has just been finished.
+    public let database: String
+    /// The number of databases that are finished, whatever the outcome.
+    public let done: UInt32
+    /// The number of databases that match the pattern.
+    public let total: UInt32
+    /// How many of the finished ones had pending migrations, which are now applied.
+    public let migrated: UInt32
+    /// How many of the finished ones have failed.
+    public let failed: UInt32
+}
+
+extension MigrationProgress {
+    init(_ native: QuorumliteFFI.MigrationProgress) {
+        database = native.database
+        done = native.done
+        total = native.total
+        migrated = native.migrated
+        failed = native.failed
     }
 }
 

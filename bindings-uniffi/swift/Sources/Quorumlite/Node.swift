@@ -67,9 +67,12 @@ private let closeAtExit: Void = {
 /// A node that is deallocated without `shutdown` closes in the background.
 public final class Node: Sendable {
     let native: NativeNode
+    /// The handle that `database` was called on. Deallocating that would close the node.
+    let parent: Node?
 
-    init(_ native: NativeNode) {
+    init(_ native: NativeNode, parent: Node? = nil) {
         self.native = native
+        self.parent = parent
     }
 
     /// Runs one write on the cluster and returns when it is committed. Any node accepts writes. A

@@ -2,7 +2,7 @@ import Foundation
 internal import QuorumliteFFI
 
 extension Node {
-    /// Returns a `Config.token`, with which one device replicates the whole database. The cluster
+    /// Returns a `Config.token`, with which one device replicates some databases. The cluster
     /// keeps only its hash, so it cannot be shown again. See docs/devices.md.
     ///
     /// - Parameters:
@@ -10,12 +10,16 @@ extension Node {
     ///     token is replaced and the device keeps its outbox.
     ///   - rights: `write` also lets the device change rows in any table.
     ///   - expires: The lifetime from now, in seconds. By default there is no limit.
+    ///   - databases: Names, or patterns in which `*` stands for any text. The device learns nothing
+    ///     about others. The default is this handle's database.
     /// - Throws: `config` if an argument is invalid, or the node has no secret or certificates.
     public func issueToken(
-        _ name: String, rights: Rights = .read, expires: TimeInterval? = nil
+        _ name: String, rights: Rights = .read, expires: TimeInterval? = nil,
+        databases: [String]? = nil
     ) async throws -> String {
         try await detachable { [native] in
-            try await native.issueToken(name: name, rights: rights.native, expires: expires)
+            try await native.issueToken(
+                name: name, rights: rights.native, expires: expires, databases: databases)
         }
     }
 

@@ -212,7 +212,11 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
 fn feeds(status: &Status, all: &mut Vec<Sample>) {
     let mut add = |name, help, value: fn(&FeedInfo) -> u64| {
         for feed in &status.feeds {
-            let labels = vec![("node", status.node_id.clone()), ("feed", feed.name.clone())];
+            let labels = vec![
+                ("node", status.node_id.clone()),
+                ("feed", feed.name.clone()),
+                ("database", feed.database.clone()),
+            ];
             all.push(Sample { name, help, labels, value: Value::Gauge(value(feed) as f64) });
         }
     };

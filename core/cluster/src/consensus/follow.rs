@@ -17,9 +17,9 @@ use crate::proto::{self, FollowRequest, FollowResponse};
 
 /// The bytes of entries in one response, unless a single entry is larger. A replica that stops
 /// reading occupies this much of its member's memory.
-const BATCH_BYTES: usize = 96 << 10;
+pub(super) const BATCH_BYTES: usize = 96 << 10;
 /// A backlog below this many bytes is sent even if the database is smaller.
-const SMALL_BACKLOG: u64 = 1 << 20;
+pub(super) const SMALL_BACKLOG: u64 = 1 << 20;
 
 /// The member's side.
 impl Consensus {
@@ -43,11 +43,15 @@ impl Consensus {
         }
         let is_unsupported = oldest > FIRST_FEATURE_VERSION
             && theirs.index < mine.index.min(database.last_of_earlier_feature_versions());
-        // An estimate, because the exact size takes a scan under the log's lock.
-        let kept = mine.index.saturating_sub(self.log.state().purged.map_or(0, |at| at.index));
-        let backlog = self.log.size_bytes() / kept.max(1) * (mine.index - theirs.index);
+        let backlog = self.mean_entry_bytes() * (mine.index - theirs.index);
         Ok(is_unsupported
             || (backlog > SMALL_BACKLOG && backlog > database.file_bytes() + self.store().bytes()))
+    }
+
+    /// An estimate, because exact sizes take a scan under the log's lock.
+    pub(super) fn mean_entry_bytes(&self) -> u64 {
+        let purged = self.log.state().purged.map_or(0, |at| at.index);
+        self.log.size_bytes() / self.database.applied_index().saturating_sub(purged).max(1)
     }
 
     /// Adds a batch of the entries from `first` to `response.applied_index`.
@@ -70,8 +74,7 @@ impl Consensus {
 impl Consensus {
     /// Whether this directory has followed a cluster as a dial-out replica.
     pub(crate) fn has_dialled_out(&self) -> bool {
-        let vote = self.log.vote().and_then(|vote| codec::decode(vote, "the stored vote").ok());
-        vote.is_some_and(|vote: proto::Vote| vote.node_id.is_empty())
+        super::integrity::startup_check::has_dialled_out(&self.log)
     }
 
     /// A vote under which Raft accepts entries up to `term`. It names no node, since the leaders
@@ -82,9 +85,11 @@ impl Consensus {
         Ok(Vote { leader_id: LeaderId { term, voted_for: NodeId::from("") }, committed: true })
     }
 
-    /// Describes the applied state. After a crash the log may be longer, and its entries are requested again.
-    pub(crate) fn follow_request(&self) -> FollowRequest {
-        let is_sound = self.database.health().check_sound().is_ok();
+    /// Describes the applied state, unless that is damaged or has other databases than the `patterns` of the
+    /// token. After a crash the log may be longer, and its entries are requested again.
+    pub(crate) fn follow_request(&self, patterns: Option<&[String]>) -> FollowRequest {
+        let is_sound = self.database.health().check_sound().is_ok()
+            && self.database.view_patterns().as_deref() == patterns;
         let position = self.database.applied().position.filter(|_| is_sound);
         let applied = position.map(|at| proto::LogId { term: at.term, index: at.index });
         FollowRequest { applied, ..Default::default() }

@@ -31,6 +31,7 @@ mod status;
 mod storage;
 mod timing;
 pub mod types;
+mod view;
 
 pub use failure::stopped_maybe_applied;
 pub(crate) use follow::other_history;

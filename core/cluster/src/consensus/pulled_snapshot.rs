@@ -11,6 +11,7 @@ use quorumlite_base::error::Result;
 use quorumlite_system::Image;
 
 use super::follow::other_history;
+use super::snapshot::data::Snapshot;
 use super::snapshot::databases::Source;
 use super::snapshot::io::{PAGES_PER_REQUEST, blocking, not_ready};
 use super::snapshot::old_copy::page_hash;
@@ -64,6 +65,20 @@ impl Consensus {
         self.log.state().last.map_or(0, |last| last.index).max(self.database.applied_index())
     }
 
+    /// Fails unless a member's state at `last` may replace this replica's.
+    pub(super) fn check_continues(&self, last: proto::LogId) -> Result<()> {
+        if last.index < self.min_image_index() {
+            return Err(not_ready("the member's snapshot is older than this replica's data"));
+        }
+        let logged = self.log.state().last.map(|at| (at.index, at.term));
+        match logged.max(self.database.applied().position.map(|at| (at.index, at.term))) {
+            Some((index, term)) if last.term < term || last.index == index && last.term != term => {
+                Err(other_history(index))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Replaces the database with the `pinned` image, whose pages `fetch` requests from `member`.
     pub(crate) async fn pull_image<F: Future<Output = Result<Bytes>>>(
         &self,
@@ -73,14 +88,7 @@ impl Consensus {
     ) -> Result<()> {
         let mut begin = codec::present(pinned.description, "an image")?;
         let last = codec::present(begin.last_log_id, "an image")?;
-        if last.index < self.min_image_index() {
-            return Err(not_ready("the member's snapshot is older than this replica's data"));
-        }
-        if let Some(mine) = self.log.state().last
-            && (last.term < mine.term || (last.index == mine.index && last.term != mine.term))
-        {
-            return Err(other_history(mine.index));
-        }
+        self.check_continues(last)?;
         begin.vote = Some(codec::vote_to_proto(&self.anonymous_vote(last.term).await?));
         let image = pinned.image;
         let fetch = |pages, hashes_from| fetch(FetchPagesRequest { image, pages, hashes_from });
@@ -95,7 +103,9 @@ impl Consensus {
             received = self.receive_pages(begin, &fetch) => received?,
             () = renew => {}
         }
-        self.install_pulled(last.index, member).await
+        let end = codec::encode(&proto::SnapshotEnd { transfer: TRANSFER });
+        let received = self.service.incoming.end(end).await?;
+        self.install_pulled(last, received.snapshot, member).await
     }
 
     async fn receive_pages<F: Future<Output = Result<Bytes>>>(
@@ -128,20 +138,25 @@ impl Consensus {
         Ok(())
     }
 
-    async fn install_pulled(&self, index: u64, member: impl Source) -> Result<()> {
-        let incoming = &self.service.incoming;
-        let end = codec::encode(&proto::SnapshotEnd { transfer: TRANSFER });
-        let received = incoming.end(end).await?;
-        incoming.fetch_databases(self.store(), &received.snapshot, &[member]).await?;
+    /// Fetches the files of `snapshot`, which ends at `last`, and installs it.
+    pub(super) async fn install_pulled(
+        &self,
+        last: proto::LogId,
+        snapshot: Snapshot,
+        member: impl Source,
+    ) -> Result<()> {
+        let (incoming, index) = (&self.service.incoming, last.index);
+        incoming.fetch_databases(self.store(), &snapshot, &[member]).await?;
         let committed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
         let committed = committed.map_err(|e| self.raft.stopped(&e))?;
         if committed.is_none_or(|committed| committed.index < index) {
-            let installed = self.raft.install_full_snapshot(received.vote, received.snapshot).await;
+            let vote = self.anonymous_vote(last.term).await?;
+            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             installed.map_err(|e| self.raft.stopped(&e))?;
         } else {
             // Raft ignores an image that has no new entries.
             observe(|| Observed::Installing { index });
-            self.apply.install(received.snapshot.snapshot.into_file(incoming.dir()).await?).await?;
+            self.apply.install(snapshot.snapshot.into_file(incoming.dir()).await?).await?;
         }
         incoming.remove_seed();
         self.transfers().install(&self.raft.node_id);

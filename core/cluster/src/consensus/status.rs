@@ -26,6 +26,8 @@ impl Consensus {
     pub fn status(&self) -> RaftStatus {
         let m = self.raft.current_metrics();
         let leader = self.leadership.leader();
+        // The commits of a device with a token do not pass through Raft.
+        let applied = if self.leadership.is_dial_out() { self.database.applied_index() } else { 0 };
         let state = match m.state {
             _ if self.failure().is_some() => "stopped",
             ServerState::Leader if leader.is_none() => "candidate",
@@ -39,8 +41,8 @@ impl Consensus {
             state,
             leader,
             term: m.current_term,
-            last_log_index: m.last_log_index.unwrap_or(0),
-            commit_index: m.local_committed.map_or(0, |id| id.index),
+            last_log_index: m.last_log_index.unwrap_or(0).max(applied),
+            commit_index: m.local_committed.map_or(0, |id| id.index).max(applied),
             purged_index: m.purged.map_or(0, |id| id.index),
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! One group is on its way at a time, and the commits that arrive meanwhile form the next. If a group
 //! fails, so do all later commits, because they have built on it.
+//!
+//! While another node waits for the write lock, a node's turn should take one round trip. So the commits of
+//! that turn wait for each other and form one group, which also returns the lease to the leader.
 
 use std::convert::Infallible;
 use std::iter::once;
@@ -23,7 +26,7 @@ use super::Databases;
 use super::decider::conflict;
 use super::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
 use crate::consensus::codec;
-use crate::proto::{CommitRequest, CommitResponse, Method};
+use crate::proto::{CommitRequest, CommitResponse, LeaseId, Method};
 use crate::random::random_u64;
 use crate::routing::deadline::remaining_ms;
 use crate::routing::leader::{Request, is_transient, maybe_applied};
@@ -44,6 +47,7 @@ struct Group {
     conditions: Vec<Condition>,
     receipts: Bytes,
     skips_read_leases: bool,
+    ends_lease: Option<LeaseId>,
     deadline: Instant,
     outcomes: Vec<Outcome>,
 }
@@ -93,9 +97,27 @@ impl Databases {
                 timeout,
                 outcome: outcome.clone(),
             });
-            self.send_next(&ticket.name, lock);
+            match self.locks.rest_of_turn(lock) {
+                None => self.send_next(&ticket.name, lock, true),
+                // The next holder may not commit.
+                Some(time) if lock.pending.len() == 1 => {
+                    let (this, name, outcome) =
+                        (self.clone(), ticket.name.clone(), outcome.clone());
+                    self.replica.runtime.spawn(async move {
+                        if env::timeout(time, result_of(&outcome)).await.is_err() {
+                            this.send_pending(&name);
+                        }
+                    });
+                }
+                Some(_) => {}
+            }
             Ok(outcome)
         })
+    }
+
+    /// Sends the commits that wait for the end of this node's turn.
+    pub(super) fn send_pending(self: &Arc<Self>, name: &str) {
+        self.locks.change(name, |lock| self.send_next(name, lock, false));
     }
 
     /// Refuses a commit before it is submitted. The leader knows only the space in the data directories, and
@@ -129,7 +151,8 @@ impl Databases {
         }
     }
 
-    fn send_next(self: &Arc<Self>, name: &str, lock: &mut Lock) {
+    /// `has_committed` says that the holder of the lock, if any, will add no commit.
+    fn send_next(self: &Arc<Self>, name: &str, lock: &mut Lock, has_committed: bool) {
         let Some(first) = lock.pending.front().filter(|_| lock.in_flight == 0) else { return };
         let (fence, deadline, mut bytes) =
             (first.fence, env::now() + first.timeout, first.change.delta.len());
@@ -144,9 +167,12 @@ impl Databases {
                 && next.change.state.is_none_or(|state| state.exists())
         };
         lock.in_flight = 1 + lock.pending.iter().skip(1).take_while(joins).count();
+        let ends_lease = lock
+            .end_lease(has_committed)
+            .map(|id| LeaseId { instance: self.lease_table.instance, id });
         let members = lock.pending.iter().take(lock.in_flight);
         let receipts = match lock.in_flight {
-            1 => first.receipts.clone(),
+            1 => lock.pending[0].receipts.clone(),
             _ => members.clone().flat_map(|it| &it.receipts).copied().collect(),
         };
         let skips_read_leases = members.clone().all(|it| it.skips_read_leases);
@@ -160,6 +186,7 @@ impl Databases {
                 conditions,
                 receipts,
                 skips_read_leases,
+                ends_lease,
                 deadline,
                 outcomes,
             },
@@ -301,6 +328,7 @@ impl Databases {
             read_lease: self.acknowledger.read_lease.id(),
             timeout_ms: remaining_ms(group.deadline),
             skips_read_leases: false,
+            ends_lease: group.ends_lease,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
         let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
@@ -337,7 +365,7 @@ impl Databases {
                     .drain(..)
                     .for_each(|later| _ = later.outcome.send_replace(Some(Err(error.clone()))));
             }
-            self.send_next(name, lock);
+            self.send_next(name, lock, false);
         });
     }
 }

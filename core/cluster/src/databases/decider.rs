@@ -18,6 +18,7 @@ use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, Receipt, Receipts};
 use quorumlite_system::{Lookup, Lookups, feeds, no_space};
 
+use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
 use crate::consensus::{Commit, blocking, codec, not_ready};
 use crate::proto::{CommitRequest, CommitResponse};
@@ -31,6 +32,7 @@ pub(super) const UPLOAD_TIME: Duration = Duration::from_secs(60);
 pub(crate) struct Decider {
     pub(super) replica: Arc<Replica>,
     pub(super) gates: Gates,
+    lease_table: Arc<LeaseTable>,
     /// For each database with feeds, a version and its map.
     pub(super) maps: Mutex<BTreeMap<String, (u64, TableMap)>>,
 }
@@ -47,9 +49,14 @@ impl<T> Drop for Detached<'_, T> {
 }
 
 impl Decider {
-    pub(super) fn new(replica: &Arc<Replica>) -> Arc<Self> {
+    pub(super) fn new(replica: &Arc<Replica>, lease_table: &Arc<LeaseTable>) -> Arc<Self> {
         let (gates, maps) = Default::default();
-        Arc::new(Decider { replica: replica.clone(), gates, maps })
+        Arc::new(Decider {
+            replica: replica.clone(),
+            gates,
+            lease_table: lease_table.clone(),
+            maps,
+        })
     }
 
     /// Appends the commits or refuses them, and waits until that may be acknowledged.
@@ -58,13 +65,16 @@ impl Decider {
     /// `NOT_LEADER`, `SQLITE_FULL`, `BUSY_KEYS`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
     pub(crate) async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let (consensus, read_lease) = (&self.replica.consensus, request.read_lease);
-        let skips_read_leases = request.skips_read_leases;
+        let (skips_read_leases, ends_lease) = (request.skips_read_leases, request.ends_lease);
         within(request.timeout_ms, async {
             consensus.leadership.check_leader()?;
             let turn =
                 self.gates.enter([(Subject::Database(request.database.clone()), true)]).await;
             let (term, is_chunk) = (self.current_term().await?, request.id == 0);
-            match self.detach(self.clone().decide(request, term, turn)).await? {
+            let decided = self.detach(self.clone().decide(request, term, turn)).await?;
+            // The commits are applied here, so the grant to the next holder names their log index.
+            ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease));
+            match decided {
                 Ok(commit) => {
                     if skips_read_leases {
                         // This records how long the commit has taken.

@@ -17,7 +17,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_pages::ChangeEncoder;
-use quorumlite_pages::proto::{Change, Commit, FetchRequest, Lock, Opened};
+use quorumlite_pages::proto::{Change, Commit, FetchRequest, Opened};
 use quorumlite_pages::store::{Found, Store};
 use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
@@ -106,15 +106,7 @@ impl Databases {
         self.refresh(Consistency::Linearizable, deadline).await?;
         let mut found = self.inspect(name).await;
         if self.action(&found).is_some() {
-            let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
-            let request = Lock { is_early: false, wait_us };
-            let ticket = self
-                .lock(name, (self.locks.next_number(), None), request, (deadline, deadline))
-                .await?;
-            let ticket = ticket.ok_or(quorumlite_pages::Error::Locked)?;
-            if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
-                _ = result_of(&predecessor).await;
-            }
+            let ticket = self.lock_settled(name, deadline).await?;
             found = self.inspect(name).await;
             if let Some((action, fence)) = self.action(&found) {
                 let commit = async |change: Change| {

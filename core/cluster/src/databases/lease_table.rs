@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::locks::LEASE_TIME;
 use crate::consensus::MemberEntry;
-use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse};
+use crate::proto::{DatabaseLease, LeaseId, LeaseStatus, LeasesRequest, LeasesResponse};
 use crate::replica::Replica;
 
 /// The longest time for which the answer to a request is delayed.
@@ -63,6 +63,8 @@ struct Node {
     expiry: Instant,
     /// The database of each lease, by its ID.
     leases: BTreeMap<u64, String>,
+    /// Those of them that a commit has ended. The node lists each until it has the outcome of that commit.
+    ended: BTreeSet<u64>,
 }
 
 struct Queued {
@@ -178,6 +180,16 @@ impl LeaseTable {
             .map(|it| it.node_id.clone())
     }
 
+    /// Passes a lease on, because its last commits are decided in `term`. That saves the trip of their outcome
+    /// to the holder and back.
+    pub(super) fn end(&self, term: u64, lease: LeaseId) {
+        let mut state = self.state.lock();
+        if state.term == term {
+            state.end(lease);
+            self.changed.send_replace(());
+        }
+    }
+
     /// Ends the leases of a node that has closed a connection. If it is alive, it reports them again.
     pub(crate) fn disconnected(&self, node_id: &str) {
         if self.state.lock().remove_nodes(|node| node.node_id == node_id) {
@@ -193,12 +205,16 @@ impl State {
         if self.nodes.get(&instance).is_some_and(|node| node.sequence > sequence) {
             return;
         }
-        let leases = request.leases.iter().map(|it| (it.id, it.database.clone())).collect();
+        let leases: BTreeMap<_, _> =
+            request.leases.iter().map(|it| (it.id, it.database.clone())).collect();
+        let ended = self.nodes.get(&instance).into_iter().flat_map(|node| &node.ended);
+        let ended = ended.copied().filter(|id| leases.contains_key(id)).collect();
         let node = Node {
             node_id: request.node_id.clone(),
             sequence,
             expiry: env::now() + LEASE_TIME,
             leases,
+            ended,
         };
         let before = self.nodes.insert(instance, node).map(|node| node.leases).unwrap_or_default();
         for (id, database) in &before {
@@ -207,6 +223,9 @@ impl State {
             }
         }
         for lease in &request.leases {
+            if self.has_ended(instance, lease.id) {
+                continue;
+            }
             let queue = self.queues.entry(lease.database.clone()).or_default();
             let is_free = queue.front().is_none_or(|first| !first.is_granted);
             let is_granted = is_free && lease.status() != LeaseStatus::Waiting;
@@ -227,6 +246,18 @@ impl State {
         }
     }
 
+    fn end(&mut self, LeaseId { instance, id }: LeaseId) {
+        let Some(node) = self.nodes.get_mut(&instance) else { return };
+        if let Some(database) = node.leases.get(&id).cloned() {
+            node.ended.insert(id);
+            self.dequeue(&database, instance, id);
+        }
+    }
+
+    fn has_ended(&self, instance: u64, id: u64) -> bool {
+        self.nodes.get(&instance).is_some_and(|node| node.ended.contains(&id))
+    }
+
     /// Makes `instance` the next holder. The leader writes for all nodes, so it gets every second turn.
     fn promote(&mut self, database: &str, instance: u64) {
         if let Some(queue) = self.queues.get_mut(database)
@@ -237,6 +268,9 @@ impl State {
     }
 
     fn status(&mut self, instance: u64, lease: &DatabaseLease) -> LeaseStatus {
+        if self.has_ended(instance, lease.id) {
+            return LeaseStatus::Recalled;
+        }
         let is_open =
             self.has_caught_up && (self.grace.is_none() || self.reported.contains(&lease.database));
         let Some(queue) = self.queues.get_mut(&lease.database) else { return LeaseStatus::Waiting };
@@ -288,6 +322,24 @@ mod tests {
         let lease = DatabaseLease { database: "main".to_owned(), id, ..DatabaseLease::default() };
         let leases = vec![lease];
         state.update(&LeasesRequest { instance, sequence: id, leases, ..LeasesRequest::default() });
+    }
+
+    #[test]
+    fn a_lease_that_a_commit_has_ended_does_not_return_with_its_next_renewal() {
+        let mut state = State::default();
+        for instance in [1, 2] {
+            ask(&mut state, instance, 1);
+        }
+        state.end(LeaseId { instance: 1, id: 1 });
+        let status = LeaseStatus::Recalled as i32;
+        let leases = vec![DatabaseLease { database: "main".to_owned(), id: 1, status }];
+        state.update(&LeasesRequest {
+            instance: 1,
+            sequence: 2,
+            leases,
+            ..LeasesRequest::default()
+        });
+        assert_eq!(Vec::from_iter(state.queues["main"].iter().map(|it| it.instance)), [2]);
     }
 
     #[test]

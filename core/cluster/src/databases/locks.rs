@@ -111,6 +111,8 @@ pub(super) struct Lease {
     pub(super) status: LeaseStatus,
     pub(super) granted: Instant,
     pub(super) renewed: Instant,
+    /// The group in flight returns it to the leader, so no other transaction may begin.
+    is_ending: bool,
 }
 
 /// How long a request for the lock waits.
@@ -272,11 +274,7 @@ impl Locks {
         if lock.holder.is_some() {
             return;
         }
-        let is_over = |lease: &mut Lease| {
-            lease.status == LeaseStatus::Recalled
-                && (lock.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE)
-        };
-        if lock.lease.as_mut().is_some_and(is_over) {
+        if lock.is_turn_over() {
             if lock.pending.len() > if lock.is_decided { lock.in_flight } else { 0 } {
                 return;
             }
@@ -295,18 +293,18 @@ impl Locks {
             && delays.pause(env::now()).is_zero()
         {
             let (id, now) = (self.next_number(), env::now());
-            lock.lease =
-                Some(Lease { id, status: LeaseStatus::Waiting, granted: now, renewed: now });
+            lock.lease = Some(Lease {
+                id,
+                status: LeaseStatus::Waiting,
+                granted: now,
+                renewed: now,
+                is_ending: false,
+            });
             lock.moved.0 = now;
             self.leases_changed.notify_one();
         }
-        let bytes = lock.pending.iter().map(|it| it.change.delta.len()).sum::<usize>();
-        // A second group leaves only when the first is applied here, for which other nodes would wait.
-        let is_slow = lock.is_recalled() && delays.is_recent(env::now());
-        let is_blocked =
-            bytes > MAX_PENDING_BYTES || lock.pending.iter().any(|it| it.keeps_lock || is_slow);
         if (!self.needs_lease || lock.has_lease())
-            && !is_blocked
+            && !lock.is_blocked(&delays)
             && let Some((number, waiter)) = lock.waiters.pop_first()
         {
             lock.moved.0 = env::now();
@@ -317,6 +315,17 @@ impl Locks {
                 Some(Holder { ticket: number, since: lock.moved.0, early, thread: waiter.thread });
             waiter.granted.notify_one();
         }
+    }
+
+    /// How much longer the lock may pass between this node's waiters, if another node waits and it will pass
+    /// on now. The pending commits are worth keeping back for that long.
+    pub(super) fn rest_of_turn(&self, lock: &Lock) -> Option<Duration> {
+        let continues =
+            lock.is_recalled() && !lock.is_turn_over() && !lock.is_blocked(&self.delays.lock());
+        Some(
+            TIME_SLICE
+                .saturating_sub(env::since(lock.lease.as_ref().filter(|_| continues)?.granted)),
+        )
     }
 
     /// Takes an early lock from a holder that has stalled without confirming it.
@@ -343,6 +352,35 @@ impl Lock {
     /// Whether another node waits for the lease.
     pub(super) fn is_recalled(&self) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled)
+    }
+
+    /// Whether the lease must go to another node before the next transaction begins.
+    fn is_turn_over(&self) -> bool {
+        let is_used =
+            |lease: &Lease| self.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE;
+        self.lease
+            .as_ref()
+            .is_some_and(|lease| lease.is_ending || self.is_recalled() && is_used(lease))
+    }
+
+    /// Whether the next holder must wait for the outcome of the pending commits.
+    fn is_blocked(&self, delays: &LockDelays) -> bool {
+        let bytes = self.pending.iter().map(|it| it.change.delta.len()).sum::<usize>();
+        // A second group leaves only when the first is applied here, for which other nodes would wait.
+        let is_slow = self.is_recalled() && delays.is_recent(env::now());
+        bytes > MAX_PENDING_BYTES || self.pending.iter().any(|it| it.keeps_lock || is_slow)
+    }
+
+    /// Returns the ID of the lease if the group in flight is the last of this node's turn. `has_committed`
+    /// says that a holder will add no commit, unless it has asked to keep the lock.
+    pub(super) fn end_lease(&mut self, has_committed: bool) -> Option<u64> {
+        let is_last = (has_committed || self.holder.is_none())
+            && self.in_flight == self.pending.len()
+            && !self.pending.iter().any(|it| it.keeps_lock)
+            && self.is_turn_over();
+        let lease = self.lease.as_mut().filter(|_| is_last)?;
+        lease.is_ending = true;
+        Some(lease.id)
     }
 
     pub(super) fn is_idle(&self) -> bool {

@@ -9,6 +9,7 @@
 mod commands;
 mod commits;
 mod decider;
+mod drop;
 mod files;
 mod gates;
 mod handover;
@@ -78,7 +79,7 @@ pub struct Databases {
     store: Arc<Store>,
     locks: Arc<Locks>,
     pub(crate) decider: Arc<Decider>,
-    pub(crate) lease_table: LeaseTable,
+    pub(crate) lease_table: Arc<LeaseTable>,
     /// The fence of each `quorumlite run` whose application is the active instance on this machine.
     active: Mutex<Vec<Option<Fence>>>,
     /// Exists until `quorumlite run` has had time to adopt the files that were there at the start.
@@ -113,6 +114,7 @@ impl Databases {
         let is_alone = replica.server.is_none() && !replica.is_dial_out();
         let first_adoption = (!store.places().is_empty()).then(Arc::default);
         *peers.adoption.lock() = first_adoption.as_ref().map(Arc::downgrade).unwrap_or_default();
+        let lease_table = Arc::new(LeaseTable::new(replica));
         Arc::new(Databases {
             replica: replica.clone(),
             peers: peers.clone(),
@@ -120,8 +122,8 @@ impl Databases {
             acknowledger: acknowledger.clone(),
             mount: reads.pool.mount().clone(),
             locks: Locks::new(store.clone(), !is_alone),
-            decider: Decider::new(replica),
-            lease_table: LeaseTable::new(replica),
+            decider: Decider::new(replica, &lease_table),
+            lease_table,
             store,
             active: Mutex::default(),
             first_adoption: Mutex::new(first_adoption),

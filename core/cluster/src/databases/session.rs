@@ -106,6 +106,22 @@ impl Databases {
         }
     }
 
+    /// Takes the write lock of `name` for the node itself, and waits until the store has the outcome of all
+    /// earlier commits.
+    pub(super) async fn lock_settled(&self, name: &str, deadline: Instant) -> Result<Ticket> {
+        let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
+        let (request, place) =
+            (Lock { is_early: false, wait_us }, (self.locks.next_number(), None));
+        let ticket = self.lock(name, place, request, (deadline, deadline)).await?.ok_or_else(|| {
+            let message = "database is locked: a transaction held its write lock until the timeout. Try again later";
+            Error::new(ErrorKind::Busy, "SQLITE_BUSY", message)
+        })?;
+        if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
+            _ = result_of(&predecessor).await;
+        }
+        Ok(ticket)
+    }
+
     /// Keeps a lock for which it has `queued` while this node applies the commits of earlier holders,
     /// unless that delays other nodes too much. The error is then the log index that it has missed.
     async fn catch_up(
@@ -217,6 +233,7 @@ impl Session {
             }),
             Some(Call::AwaitPending(_)) => match &self.predecessor {
                 Some(predecessor) => {
+                    self.user.iter().for_each(|user| databases.send_pending(user.name()));
                     result_of(predecessor).await.map(|index| Reply { index, ..done })
                 }
                 None => Err(conflict()),

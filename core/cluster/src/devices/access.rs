@@ -2,18 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_base::token::{Device, Rights};
+use quorumlite_base::token::Device;
 use quorumlite_system::tokens::{self, StoredToken};
 use quorumlite_transport::{Credential, Local};
 use tokio::sync::oneshot;
 
 use super::authorize::authorize;
+use crate::consensus::not_ready;
+use crate::proto::Method;
 use crate::replica::Replica;
 
 /// A further connection with the same token closes the oldest, which a network change may have left.
@@ -24,6 +27,9 @@ const MAX_CLIENTS: usize = 128;
 const CLIENT_WINDOW: Duration = Duration::from_secs(60);
 /// Expiry is checked at least this often, because the wall clock may jump.
 const EXPIRY_CHECK: Duration = Duration::from_secs(60);
+
+/// How long the system database may take to reach the state of the files.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct DeviceAccess {
     replica: Arc<Replica>,
@@ -61,16 +67,22 @@ impl DeviceAccess {
         Ok(Device { id: self.token(&name, &key_hash)?.device_id, name, key_hash })
     }
 
-    /// # Errors
-    /// `FORBIDDEN_TOKEN` if the token is no longer valid.
-    pub(crate) fn rights(&self, device: &Device) -> Result<Rights> {
-        Ok(self.token(&device.name, &device.key_hash)?.rights())
-    }
-
     /// Returns the body to handle in place of `body`, if `device` may make this request now.
     pub(crate) fn authorize(&self, device: &Device, method: u32, body: Bytes) -> Result<Bytes> {
-        let rights = self.rights(device)?;
-        authorize(device, rights, method, body, &|client| self.count_client(device, client))
+        let token = self.token(&device.name, &device.key_hash)?;
+        authorize(device, &token, method, body, &|client| self.count_client(device, client))
+    }
+
+    /// Checks a request again once its answer is ready. That must have nothing that was written after the
+    /// token was revoked, or after its database was dropped and another one got the name.
+    pub(crate) async fn confirm(&self, device: &Device, method: Method, body: Bytes) -> Result<()> {
+        if method == Method::FetchDatabase {
+            let index =
+                self.replica.consensus.store().memory().visible_index.load(Ordering::SeqCst);
+            let applied = self.replica.wait_applied(index, env::now() + CONFIRM_TIMEOUT).await;
+            applied.map_err(|_| not_ready("the member is still applying its log"))?;
+        }
+        self.authorize(device, method as u32, body).map(drop)
     }
 
     /// Registers a connection. The future completes when it must close, and does not keep the node alive.

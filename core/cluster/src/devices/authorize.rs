@@ -6,8 +6,10 @@
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::token::{Device, Rights};
+use quorumlite_base::token::Device;
+use quorumlite_pages::proto::FetchRequest;
 use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
+use quorumlite_system::tokens::StoredToken;
 use quorumlite_system::{Action, Key};
 
 use crate::consensus::codec::{decode, encode, malformed};
@@ -29,10 +31,10 @@ type OnClient<'a> = &'a dyn Fn(u128) -> Result<()>;
 /// Returns the body to handle in place of `body`.
 ///
 /// # Errors
-/// `FORBIDDEN_RIGHTS`, `MALFORMED_MESSAGE`, or that of `on_client`.
+/// `FORBIDDEN_RIGHTS`, `FORBIDDEN_DATABASE`, `MALFORMED_MESSAGE`, or that of `on_client`.
 pub(super) fn authorize(
     device: &Device,
-    rights: Rights,
+    token: &StoredToken,
     method: u32,
     body: Bytes,
     on_client: OnClient<'_>,
@@ -41,16 +43,18 @@ pub(super) fn authorize(
         return Err(denied("an unknown request"));
     };
     match method {
-        Method::Follow
-        | Method::PinImage
-        | Method::FetchPages
-        | Method::FetchDatabase
-        | Method::Command
+        Method::Follow | Method::PinImage | Method::FetchDatabase | Method::Command
             if body.len() > MAX_READ_BYTES =>
         {
             Err(malformed("a replica's request"))
         }
-        Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => Ok(body),
+        // Their answers have only the token's databases.
+        Method::Follow | Method::PinImage => Ok(body),
+        Method::FetchDatabase => {
+            let FetchRequest { database, .. } = decode(body.clone(), "a request for pages")?;
+            token.check_covers(&database).map(|()| body)
+        }
+        Method::FetchPages => Err(denied("copying the system database")),
         Method::ReadIndex => {
             // The other fields would acknowledge the leader in the name of a voter.
             let proto::BarrierRequest { timeout_ms } = decode(body, "a read")?;
@@ -58,10 +62,11 @@ pub(super) fn authorize(
         }
         // The member reads only the index and the timeout, and does not pass the request on.
         Method::Acknowledge => Ok(body),
-        Method::Execute | Method::Command if rights != Rights::Write => Err(read_only_token()),
+        Method::Execute | Method::Command if !token.may_write => Err(read_only_token()),
         Method::Execute => {
             let proto::ExecuteRequest { writes, database, timeout_ms, run_ms, read_lease: _ } =
                 decode_writes(body)?;
+            token.check_covers(&database)?;
             let writes = writes.into_iter().map(|write| stamp(device, write, on_client));
             let (writes, run_ms) = (writes.collect::<Result<_>>()?, run_ms.min(MAX_RUN_MS));
             // Each write from an outbox has its own time to run, for as long as the attempt lasts.

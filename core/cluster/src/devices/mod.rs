@@ -3,8 +3,10 @@
 
 mod access;
 mod authorize;
+mod indexes;
 mod tokens;
 
 pub(crate) use access::DeviceAccess;
 pub(crate) use authorize::read_only_token;
+pub(crate) use indexes::lower_indexes;
 pub use tokens::Tokens;

@@ -20,6 +20,9 @@ use crate::writes::Writes;
 
 const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+/// The most names and patterns in a token, and their size in bytes.
+const MAX_DATABASES: (usize, usize) = (256, 8 << 10);
+
 /// Manages the cluster's tokens. `Node` documents the calls.
 pub struct Tokens {
     pub(crate) replica: Arc<Replica>,
@@ -34,9 +37,19 @@ impl Tokens {
         name: &str,
         rights: Rights,
         expires: Option<Duration>,
+        databases: Vec<String>,
         deadline: Instant,
     ) -> Result<String> {
         check_name(name)?;
+        let bytes = databases.iter().map(String::len).sum::<usize>();
+        if !(1..=MAX_DATABASES.0).contains(&databases.len())
+            || bytes > MAX_DATABASES.1
+            || databases.iter().any(String::is_empty)
+        {
+            return Err(invalid(
+                "databases must have 1 to 256 names or patterns, of 8 KiB in all: use a pattern such as \"team/*\" for more",
+            ));
+        }
         if expires.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_LIFETIME) {
             return Err(invalid(
                 "expires, the token's lifetime, must be more than 0 and at most 100 years",
@@ -56,12 +69,18 @@ impl Tokens {
         };
         let lifetime_us = expires.map(|lifetime| lifetime.as_micros() as i64);
         let (key_hash, may_write) = (credential.key_hash().to_vec(), rights == Rights::Write);
-        let token = IssueToken { name: name.to_owned(), key_hash, may_write, lifetime_us };
+        let token = IssueToken {
+            name: name.to_owned(),
+            key_hash,
+            may_write,
+            lifetime_us,
+            databases: databases.clone(),
+        };
         let result = self.execute(Action::IssueToken(token), deadline).await?;
         let id = result.rows.values().first().and_then(|row| row.first()?.as_i64());
         let device_id = id.ok_or_else(|| malformed("a device's ID"))?.cast_unsigned();
         credential.index = result.index;
-        Ok(Token { credential, device_id, rights, trust }.encode())
+        Ok(Token { credential, device_id, rights, databases, trust }.encode())
     }
 
     pub async fn revoke(&self, name: &str, deadline: Instant) -> Result<()> {

@@ -86,7 +86,9 @@ async fn candidates(replica: &Replica, join: &[String]) -> VecDeque<(String, boo
 async fn attempt(replica: &Replica, address: &str) -> Result<(Connection, FollowResponse)> {
     let link = replica.client.link(address).await?;
     let sent = env::now();
-    let response = poll(replica, &link, &replica.consensus.follow_request()).await?;
+    let response =
+        poll(replica, &link, &replica.consensus.follow_request(replica.identity.token_databases()))
+            .await?;
     match link.peer.cluster_id {
         Some(cluster) if response.term != 0 => replica.identity.adopt(cluster)?,
         _ => return Err(leaderless(&link)),

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -49,10 +50,14 @@ pub(crate) async fn enter(
              the dial-out replica an empty directory",
         ));
     }
-    let has_data = database.applied_index() > 0;
-    if has_data {
+    if database.applied_index() > 0 {
         replica.wait_caught_up(consensus.commit_index(), deadline).await?;
     }
+    if replica.identity.token().is_some() {
+        // After a crash, the files have commits that no log applies again.
+        replica.session_index().fetch_min(database.applied_index(), Ordering::AcqRel);
+    }
+    let has_data = has_its_databases(replica);
     let follower = Follower {
         replica: replica.clone(),
         uplink: uplink.clone(),
@@ -62,6 +67,13 @@ pub(crate) async fn enter(
     let span = tracing::info_span!("cluster", node = replica.node_id());
     env::spawn_tracked(tasks, follower.run(stop.clone()).instrument(span));
     if has_data { Ok(()) } else { first_copy(replica, uplink, config.timeout, deadline).await }
+}
+
+/// Whether the replica has a copy, which was made for the databases of its present token.
+fn has_its_databases(replica: &Replica) -> bool {
+    let database = replica.consensus.database();
+    database.applied_index() > 0
+        && database.view_patterns().as_deref() == replica.identity.token_databases()
 }
 
 /// Waits until the replica has everything that its member had when they connected.
@@ -76,7 +88,7 @@ async fn first_copy(
         replica.check_running()?;
         let applied = consensus.database().applied_index();
         let is_complete = |state: &UplinkState| !state.is_copying && applied >= state.first_index;
-        if applied > 0 && is_complete(&uplink.state.borrow()) {
+        if has_its_databases(replica) && is_complete(&uplink.state.borrow()) {
             return Ok(());
         }
         let (error, copy) = (uplink.error(), consensus.service.snapshot_progress());
@@ -90,7 +102,7 @@ async fn first_copy(
         match error {
             Some(error) if is_refusal(&error) => return Err(error),
             _ if env::now() < deadline || is_installing => {}
-            _ if applied > 0 => return Ok(()),
+            _ if has_its_databases(replica) => return Ok(()),
             error => {
                 let reason = error.as_ref().map_or("the transfer has stalled", Error::message);
                 let message = format!(
@@ -190,7 +202,8 @@ impl Follower {
         first: FollowResponse,
         failures: &mut u32,
     ) -> Result<Infallible> {
-        let consensus = &self.replica.consensus;
+        let (consensus, patterns) =
+            (&self.replica.consensus, self.replica.identity.token_databases());
         let (mut term, mut needs_pages) = (self.note_leader(&first), first.needs_pages);
         let mut member_index = first.applied_index;
         loop {
@@ -198,7 +211,7 @@ impl Follower {
                 self.take_pages(connection, member_index).await?;
             }
             let wait_ms = if term == 0 { LEADER_WAIT } else { POLL_WAIT }.as_millis() as u64;
-            let request = FollowRequest { wait_ms, term, ..consensus.follow_request() };
+            let request = FollowRequest { wait_ms, term, ..consensus.follow_request(patterns) };
             let step = async {
                 let response = poll(&self.replica, &connection.link, &request).await?;
                 if term == 0 && response.term == 0 && response.entries.is_empty() {
@@ -206,6 +219,9 @@ impl Follower {
                 }
                 (term, member_index) = (self.note_leader(&response), response.applied_index);
                 match request.applied.filter(|_| !response.needs_pages) {
+                    Some(_) if patterns.is_some() => {
+                        consensus.apply_selected(response.entries).await.map(|()| true)
+                    }
                     Some(prev) => consensus.apply_followed(prev, response.entries).await,
                     None => Ok(false),
                 }
@@ -239,8 +255,19 @@ impl Follower {
         let fetch = |pages| connection.ask(Method::FetchPages, pages);
         loop {
             let pinned = connection.ask(Method::PinImage, request).await?;
-            match consensus.pull_image(codec::decode(pinned, "an image")?, fetch, connection).await
-            {
+            let pulled = match self.replica.identity.token_databases() {
+                Some(patterns) => {
+                    consensus
+                        .install_view(codec::decode(pinned, "a view")?, patterns, connection)
+                        .await
+                }
+                None => {
+                    consensus
+                        .pull_image(codec::decode(pinned, "an image")?, fetch, connection)
+                        .await
+                }
+            };
+            match pulled {
                 Err(e) if e.code() == "SNAPSHOT_REPLACED" => {}
                 pulled => break pulled?,
             }

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::token::Device;
 use quorumlite_transport::{Peer, recheck_compatible};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -59,7 +62,12 @@ impl Source {
                 Method::PinImage => {
                     let PinImageRequest { min_index } = codec::decode(body, "a snapshot request")?;
                     self.catch_up_with(min_index).await?;
-                    Ok(codec::encode(&self.images.pin(min_index).await?))
+                    Ok(match peer.device.clone() {
+                        Some(device) => {
+                            codec::encode(&self.replica.consensus.view_for(device).await?)
+                        }
+                        None => codec::encode(&self.images.pin(min_index).await?),
+                    })
                 }
                 _ => self.images.fetch(codec::decode(body, "a request for pages")?).await,
             }
@@ -67,7 +75,7 @@ impl Source {
         let answer = self.stopped.run_until_cancelled(answer).await;
         let answer =
             answer.unwrap_or_else(|| Err(Error::closed())).map_err(|e| match e.code() {
-                "CORRUPTION_HISTORY" | "NO_LEADER" | "SNAPSHOT_REPLACED" => e,
+                "CORRUPTION_HISTORY" | "FORBIDDEN_TOKEN" | "NO_LEADER" | "SNAPSHOT_REPLACED" => e,
                 // The advice in these messages is for this member's application.
                 "NOT_A_MEMBER" => self.unavailable("it is no longer in the cluster"),
                 "CLOSED" => self.unavailable("it is closing"),
@@ -108,11 +116,14 @@ impl Source {
 
     async fn follow(&self, peer: &Peer, request: FollowRequest) -> Result<Bytes> {
         let (consensus, received) = (&self.replica.consensus, env::now());
-        let after = request.applied.map_or(0, |at| at.index);
+        let (after, device) = (request.applied.map_or(0, |at| at.index), peer.device.as_ref());
         self.catch_up_with(after).await?;
-        let check = || consensus.replica_needs_pages(&request, peer.build.oldest_feature_version);
+        let check = || match device {
+            Some(device) => consensus.entries_for(device, request.applied).map(|it| it.is_none()),
+            None => consensus.replica_needs_pages(&request, peer.build.oldest_feature_version),
+        };
         let needs_pages = check()? || {
-            self.wait_for_news(after, request.term, deadline(request.wait_ms)).await?;
+            self.wait_for_news(device, after, request.term, deadline(request.wait_ms)).await?;
             check()?
         };
         let (leader, term) = consensus.leadership.leader_in_term().unwrap_or_default();
@@ -120,7 +131,7 @@ impl Source {
         let mut response = FollowResponse {
             held_us: env::since(received).as_micros() as u64,
             staleness_us: consensus.reads.staleness().map(|age| age.as_micros() as u64),
-            applied_index: consensus.database().applied_index(),
+            applied_index: self.last_index(device)?,
             needs_pages,
             leader,
             term,
@@ -129,26 +140,62 @@ impl Source {
         if env::InjectedBug::ServeUncommitted.is_active() {
             response.applied_index = consensus.last_log_index();
         }
-        if !needs_pages && request.wait_ms > 0 && after < response.applied_index {
-            consensus.read_entries(after + 1, &mut response).await;
+        match device {
+            _ if needs_pages || request.wait_ms == 0 || after >= response.applied_index => {}
+            None => consensus.read_entries(after + 1, &mut response).await,
+            Some(device) => match consensus.entries_for(device, request.applied)? {
+                // The entry is being applied, and the next poll gets it.
+                Some(indexes) if indexes.is_empty() => {}
+                indexes => {
+                    response.entries =
+                        consensus.read_for(device.id, indexes.unwrap_or_default()).await;
+                    response.needs_pages = response.entries.is_empty();
+                }
+            },
         }
         Ok(codec::encode(&response))
     }
 
-    /// Waits for an entry after `index`, or until the leader is not that of `term`.
-    async fn wait_for_news(&self, index: u64, term: u64, deadline: Instant) -> Result<()> {
+    /// The log index that a replica must reach to be as current as this member.
+    fn last_index(&self, device: Option<&Device>) -> Result<u64> {
+        let consensus = &self.replica.consensus;
+        device.map_or_else(
+            || Ok(consensus.database().applied_index()),
+            |it| consensus.last_index_for(it),
+        )
+    }
+
+    /// Waits until an entry for the replica is applied after `index`, or the leader is not that of `term`.
+    async fn wait_for_news(
+        &self,
+        device: Option<&Device>,
+        index: u64,
+        term: u64,
+        deadline: Instant,
+    ) -> Result<()> {
         let consensus = &self.replica.consensus;
         let (mut applied, mut leader) =
             (consensus.apply.applied(), consensus.leadership.watch_leader());
-        while *applied.borrow_and_update() <= index
-            && consensus.leadership.leader_in_term().map_or(0, |(_, term)| term) == term
+        let token = device.map(|it| consensus.database().token_of(it, consensus.log_time_us()));
+        let patterns = token.transpose()?.map(|token| token.databases).unwrap_or_default();
+        let mut commits = consensus.pages.index.subscribe(&patterns);
+        let mut awaited = None;
+        while consensus.leadership.leader_in_term().map_or(0, |(_, term)| term) == term
             && env::now() < deadline
         {
+            let applied_index = *applied.borrow_and_update();
+            awaited = awaited.or(Some(self.last_index(device)?).filter(|last| *last > index));
+            if awaited.is_some_and(|awaited| awaited <= applied_index) {
+                break;
+            }
+            let changes = commits.iter_mut().map(|channel| channel.changed());
+            let mut changes: FuturesUnordered<_> = changes.collect();
             // Nothing reports that a leader has fallen silent.
             let next_check = deadline.min(env::now() + env::coalesced_delay(LEADER_TIMEOUT));
             tokio::select! {
                 biased;
-                Ok(()) = applied.changed() => {}
+                Ok(()) = applied.changed(), if device.is_none() || awaited.is_some() => {}
+                Some(Ok(())) = changes.next() => {}
                 _ = leader.changed(next_check) => {}
             }
             self.check_serving()?;

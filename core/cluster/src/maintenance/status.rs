@@ -202,7 +202,7 @@ impl Reporter {
         let infos = states.into_iter().map(|feed| FeedInfo {
             paused: feed.is_paused(&self.replica.identity.cluster_hex()),
             error: self.webhooks.error(&feed.name),
-            name: feed.name,
+            name: quorumlite_system::feeds::short_name(&feed.name).to_owned(),
             database: feed.database,
             tables: feed.tables,
             position: feed.position,

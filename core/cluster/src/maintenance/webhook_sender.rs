@@ -147,8 +147,16 @@ impl Sender {
             return Ok(None);
         }
         let cluster = self.replica.identity.cluster_hex();
-        // A dot separates the ID from the rest of the signed text.
-        let id = format!("{cluster}_{}_{first}_{last}", self.name.replace('.', "~"));
+        // A dot separates the ID from the rest of the signed text, and a header must be ASCII.
+        let escape = |byte: u8| match byte {
+            b'.' => "~".to_owned(),
+            _ if byte.is_ascii_alphanumeric() || b"_-/:".contains(&byte) => char::from(byte).into(),
+            _ => format!("%{byte:02X}"),
+        };
+        let id = format!(
+            "{cluster}_{}_{first}_{last}",
+            String::from_iter(self.name.bytes().map(escape))
+        );
         Ok(Some((endpoint.request(&id, &cluster, &self.name, &commits)?, last)))
     }
 }

@@ -155,6 +155,8 @@ fn outcome(result: CommandResult) -> Result<(u64, Option<Error>)> {
         Err(error) => error,
     };
     match (error.code(), error.index()) {
+        // The database may be gone for ever, and writes to others must not wait for it.
+        ("FORBIDDEN_DATABASE", index) => Ok((index.unwrap_or(0), Some(error))),
         ("OUTBOX_ORDER" | "EXPIRED_IDENTITY" | "FORBIDDEN_TOKEN", _) | (_, None) => Err(error),
         ("RESULT_DROPPED", Some(index)) => Ok((index, None)),
         (_, Some(index)) => Ok((index, Some(error))),

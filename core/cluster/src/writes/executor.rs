@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
 use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::boxed;
@@ -10,7 +10,8 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug, threads};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_pages::{MAIN, check_name};
+use quorumlite_pages::{MAIN, check_name, names};
+use quorumlite_sqlite::PerDatabase;
 use quorumlite_sqlite::timed_out;
 use quorumlite_system::CommandResult;
 use tokio::sync::{Semaphore, oneshot};
@@ -27,7 +28,7 @@ use crate::replica::Replica;
 use crate::routing::acknowledge::log_index;
 use crate::routing::leader::is_transient;
 
-/// The capacity of all queues, in units of [`UNIT`] bytes. A write takes at least one.
+/// The capacity of one database's queue, in units of [`UNIT`] bytes. A write takes at least one.
 const CAPACITY: usize = 64 << 10;
 const UNIT: usize = 1 << 10;
 /// How often a busy queue is checked for a stuck write, and for the device that uses its lock.
@@ -53,7 +54,7 @@ pub(crate) struct Executor {
     databases: Arc<Databases>,
     /// By database. It is locked before any of them.
     queues: Mutex<BTreeMap<String, Arc<Queue>>>,
-    capacity: Arc<Semaphore>,
+    capacity: PerDatabase<Semaphore>,
     limits: Limits,
     refusals: Arc<Refusals>,
     threads: TaskTracker,
@@ -66,7 +67,7 @@ impl Executor {
             replica: replica.clone(),
             databases: databases.clone(),
             queues: Mutex::default(),
-            capacity: Arc::new(Semaphore::new(CAPACITY)),
+            capacity: PerDatabase::default(),
             limits: Limits::default(),
             refusals: Refusals::new(replica, &databases.decider),
             threads: TaskTracker::new(),
@@ -158,12 +159,7 @@ impl Executor {
         check_name(database)?;
         // The sender may have applied the database's first commit before this leader has.
         boxed(self.databases.decider.await_commits(database)).await;
-        if exists() {
-            return Ok(());
-        }
-        let message =
-            format!("there is no database {database:?}: check its name, or create its file first");
-        Err(Error::config("CONFIG_DATABASES", message))
+        exists().then_some(()).ok_or_else(|| names::unknown(database))
     }
 
     async fn enqueue(
@@ -173,11 +169,12 @@ impl Executor {
         deadline: Instant,
     ) -> Result<Answer> {
         let has_time = if env::now() < deadline { Ok(()) } else { Err(timed_out()) };
-        if let Err(error) = has_time.and(self.limits.admit(&writes, deadline).await) {
+        if let Err(error) = has_time.and(self.limits.admit(database, &writes, deadline).await) {
             return Ok(Answer { failure: Some(error), ..Answer::default() });
         }
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
-        let permit = self.capacity.clone().acquire_many_owned(units as u32).await;
+        let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
+        let permit = capacity.acquire_many_owned(units as u32).await;
         let (permit, (reply, mut answer)) =
             (permit.map_err(|_| Error::closed())?, oneshot::channel());
         let queue = self.push(database, Job::new(writes, deadline, reply, permit))?;
@@ -222,7 +219,7 @@ impl Executor {
                 if queue.retire(generation, has_ended.is_err()) {
                     break queues.retain(|_, other| !Arc::ptr_eq(other, &queue));
                 } else if !queue.is_served_by(generation) {
-                    this.limits.abandoned.fetch_sub(1, Ordering::Relaxed);
+                    this.limits.count_abandoned(&queue.name, -1);
                     break;
                 }
             }
@@ -239,8 +236,8 @@ impl Executor {
             env::sleep(WATCH_INTERVAL).await;
             queue.sample_device().inspect(|device| self.limits.charge(*device, WATCH_INTERVAL));
             let stuck = queue.abandon_stuck();
-            self.limits.abandoned.fetch_add(stuck.is_some().into(), Ordering::Relaxed);
-            queue.expire(self.limits.refusal());
+            self.limits.count_abandoned(&queue.name, stuck.is_some().into());
+            queue.expire(self.limits.refusal(&queue.name));
             if let Some((thread, generation)) = stuck {
                 tracing::warn!(database = queue.name, "a write has not stopped at its deadline");
                 self.databases.revoke_lock(&queue.name, thread);

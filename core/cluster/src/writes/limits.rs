@@ -1,7 +1,7 @@
 //! [`Limits`]: keeps the writes of devices and HTTP users from starving the leader's other writers.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicIsize, Ordering};
+
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -14,15 +14,16 @@ use super::messages::Identified;
 const SHARE: u32 = 4;
 /// A token may use its share of this much time in advance.
 const ADVANCE: Duration = Duration::from_secs(20);
-/// With more abandoned threads, each of which occupies a core, only the application may write.
+/// With more abandoned threads, each of which occupies a core, only the application may write to their
+/// database. With more than three times as many, that applies to all databases.
 const MAX_ABANDONED: isize = 2;
 
 #[derive(Default)]
 pub(super) struct Limits {
     /// By device, the time up to which it has used its share.
     used_until: Mutex<BTreeMap<u64, Instant>>,
-    /// The threads that still run a write after its deadline. One may end before it is counted.
-    pub(super) abandoned: AtomicIsize,
+    /// By database, the threads that still run a write after its deadline. One may end before it is counted.
+    abandoned: Mutex<BTreeMap<String, isize>>,
 }
 
 impl Limits {
@@ -33,11 +34,22 @@ impl Limits {
         *all.entry(device).or_insert(now) += time * SHARE;
     }
 
+    pub(super) fn count_abandoned(&self, database: &str, change: isize) {
+        let mut all = self.abandoned.lock();
+        *all.entry(database.to_owned()).or_default() += change;
+        all.retain(|_, count| *count != 0);
+    }
+
     /// Waits until `writes`, which have one sender, may join a queue.
     ///
     /// # Errors
     /// `BUSY_WRITE_LIMIT`, at once if the wait would not end by `deadline`.
-    pub(super) async fn admit(&self, writes: &[Identified], deadline: Instant) -> Result<()> {
+    pub(super) async fn admit(
+        &self,
+        database: &str,
+        writes: &[Identified],
+        deadline: Instant,
+    ) -> Result<()> {
         while let Some(device) = &writes[0].receipt.device
             && let Some(wait) = self.wait(device.id)
         {
@@ -50,15 +62,18 @@ impl Limits {
             }
             env::sleep(wait).await;
         }
-        self.refusal().filter(|_| writes.iter().any(Identified::is_untrusted)).map_or(Ok(()), Err)
+        self.refusal(database)
+            .filter(|_| writes.iter().any(Identified::is_untrusted))
+            .map_or(Ok(()), Err)
     }
 
-    /// The error for all untrusted writes, if they must not run now.
-    pub(super) fn refusal(&self) -> Option<Error> {
+    /// The error for all untrusted writes to `database`, if they must not run now.
+    pub(super) fn refusal(&self, database: &str) -> Option<Error> {
         let message = "the leader refuses writes from devices and HTTP, because earlier writes have not \
                        stopped at their timeout. Nothing was applied: retry later, or transfer the leadership";
-        (self.abandoned.load(Ordering::Relaxed) > MAX_ABANDONED)
-            .then(|| refused(message.to_owned()))
+        let all = self.abandoned.lock();
+        let (own, total) = (all.get(database).copied().unwrap_or(0), all.values().sum::<isize>());
+        (own > MAX_ABANDONED || total > 3 * MAX_ABANDONED).then(|| refused(message.to_owned()))
     }
 
     fn wait(&self, device: u64) -> Option<Duration> {
@@ -85,7 +100,7 @@ mod tests {
             ..Receipt::default()
         };
         let writes = [Identified::new(receipt, Arc::new([]), Vec::new(), is_http)];
-        let admitted = limits.admit(&writes, env::now() + Duration::from_secs(10)).await;
+        let admitted = limits.admit("main", &writes, env::now() + Duration::from_secs(10)).await;
         admitted
             .inspect_err(|it| assert!(it.code() == "BUSY_WRITE_LIMIT" && it.retryable()))
             .is_ok()
@@ -105,8 +120,10 @@ mod tests {
     #[tokio::test]
     async fn with_three_abandoned_threads_only_the_application_writes() {
         let limits = Limits::default();
-        for (abandoned, is_open) in [(3, false), (2, true)] {
-            limits.abandoned.store(abandoned, Ordering::Relaxed);
+        for (database, change, is_open) in
+            [("main", 3, false), ("main", -1, true), ("other", 3, true), ("third", 2, false)]
+        {
+            limits.count_abandoned(database, change);
             assert_eq!(admits(&limits, Some(7), false).await, is_open);
             assert_eq!(admits(&limits, None, true).await, is_open);
             assert!(admits(&limits, None, false).await);

@@ -5,7 +5,8 @@ import { BackupsPage } from "./backups/BackupsPage";
 import { ChangesPage } from "./changes/ChangesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { DataPage } from "./data/DataPage";
-import { useDatabases } from "./databases";
+import { useDatabases } from "./databases/choice";
+import { DatabasesPage } from "./databases/DatabasesPage";
 import { DevicesPage } from "./devices/DevicesPage";
 import { useAction } from "./hooks";
 import { NodeContext, usePolling } from "./node";
@@ -22,6 +23,7 @@ const PAGES = [
   { id: "query", title: "Query", View: QueryPage, permissions: ["query", "execute"] },
   { id: "changes", title: "Changes", View: ChangesPage, permissions: ["status"] },
   { id: "backups", title: "Backups", View: BackupsPage, permissions: ["status", "backup", "load"] },
+  { id: "databases", title: "Databases", View: DatabasesPage, permissions: ["all"] },
   { id: "devices", title: "Devices", View: DevicesPage, permissions: ["all"] },
 ] as const;
 
@@ -91,7 +93,11 @@ export function App() {
           {node &&
             databases.isKnown &&
             (allowed.includes(page) ? (
-              <page.View key={databases.current ?? "main"} params={route.params} />
+              <page.View
+                key={databases.current ?? "main"}
+                params={route.params}
+                databases={databases}
+              />
             ) : (
               <NeedsPermission name={page.permissions[0]} />
             ))}

@@ -1,9 +1,11 @@
 // Routes have the form `#/page?name=value`, so views can be bookmarked.
 
 import { useLayoutEffect, useState } from "preact/hooks";
+import type { Databases } from "./databases/choice";
 
 export interface PageProps {
   params: URLSearchParams;
+  databases: Databases;
 }
 
 export const link = (page: string, params?: Record<string, string> | URLSearchParams) =>

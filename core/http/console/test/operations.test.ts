@@ -26,6 +26,18 @@ scenario("tails a feed without acknowledging it", "admin", async (tab) => {
   await tab.sees("No feeds");
 });
 
+scenario("creates and drops a database", "admin", async (tab) => {
+  await tab.open("databases");
+  await tab.button("New database").click();
+  await tab.labelled("Name").fill("users/ann");
+  await tab.confirm("Create");
+  await tab.sees("2 databases");
+  await tab.review("database-list");
+  await tab.button("Drop", tab.row("users/ann")).click();
+  await tab.confirm("Drop");
+  await tab.sees("1 database");
+});
+
 scenario("issues and revokes a device token", "admin", async (tab) => {
   await tab.open("devices");
   await tab.button("New token").click();

@@ -20,6 +20,7 @@ struct TokenBody {
     rights: String,
     /// The lifetime in seconds.
     expires: Option<u64>,
+    databases: Option<Vec<String>>,
 }
 
 /// `GET /api/tokens`.
@@ -38,9 +39,11 @@ pub async fn issue_token(
     flags: Flags,
     body: Bytes,
 ) -> Result<Response, ApiError> {
-    let TokenBody { rights, expires } = parse(&body)?;
-    let token =
-        state.node.issue_token(&name, rights.parse()?, expires.map(Duration::from_secs)).await?;
+    let TokenBody { rights, expires, databases } = parse(&body)?;
+    let token = state
+        .node
+        .issue_token(&name, rights.parse()?, expires.map(Duration::from_secs), databases)
+        .await?;
     Ok(respond(&flags, &json!({ "token": token })))
 }
 

@@ -33,13 +33,18 @@ pub struct Grant {
     /// The user whose password was verified.
     pub user: Option<Arc<User>>,
     required: Permissions,
+    /// The database for which they are required.
+    database: Option<String>,
 }
 
-/// The sender of a request. The server adds this extension on routes that require `ui` or `status`.
+/// The sender of a request. The server adds this extension on routes that require `ui` or `status`, and
+/// on the list of databases.
 #[derive(Clone)]
 pub struct Caller {
     pub user: Option<String>,
     pub permissions: Permissions,
+    /// The patterns of the databases that it may query, or `None` for all.
+    pub databases: Option<Vec<String>>,
 }
 
 impl Caller {
@@ -77,9 +82,10 @@ impl Auth {
         client: IpAddr,
         headers: &HeaderMap,
         required: Permissions,
+        database: Option<String>,
         on_wrong: impl FnOnce(bool),
     ) -> Result<Grant, ApiError> {
-        let mut grant = Grant { trusted: false, user: None, required };
+        let mut grant = Grant { trusted: false, user: None, required, database };
         let mut is_limited = false;
         match self {
             Auth::Open => grant.trusted = true,
@@ -117,12 +123,23 @@ impl Auth {
         self.permissions(grant).contains(grant.required)
     }
 
-    /// Everything that the client of `grant` may do now.
-    pub fn permissions(&self, grant: &Grant) -> Permissions {
+    /// The client of `grant`, as it is now.
+    pub fn caller(&self, grant: &Grant) -> Caller {
+        let databases = match self {
+            Auth::Users(users, _) => users.get().databases_of(grant.user.as_deref()),
+            _ => None,
+        };
+        let user = grant.user.as_ref().map(|user| user.name.clone());
+        Caller { user, permissions: self.permissions(grant), databases }
+    }
+
+    fn permissions(&self, grant: &Grant) -> Permissions {
         match self {
             Auth::Token(_) if !grant.trusted => UI,
             Auth::Token(_) | Auth::Open => ALL,
-            Auth::Users(users, _) => users.get().permissions_of(grant.user.as_deref()),
+            Auth::Users(users, _) => {
+                users.get().permissions_of(grant.user.as_deref(), grant.database.as_deref())
+            }
         }
     }
 
@@ -161,7 +178,8 @@ mod tests {
         for sent in ["Bearer abc", "Bearer ab", "Bearer abcd", "Bearer ", "Basic abc", ""] {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, HeaderValue::from_static(sent));
-            let authorize = |required| auth.authorize([0; 4].into(), &headers, required, drop);
+            let authorize =
+                |required| auth.authorize([0; 4].into(), &headers, required, None, drop);
             assert!(authorize(UI).await.is_ok());
             assert_eq!(authorize(READY).await.is_ok(), sent == "Bearer abc");
         }

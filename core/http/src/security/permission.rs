@@ -18,6 +18,9 @@ pub const LEADER_OPS: Permissions = Permissions(1 << 9);
 /// More than the union of the others.
 pub const ALL: Permissions = Permissions(u16::MAX);
 
+/// Those that apply to one database. All others, except [`UI`] and [`READY`], concern the whole node.
+pub const ON_DATABASE: Permissions = Permissions(QUERY.0 | EXECUTE.0 | BACKUP.0 | LOAD.0);
+
 impl Permissions {
     /// The permission with this name in a users file.
     pub fn named(name: &str) -> Option<Permissions> {
@@ -41,6 +44,10 @@ impl Permissions {
 
     pub fn and(self, other: Permissions) -> Permissions {
         Permissions(self.0 | other.0)
+    }
+
+    pub fn limited_to(self, other: Permissions) -> Permissions {
+        Permissions(self.0 & other.0)
     }
 
     pub fn contains(self, required: Permissions) -> bool {

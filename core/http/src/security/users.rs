@@ -1,25 +1,43 @@
-//! The users file, in rqlite's format.
+//! The users file, in rqlite's format. An entry may also list the `databases` to which it is limited.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use quorumlite::pages::names;
 use serde_json::Value;
 
 use super::password::Password;
-use super::permission::{NONE, Permissions};
+use super::permission::{NONE, ON_DATABASE, Permissions, QUERY, READY, UI};
 
 pub struct User {
     pub name: String,
     pub password: Arc<Password>,
-    pub permissions: Permissions,
+    access: Access,
+}
+
+/// What one entry of the file allows.
+#[derive(Default)]
+struct Access {
+    permissions: Permissions,
+    /// Names or patterns. With them, the entry gives no permission that concerns the whole node.
+    databases: Option<Vec<String>>,
+}
+
+impl Access {
+    /// The permissions for `database`, or without one, for any of the entry's databases.
+    fn permissions(&self, database: Option<&str>) -> Permissions {
+        let Some(patterns) = &self.databases else { return self.permissions };
+        let is_covered = database.is_none_or(|name| names::matches_any(patterns, name));
+        self.permissions.limited_to(UI.and(READY).and(if is_covered { ON_DATABASE } else { NONE }))
+    }
 }
 
 /// One version of the users file.
 #[derive(Default)]
 pub struct Users {
     pub by_name: HashMap<String, Arc<User>>,
-    /// The permissions of the user `*`, which everyone has.
-    pub anonymous: Permissions,
+    /// The entry of the user `*`, which applies to everyone.
+    anonymous: Access,
 }
 
 impl Users {
@@ -33,8 +51,11 @@ impl Users {
             let invalid = |problem: &str| format!("user {name:?} {problem}");
             let permissions = parse_permissions(&entry["perms"])
                 .ok_or_else(|| invalid("needs a list of names as \"perms\""))?;
+            let databases = serde_json::from_value(entry["databases"].clone())
+                .map_err(|_| invalid("needs a list of names as \"databases\""))?;
+            let access = Access { permissions, databases };
             if name == "*" {
-                users.anonymous = permissions;
+                users.anonymous = access;
                 continue;
             }
             let stored =
@@ -45,18 +66,30 @@ impl Users {
                     invalid("has a malformed bcrypt hash, or one with a cost above 16")
                 })?,
             };
-            let user = User { name: name.to_owned(), password, permissions };
+            let user = User { name: name.to_owned(), password, access };
             users.by_name.insert(name.to_owned(), Arc::new(user));
         }
         Ok(users)
     }
 
-    /// The current permissions of a user who may have logged in under an earlier version.
-    pub fn permissions_of(&self, user: Option<&User>) -> Permissions {
+    /// The current permissions of a user, for `database` if one is given.
+    pub fn permissions_of(&self, user: Option<&User>, database: Option<&str>) -> Permissions {
+        self.entries(user).fold(NONE, |all, access| all.and(access.permissions(database)))
+    }
+
+    /// The patterns of the databases that a user may query, or `None` for all.
+    pub fn databases_of(&self, user: Option<&User>) -> Option<Vec<String>> {
+        let entries = self.entries(user).filter(|access| access.permissions.contains(QUERY));
+        let lists: Option<Vec<_>> = entries.map(|access| access.databases.clone()).collect();
+        lists.map(|lists| lists.concat())
+    }
+
+    /// The entries that apply now to a user who may have logged in under an earlier version.
+    fn entries(&self, user: Option<&User>) -> impl Iterator<Item = &Access> {
         let current = user.and_then(|old| {
             self.by_name.get(&old.name).filter(|new| Arc::ptr_eq(&new.password, &old.password))
         });
-        self.anonymous.and(current.map_or(NONE, |user| user.permissions))
+        current.map(|user| &user.access).into_iter().chain([&self.anonymous])
     }
 }
 

@@ -1,7 +1,7 @@
 //! The steps between a parsed request and its handler.
 
 use axum::body::{Body, HttpBody};
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, FromRequestParts, Request};
 use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -15,9 +15,9 @@ use super::router::{Route, Router, is_console};
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::json::respond;
-use crate::security::auth::{Auth, Caller};
+use crate::security::auth::Auth;
 use crate::security::browser::BrowserPolicy;
-use crate::security::permission::{LOAD, QUERY, STATUS, UI};
+use crate::security::permission::{LOAD, ON_DATABASE, QUERY, STATUS, UI};
 use crate::state::AppState;
 
 const VERSION: HeaderName = HeaderName::from_static("x-rqlite-version");
@@ -66,14 +66,24 @@ impl Pipeline {
         request: Request,
         activity: &Activity,
     ) -> Result<Response, ApiError> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         // Other sites may link to the console, whose files contain no data.
         if !is_console(route.path) {
             self.browser.check_origin(&head.headers)?;
         }
         let count = |is_limited| self.state.node.count_wrong_password(is_limited);
-        let grant =
-            self.auth.authorize(activity.client, &head.headers, route.required, count).await?;
+        let is_list = route.path == "/api/databases";
+        let mut database = None;
+        if matches!(self.auth, Auth::Users(..)) && ON_DATABASE.contains(route.required) && !is_list
+        {
+            // The name that `databases::choose` will use.
+            let flags = Flags::from_request_parts(&mut head, &()).await?;
+            database = Some(flags.get("db").unwrap_or(self.state.node.database_name()).to_owned());
+        }
+        let grant = self
+            .auth
+            .authorize(activity.client, &head.headers, route.required, database, count)
+            .await?;
         self.browser.check_host(&head.headers, grant.user.is_some())?;
 
         let is_get = route.method == Method::GET;
@@ -90,10 +100,8 @@ impl Pipeline {
         if reservation.is_some() {
             DefaultBodyLimit::disable().apply(&mut request);
         }
-        if [UI, STATUS].contains(&route.required) {
-            let user = grant.user.as_ref().map(|user| user.name.clone());
-            let permissions = self.auth.permissions(&grant);
-            request.extensions_mut().insert(Caller { user, permissions });
+        if is_list || [UI, STATUS].contains(&route.required) {
+            request.extensions_mut().insert(self.auth.caller(&grant));
         }
 
         let may_write = !is_get && route.required != QUERY;

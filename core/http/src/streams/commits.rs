@@ -13,6 +13,7 @@ use serde_json::json;
 use super::feeds::find;
 use super::sse::{self, begin_object, write_array, write_row};
 use crate::cluster::catch_up;
+use crate::databases;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
 use crate::json::unix_ms;
@@ -29,16 +30,16 @@ pub async fn changes(
     flags: Flags,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
+    let node = databases::choose(&state, &flags).await?;
     let after = match sse::last_event_id(&headers)?.or(flags.get("after")) {
         Some(text) => text.parse().map_err(|_| ApiError::bad_request("invalid feed position"))?,
         None => {
-            catch_up(&state.node, &flags).await?;
-            find(&state.node, &name)?.acknowledged
+            catch_up(&node, &flags).await?;
+            find(&node, &name)?.acknowledged
         }
     };
     let encoder = Encoder::new(&flags, &state.options);
-    let mut cursor =
-        Cursor { node: state.node.clone(), name, after, may_skip: flags.has("skip"), encoder };
+    let mut cursor = Cursor { node, name, after, may_skip: flags.has("skip"), encoder };
     // An error status, unlike the end of a stream, stops a browser from reconnecting.
     let first = cursor.read(Duration::ZERO).await?;
     let rest = stream::unfold(Some(cursor), |cursor| async move {

@@ -42,13 +42,15 @@ struct AckBody {
     position: u64,
 }
 
-/// `GET /api/feeds`.
+/// `GET /api/feeds`: those of all databases.
 pub async fn list_feeds(
     State(state): State<AppState>,
     Extension(caller): Extension<Caller>,
     flags: Flags,
 ) -> Result<Response, ApiError> {
-    let mut feeds = state.node.feeds().await?;
+    // It waits until the replica is as fresh as the node's reads.
+    state.node.feeds().await?;
+    let mut feeds = state.node.status()?.feeds;
     caller.redact(&mut feeds);
     let feeds = feeds.into_iter().map(generated::FeedInfo::from);
     Ok(respond(&flags, &json!({ "feeds": feeds.collect::<Vec<_>>() })))
@@ -84,9 +86,10 @@ pub async fn drop_feed(
     PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
-    catch_up(&state.node, &flags).await?;
-    check_route(find(&state.node, &name)?.webhook_url.is_none())?;
-    Ok(state.node.drop_feed(&name).await?)
+    let node = databases::choose(&state, &flags).await?;
+    catch_up(&node, &flags).await?;
+    check_route(find(&node, &name)?.webhook_url.is_none())?;
+    Ok(node.drop_feed(&name).await?)
 }
 
 /// `DELETE /api/webhooks/{name}`.
@@ -95,32 +98,36 @@ pub async fn drop_webhook(
     PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
-    catch_up(&state.node, &flags).await?;
-    check_route(find(&state.node, &name)?.webhook_url.is_some())?;
-    Ok(state.node.drop_feed(&name).await?)
+    let node = databases::choose(&state, &flags).await?;
+    catch_up(&node, &flags).await?;
+    check_route(find(&node, &name)?.webhook_url.is_some())?;
+    Ok(node.drop_feed(&name).await?)
 }
 
 /// `POST /api/feeds/{name}/ack`. The node rejects a feed that has a webhook.
 pub async fn ack_feed(
     State(state): State<AppState>,
     PathParameter(name): PathParameter,
+    flags: Flags,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let AckBody { position } = parse(&body)?;
-    Ok(state.node.ack_feed(&name, position).await?)
+    Ok(databases::choose(&state, &flags).await?.ack_feed(&name, position).await?)
 }
 
 /// `POST /api/webhooks/{name}/resume`.
 pub async fn resume_webhook(
     State(state): State<AppState>,
     PathParameter(name): PathParameter,
+    flags: Flags,
 ) -> Result<(), ApiError> {
-    Ok(state.node.resume_feed(&name).await?)
+    Ok(databases::choose(&state, &flags).await?.resume_feed(&name).await?)
 }
 
-/// The feed `name` on the local replica.
+/// The feed `name` of the database of `node`, on the local replica.
 pub(super) fn find(node: &Node, name: &str) -> Result<FeedInfo, Error> {
-    let feed = node.status()?.feeds.into_iter().find(|feed| feed.name == name);
+    let mut all = node.status()?.feeds.into_iter();
+    let feed = all.find(|feed| feed.name == name && feed.database == node.database_name());
     feed.ok_or_else(|| Error::config("CONFIG_FEED_UNKNOWN", format!("there is no feed {name:?}")))
 }
 

@@ -39,7 +39,7 @@ async fn names(server: &Server) -> Value {
 async fn every_route_uses_the_chosen_database() {
     let (server, _folder) = start().await;
     assert_eq!(server.request("PUT", "/api/feeds/f?db=b.db").send().await.status, 200);
-    let mut changes = Events::open(server.request("GET", "/api/feeds/f/changes")).await;
+    let mut changes = Events::open(server.request("GET", "/api/feeds/f/changes?db=b.db")).await;
     let mut rows = Events::open(server.request("GET", &format!("/api/watch?db=b.db&{READ}"))).await;
     assert_eq!(rows.expect("rows").await.data["values"], json!([["b.db"]]));
 
@@ -51,8 +51,8 @@ async fn every_route_uses_the_chosen_database() {
     );
     assert_eq!(rows.expect("rows").await.data["values"], json!([[2]]));
     assert_eq!(changes.expect("commit").await.data["changes"][0]["after"], json!([2]));
-    assert_eq!(server.post("/api/feeds/f/ack", json!({ "position": 1 })).await.status, 200);
-    assert_eq!(server.request("DELETE", "/api/feeds/f").send().await.status, 200);
+    assert_eq!(server.post("/api/feeds/f/ack?db=b.db", json!({ "position": 1 })).await.status, 200);
+    assert_eq!(server.request("DELETE", "/api/feeds/f?db=b.db").send().await.status, 200);
 
     let backup = server.get("/db/backup?db=b.db").await.body;
     assert_eq!(server.request("POST", "/db/load?db=a.db").body(backup).send().await.status, 200);
@@ -87,7 +87,7 @@ async fn a_wrong_or_forgotten_name_creates_nothing() {
                 .await;
             let outcome = (reply.status, reply.header("x-quorumlite-code"));
             assert_eq!(outcome, (400, Some("CONFIG_DATABASE_UNKNOWN")), "{route}?{flag}");
-            assert!(!flag.is_empty() || reply.text().contains("db=a.db"), "{reply:?}");
+            assert!(!flag.is_empty() || reply.text().contains("db=NAME"), "{reply:?}");
         }
     }
     assert_eq!(names(&server).await, json!(["a.db", "b.db"]));

@@ -33,6 +33,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("all", &["POST /api/members/{id}/promote", "POST /api/members/{id}/demote"]),
     ("all", &["PUT /api/webhooks/{name}", "DELETE /api/webhooks/{name}"]),
     ("all", &["POST /api/webhooks/{name}/resume"]),
+    ("all", &["PUT /api/databases/{name}", "DELETE /api/databases/{name}"]),
     ("all", &["GET /api/tokens", "POST /api/tokens/{name}", "DELETE /api/tokens/{name}"]),
 ];
 
@@ -162,5 +163,63 @@ async fn a_read_only_user_changes_nothing_by_any_route() {
         }
     }
     assert_eq!(state(&server).await, (rows, index + 1));
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_with_databases_reaches_no_others() {
+    let users =
+        json!([{"username": "ann", "password": "pw", "perms": ["all"], "databases": ["ann/*"]}]);
+    let server = Server::with_users(&users.to_string(), |config| config).await;
+    server.node.execute_batch(["CREATE TABLE t(a)", "INSERT INTO t VALUES (1)"]).await.unwrap();
+    for name in ["ann/notes", "bob/notes"] {
+        let database = server.node.create_database(name, None).await.unwrap();
+        database.execute(format!("CREATE TABLE t AS SELECT 'of {name}' AS a"), ()).await.unwrap();
+    }
+    let (rows, index) = state(&server).await;
+    let sql = "INSERT INTO t VALUES (2)";
+    let is_public = |required| ["", "ui", "ready"].contains(&required);
+    let routes = || {
+        expected()
+            .filter(|&(route, required)| !is_public(required) && route != "GET /api/databases")
+    };
+    for (route, _) in routes() {
+        for flags in ["", "db=main", "db=bob/notes", "db=missing", "db=bob%2Fnotes&db=ann/notes"] {
+            assert_eq!(attempt(&server, "ann", route, sql, flags).await, 401, "{route}?{flags}");
+        }
+    }
+    assert_eq!(state(&server).await, (rows, index + 1));
+    for (route, required) in routes() {
+        let is_on_database =
+            ["query", "execute", "query execute", "backup", "load"].contains(&required);
+        let status = attempt(&server, "ann", route, sql, "db=ann/notes").await;
+        assert_eq!(status != 401, is_on_database, "{route}: {status}");
+    }
+    let list = server.request("GET", "/api/databases").user("ann:pw").send().await;
+    assert_eq!(list.json(), json!({"databases": ["ann/notes"]}));
+
+    // Neither a name nor SQL leads from one database to another.
+    assert_eq!(
+        attempt(&server, "ann", "GET /db/query", "SELECT 1", "db=ann/../bob/notes").await,
+        400
+    );
+    let file = server.node.database("bob/notes").await.unwrap();
+    let file = file.query("SELECT file FROM pragma_database_list", ()).await.unwrap();
+    let (file,): (String,) = file.deserialize().unwrap().remove(0);
+    let attach = format!("ATTACH '{file}' AS bob");
+    let copy = "INSERT INTO main.t SELECT a FROM bob.t";
+    for (path, body) in [
+        ("/db/execute?db=ann/notes", json!([attach, copy]).to_string()),
+        ("/db/request?db=ann/notes&transaction", json!([attach, copy]).to_string()),
+        (
+            "/db/request?db=ann/notes",
+            json!([format!("{attach}; BEGIN; {copy}; COMMIT")]).to_string(),
+        ),
+        ("/db/load?db=ann/notes", format!("{attach}; {copy};")),
+    ] {
+        server.request("POST", path).user("ann:pw").body(body).send().await;
+    }
+    let ann = server.node.database("ann/notes").await.unwrap();
+    assert!(ann.query("SELECT a FROM t WHERE a LIKE '%bob%'", ()).await.unwrap().is_empty());
     server.close().await;
 }

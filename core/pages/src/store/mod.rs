@@ -211,8 +211,9 @@ impl Store {
             let state = states.get(&database.name).copied().unwrap_or_default();
             database.history.lock().skip_to(state, applied)
         };
-        // A repair may install an older catalog, whose later entries the files already have.
-        if applied > self.applied.load(SeqCst) {
+        // A repair may install an older catalog, whose later entries the files already have. At the
+        // same index, a device may have got other databases.
+        if applied >= self.applied.load(SeqCst) {
             let changed: Vec<_> = self.all().into_iter().filter(skip).collect();
             self.applied.store(applied, SeqCst);
             self.memory.next_epoch();
@@ -245,6 +246,23 @@ impl Store {
     pub fn catalog(&self) -> Vec<(String, State)> {
         let states = self.all().into_iter().map(|it| (it.name.clone(), it.history.lock().state));
         states.filter(|(_, state)| state.exists()).collect()
+    }
+
+    /// As [`Store::catalog`], for the databases that match one of `patterns`.
+    pub fn select(&self, patterns: &[String]) -> Vec<(String, State)> {
+        let all = self.databases.lock();
+        let selected = patterns.iter().flat_map(|pattern| crate::names::select(&all, pattern));
+        let selected: BTreeMap<_, _> =
+            selected.map(|(name, it)| (name.clone(), it.clone())).collect();
+        drop(all);
+        let states = selected.into_iter().map(|(name, it)| (name, it.history.lock().state));
+        states.filter(|(_, state)| state.exists()).collect()
+    }
+
+    /// Whether the file of `name` is being fetched or verified, so that commits wait. This does not block.
+    pub fn is_fetching(&self, name: &str) -> bool {
+        let database = self.databases.lock().get(name).cloned();
+        database.is_some_and(|database| database.history.lock().is_fetching)
     }
 
     /// The size of all databases in bytes. This does not block.

@@ -48,7 +48,7 @@ impl Store {
                 self.served
                     .lock()
                     .remove(&id)
-                    .filter(|it| request.first_page >= it.next_page)
+                    .filter(|it| request.first_page >= it.next_page && request.database == it.name)
                     .ok_or_else(|| {
                         unavailable(
                             "the snapshot of the database has ended: the transfer starts again",

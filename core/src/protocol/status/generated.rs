@@ -299,6 +299,8 @@ pub(crate) struct TokenInfo {
     pub issued_at_ms: u64,
     #[prost(uint64, optional, tag = "45651299")]
     pub expires_at_ms: Option<u64>,
+    #[prost(string, repeated, tag = "39837410")]
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite_base::status::TokenInfo> for TokenInfo {
@@ -308,6 +310,7 @@ impl From<quorumlite_base::status::TokenInfo> for TokenInfo {
             rights: from.rights.as_str().to_owned(),
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
+            databases: from.databases,
         }
     }
 }
@@ -427,6 +430,7 @@ impl From<TokenInfo> for quorumlite_base::status::TokenInfo {
             rights: from.rights.parse().unwrap_or(Rights::Write),
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
+            databases: from.databases,
         }
     }
 }

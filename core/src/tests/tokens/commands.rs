@@ -16,7 +16,7 @@ async fn start() -> (TempDir, Node, String) {
     let dir = tempfile::tempdir().unwrap();
     let node = member(dir.path(), "n1", &free_address(), &[]).await;
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let token = node.issue_token("till", Rights::Write, None).await.unwrap();
+    let token = node.issue_token("till", Rights::Write, None, None).await.unwrap();
     (dir, node, token)
 }
 
@@ -125,7 +125,7 @@ async fn implausible_fields_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn request_ids_and_keys_belong_to_one_device_and_survive_a_renewal() {
     let (_dir, node, token) = start().await;
-    let second = node.issue_token("second", Rights::Write, None).await.unwrap();
+    let second = node.issue_token("second", Rights::Write, None, None).await.unwrap();
     let keyed = || with_receipt(command(&[INSERT.into()]), |receipt| receipt.key = vec![2; 32]);
     let resent = command(&[INSERT.into()]);
     let send = async |caller: Caller| {
@@ -137,7 +137,7 @@ async fn request_ids_and_keys_belong_to_one_device_and_survive_a_renewal() {
     assert_eq!(send(Caller::new(&node, &token)).await, 2);
     assert_eq!(send(Caller::new(&node, &second)).await, 4);
     assert_eq!(send(Caller::with(&node, &Security::Secret(SECRET.into(), Vec::new()))).await, 6);
-    let renewed = node.issue_token("till", Rights::Write, None).await.unwrap();
+    let renewed = node.issue_token("till", Rights::Write, None, None).await.unwrap();
     assert_eq!(send(Caller::new(&node, &renewed)).await, 6);
     node.close().await.unwrap();
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod requests;
+mod tenants;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -7,6 +7,7 @@ use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::codec;
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
+use quorumlite_pages::proto::FetchRequest;
 use quorumlite_transport::{Lane, Token};
 
 use super::{Caller, code, command, request, with_id};
@@ -17,14 +18,12 @@ use crate::tests::{TEST_TIMEOUT, close, cluster, member};
 fn required(method: Method) -> Option<Rights> {
     use Method::*;
     match method {
-        Follow | PinImage | FetchPages | FetchDatabase | ReadIndex | Acknowledge => {
-            Some(Rights::Read)
-        }
+        Follow | PinImage | FetchDatabase | ReadIndex | Acknowledge => Some(Rights::Read),
         Execute => Some(Rights::Write),
         // A device sends only the command that resolves a request ID.
         Command | CommitPages | LeaseDatabases => None,
         Append | Vote | Transfer | Ping | RequestPages | ReadLease => None,
-        SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages => None,
+        SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages | FetchPages => None,
         Query | CancelQuery | LogBarrier | ResetClock => None,
         Join | JoinVia | RemoveMember | TransferLeadership | ListMembers => None,
         Promote | Demote | KeepVoters => None,
@@ -32,7 +31,7 @@ fn required(method: Method) -> Option<Rights> {
 }
 
 /// A request that succeeds if it is allowed.
-async fn body(method: Option<Method>, writer: &Caller) -> Bytes {
+fn body(method: Option<Method>) -> Bytes {
     let (write, timeout_ms) = (command(&["INSERT INTO t VALUES (1)".into()]), 30_000);
     match method {
         Some(Method::ReadIndex) => codec::encode(&proto::BarrierRequest { timeout_ms }),
@@ -40,10 +39,8 @@ async fn body(method: Option<Method>, writer: &Caller) -> Bytes {
         Some(Method::Acknowledge) => {
             codec::encode(&proto::AcknowledgeRequest { index: 1, read_lease: 0, timeout_ms })
         }
-        Some(Method::FetchPages) => {
-            let pinned = writer.call(Method::PinImage as u32, Bytes::new()).await.unwrap();
-            let proto::PinImageResponse { image, .. } = codec::decode(pinned, "").unwrap();
-            codec::encode(&proto::FetchPagesRequest { image, pages: vec![0], hashes_from: None })
+        Some(Method::FetchDatabase) => {
+            codec::encode(&FetchRequest { database: "main".into(), ..Default::default() })
         }
         _ => Bytes::new(),
     }
@@ -62,7 +59,7 @@ async fn every_request_type_against_every_kind_of_token() {
     let other = member(dir.path(), "other", &free_address(), &[]).await;
     // The follower issues the tokens and relays the requests.
     let (leader, follower) = (&nodes[0], &nodes[1]);
-    let issue = async |name, rights| follower.issue_token(name, rights, None).await.unwrap();
+    let issue = async |name, rights| follower.issue_token(name, rights, None, None).await.unwrap();
     let brief = Some(Duration::from_micros(1));
     let replaced = issue("write", Rights::Write).await;
     let (read, write) = (issue("read", Rights::Read).await, issue("write", Rights::Write).await);
@@ -79,8 +76,16 @@ async fn every_request_type_against_every_kind_of_token() {
         ("no key", edited(&write, |t| t.credential.key.clear()), None),
         ("replaced", replaced, None),
         ("revoked", issue("revoked", Rights::Write).await, None),
-        ("expired", follower.issue_token("expired", Rights::Write, brief).await.unwrap(), None),
-        ("other cluster", other.issue_token("write", Rights::Write, None).await.unwrap(), None),
+        (
+            "expired",
+            follower.issue_token("expired", Rights::Write, brief, None).await.unwrap(),
+            None,
+        ),
+        (
+            "other cluster",
+            other.issue_token("write", Rights::Write, None, None).await.unwrap(),
+            None,
+        ),
     ];
     follower.revoke_token("revoked").await.unwrap();
     follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -89,7 +94,6 @@ async fn every_request_type_against_every_kind_of_token() {
     let known = (1..4096).filter_map(|number| Method::try_from(number).ok());
     let methods: Vec<_> = known.map(Some).chain([None]).collect();
     for node in [leader, follower] {
-        let writer = Caller::new(node, &write);
         for (kind, token, rights) in &kinds {
             let caller = Caller::new(node, token);
             for &method in &methods {
@@ -99,7 +103,7 @@ async fn every_request_type_against_every_kind_of_token() {
                     (Some(_), _) => "FORBIDDEN_RIGHTS",
                 };
                 let number = method.map_or(u32::MAX, |method| method as u32);
-                let answer = caller.call(number, body(method, &writer).await).await;
+                let answer = caller.call(number, body(method)).await;
                 assert_eq!(code(answer), expected, "{kind}: {method:?}");
             }
         }
@@ -126,7 +130,7 @@ async fn disconnected(caller: &Caller) {
 async fn a_token_has_few_connections_and_client_ids() {
     let dir = tempfile::tempdir().unwrap();
     let node = member(dir.path(), "n1", &free_address(), &[]).await;
-    let token = node.issue_token("till", Rights::Write, None).await.unwrap();
+    let token = node.issue_token("till", Rights::Write, None, None).await.unwrap();
     let callers = [(); 9].map(|()| Caller::new(&node, &token));
     let from = |client| with_id(command(&["SELECT 1".into()]), |id| id.client_low = client);
     for caller in &callers {

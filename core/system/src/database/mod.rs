@@ -18,6 +18,7 @@ use crate::health::Health;
 use crate::image::Pinned;
 use crate::key_quota::KeyQuota;
 use crate::proto::KeyTotals;
+use crate::proto::{StoredPatterns, StoredToken};
 use crate::space::Usage;
 use crate::state::applied::Applied;
 use crate::state::dedup::DedupTable;
@@ -27,6 +28,7 @@ use crate::state::tokens::StoredTokens;
 use crate::storage::errors::is_disk_full;
 use crate::storage::file::{self, File};
 use crate::storage::rows::{Rows, Table};
+use quorumlite_base::token::Device;
 
 /// The system database of a node. Clones share it. A change is visible before the applied index that
 /// includes it. Unless stated otherwise, the methods do not block.
@@ -57,6 +59,7 @@ pub(crate) struct Shared {
     pub tokens: watch::Sender<StoredTokens>,
     pub feeds: Feeds,
     imported: Mutex<Option<String>>,
+    view: Mutex<Option<StoredPatterns>>,
     pub health: Health,
     pub repairs: AtomicU64,
     failure: OnceLock<Error>,
@@ -85,6 +88,7 @@ impl Database {
         let (dedup, keys) = (DedupTable::load(&file)?, file.load(Table::KeyTotals)?);
         let (leases, tokens) = (file.load_named(Table::Locks)?, file.load_named(Table::Tokens)?);
         let (feeds, imported) = (file.load(Table::Feeds)?, file.load(Table::Imported)?);
+        *shared.view.lock() = file.load(Table::View)?;
         shared.rows.reset(file);
         *shared.dedup.lock() = dedup;
         *shared.keys.lock() = keys.unwrap_or_default();
@@ -201,6 +205,20 @@ impl Database {
     /// All device tokens.
     pub fn watch_tokens(&self) -> watch::Receiver<StoredTokens> {
         self.0.tokens.subscribe()
+    }
+
+    /// The token of `device`, if that is valid at the log time `now_us`.
+    ///
+    /// # Errors
+    /// `FORBIDDEN_TOKEN`.
+    pub fn token_of(&self, device: &Device, now_us: i64) -> Result<StoredToken> {
+        crate::tokens::valid(self.0.tokens.borrow().get(&device.name), &device.key_hash, now_us)
+            .cloned()
+    }
+
+    /// The patterns of the databases that this has, if it was made from a [`View`](crate::proto::View).
+    pub fn view_patterns(&self) -> Option<Vec<String>> {
+        self.0.view.lock().clone().map(|stored| stored.patterns)
     }
 
     /// All feeds, by name.

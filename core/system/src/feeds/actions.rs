@@ -12,13 +12,29 @@ const DEFAULT_MAX_BYTES: u64 = 1 << 30;
 const MAX_NAME_BYTES: usize = 128;
 const MAX_DEFINITION_BYTES: usize = 1 << 20;
 
-/// The named lock that the active consumer of the feed `name` holds.
-pub fn lock_name(name: &str) -> String {
-    format!("quorumlite:feed:{name}")
+/// The name by which the cluster knows the feed `name` of `database`. All other functions here take that.
+///
+/// # Errors
+/// `CONFIG_FEED_UNKNOWN` for a name that would lead to another database.
+pub fn full_name(database: &str, name: &str) -> Result<String> {
+    match database {
+        _ if name.contains(':') => Err(unknown(name)),
+        quorumlite_pages::MAIN => Ok(name.to_owned()),
+        _ => Ok(format!("{database}:{name}")),
+    }
 }
 
-/// Creates a feed of `database`, whose webhook is sent by the cluster `cluster_id`. Names are unique
-/// among all databases.
+/// The inverse of [`full_name`].
+pub fn short_name(name: &str) -> &str {
+    name.rsplit(':').next().unwrap_or(name)
+}
+
+/// The named lock that the active consumer of the feed `name` holds.
+pub fn lock_name(name: &str) -> String {
+    crate::leases::fit_name(format!("quorumlite:feed:{name}"))
+}
+
+/// Creates the feed with the short `name` in `database`. The cluster `cluster_id` sends its webhook.
 ///
 /// # Errors
 /// `CONFIG_FEED` for an invalid name, table list or size.
@@ -56,7 +72,7 @@ pub fn create(
     if definition.encoded_len() > MAX_DEFINITION_BYTES {
         return Err(invalid("the definition of the feed is larger than 1 MiB: list fewer tables"));
     }
-    let (name, cluster_id) = (name.to_owned(), cluster_id.to_owned());
+    let (name, cluster_id) = (full_name(database, name)?, cluster_id.to_owned());
     Ok(Action::CreateFeed(CreateFeed { name, definition: Some(definition), cluster_id }))
 }
 

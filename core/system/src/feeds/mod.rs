@@ -5,6 +5,9 @@ mod actions;
 mod state;
 pub(crate) mod store;
 
-pub use actions::{acknowledge, conflict, create, drop, invalid, lock_name, lost, resume, unknown};
+pub use actions::{
+    acknowledge, conflict, create, drop, full_name, invalid, lock_name, lost, resume, short_name,
+    unknown,
+};
 pub use state::FeedState;
 pub use store::{RECORD_OVERHEAD, Record};

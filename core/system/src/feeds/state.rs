@@ -11,6 +11,7 @@ use crate::state::leases::Leases;
 pub struct FeedState {
     /// A random number that its records are stored under.
     pub id: u64,
+    /// See [`full_name`](super::full_name).
     pub name: String,
     pub database: String,
     /// Empty for all tables.

@@ -23,7 +23,8 @@ use crate::storage::rows::{Rows, Table};
 
 /// What a record counts toward `max_bytes` in addition to its changes.
 pub const RECORD_OVERHEAD: usize = 32;
-const MAX_FEEDS: usize = 64;
+/// The most feeds of one database, and of all.
+const MAX_FEEDS: (usize, usize) = (64, 1024);
 
 /// A commit without its changes, and their encoding.
 pub type Record = (Commit, Vec<u8>);
@@ -77,8 +78,13 @@ impl Feeds {
                 .then_some(())
                 .ok_or_else(|| Error::config("CONFIG_FEED_EXISTS", message));
         }
-        if self.states.borrow().len() >= MAX_FEEDS {
-            return Err(invalid(format!("there are already {MAX_FEEDS} feeds: drop one")));
+        let (own, all) = MAX_FEEDS;
+        let siblings =
+            self.states.borrow().iter().filter(|it| it.database == feed.database).count();
+        if siblings >= own || self.states.borrow().len() >= all {
+            return Err(invalid(format!(
+                "a database can have {own} feeds, and a cluster {all}: drop one"
+            )));
         }
         // The leader saw a feed of this name, which has been dropped since.
         if records.end.is_none() {
@@ -100,6 +106,14 @@ impl Feeds {
         self.states.send_modify(|all| all.retain(|other| other.id != feed.id));
         discard(rows, feed.id);
         Ok(())
+    }
+
+    /// Drops the feeds of `database`.
+    pub(crate) fn drop_all(&self, rows: &Rows, database: &str) {
+        let all = self.states.borrow().clone();
+        all.iter()
+            .filter(|it| it.database == database)
+            .for_each(|it| _ = self.drop(rows, &it.name));
     }
 
     pub(crate) fn resume(&self, ResumeFeed { name, cluster_id }: ResumeFeed) -> Result<()> {

@@ -69,7 +69,10 @@ impl Applied {
     /// # Errors
     /// `FORMAT_TOO_NEW`, and those of the file.
     pub(crate) fn load(file: &File) -> Result<Applied> {
-        let stored: StoredApplied = file.load(Table::Applied)?.unwrap_or_default();
+        Applied::from_stored(file.load(Table::Applied)?.unwrap_or_default())
+    }
+
+    pub(crate) fn from_stored(stored: StoredApplied) -> Result<Applied> {
         if stored.format > FORMAT {
             let message = format!(
                 "the system database has format {}, but this version of quorumlite supports up to \
@@ -90,8 +93,12 @@ impl Applied {
     }
 
     pub(crate) fn store(&self, rows: &Rows) {
+        rows.put(Table::Applied.key(&[]), &self.to_stored());
+    }
+
+    pub(crate) fn to_stored(&self) -> StoredApplied {
         let position = |at: Position| StoredPosition { term: at.term, index: at.index };
-        let stored = StoredApplied {
+        StoredApplied {
             format: FORMAT,
             position: self.position.map(position),
             membership_position: self.membership.as_ref().and_then(|(at, _)| at.map(position)),
@@ -99,8 +106,7 @@ impl Applied {
             timestamp_us: self.timestamp_us,
             feature_version: self.raised.map_or(0, |raised| raised.feature_version),
             raised_after: self.raised.map_or(0, |raised| raised.after),
-        };
-        rows.put(Table::Applied.key(&[]), &stored);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Rows as ResultRows;
 use quorumlite_base::value::Value;
+use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 use crate::proto::LeaseAge;
@@ -26,6 +27,14 @@ use crate::storage::rows::{Rows, Table};
 
 /// The longest name of a lock, in bytes.
 pub const LONGEST_NAME: usize = 255;
+
+/// Returns `name`, or a hash of it if it is too long for a lock.
+pub fn fit_name(name: String) -> String {
+    match name.len() <= LONGEST_NAME {
+        true => name,
+        false => Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect(),
+    }
+}
 
 /// The [`Claim::holder`] of one of [`FENCED_LOCKS`].
 pub type Fence = i64;

@@ -25,12 +25,23 @@ impl StoredToken {
             rights: self.rights(),
             issued_at_ms: ms(self.issued_us),
             expires_at_ms: self.expires_us.map(ms),
+            databases: self.databases.clone(),
         }
+    }
+
+    /// # Errors
+    /// `FORBIDDEN_DATABASE`, which does not tell whether the database `name` exists.
+    pub fn check_covers(&self, name: &str) -> Result<()> {
+        let message = "this device's token does not cover that database: issue one that names it";
+        let refusal = || Error::new(ErrorKind::Forbidden, "FORBIDDEN_DATABASE", message);
+        quorumlite_pages::names::matches_any(&self.databases, name)
+            .then_some(())
+            .ok_or_else(refusal)
     }
 }
 
-/// Returns `stored` if it has this hash and is valid at `now_us`. Hashes are public, so the comparison
-/// need not take constant time.
+/// Returns `stored` if it has this hash and is valid at `now_us`. A hash does not reveal its key, so the
+/// comparison need not take constant time.
 ///
 /// # Errors
 /// `FORBIDDEN_TOKEN`.
@@ -52,12 +63,20 @@ pub fn valid<'a>(
 pub(crate) fn issue(
     rows: &Rows,
     all: &mut StoredTokens,
-    IssueToken { name, key_hash, may_write, lifetime_us }: IssueToken,
+    IssueToken { name, key_hash, may_write, lifetime_us, databases }: IssueToken,
     (index, issued_us): (u64, i64),
 ) -> u64 {
     let device_id = all.get(&name).map_or(index, |earlier| earlier.device_id);
     let expires_us = lifetime_us.map(|us| issued_us.saturating_add(us));
-    let token = StoredToken { device_id, key_hash, may_write, issued_us, expires_us };
+    let token = StoredToken {
+        device_id,
+        key_hash,
+        may_write,
+        issued_us,
+        expires_us,
+        databases,
+        changed_index: index,
+    };
     rows.put(Table::Tokens.named(&name), &token);
     all.insert(name, token);
     device_id
@@ -73,4 +92,14 @@ pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<
     rows.delete(Table::Tokens.named(name));
     outboxes::forget(rows, token.device_id);
     Ok(())
+}
+
+/// Removes the name of a `database` that is dropped at the log `index`. Another tenant may get that name.
+pub(crate) fn forget_database(rows: &Rows, all: &mut StoredTokens, database: &str, index: u64) {
+    for (name, token) in all {
+        if token.databases.extract_if(.., |it| it == database).count() > 0 {
+            token.changed_index = index;
+            rows.put(Table::Tokens.named(name), token);
+        }
+    }
 }

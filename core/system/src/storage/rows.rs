@@ -33,6 +33,7 @@ pub(crate) enum Table {
     StagedCommits = b's',
     Tokens = b't',
     KeyTotals = b'u',
+    View = b'v',
     Owner = b'w',
 }
 

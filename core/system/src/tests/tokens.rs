@@ -7,6 +7,7 @@ use crate::proto::{Device, IssueToken};
 pub(super) fn issue(r: &mut Replica, key: u8, may_write: bool) -> Device {
     let (name, key_hash) = ("phone".to_owned(), vec![key]);
     let token = IssueToken {
+        databases: vec!["main".into()],
         name: name.clone(),
         key_hash: key_hash.clone(),
         may_write,

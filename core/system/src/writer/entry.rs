@@ -87,10 +87,14 @@ impl Writer {
         if let Some(change) = changes.last().filter(|change| !change.is_chunk) {
             catalog::store(rows, &database, State { index, ..change.result() });
         }
-        let Receipts { receipts, forgets_keys, .. } =
+        let Receipts { receipts, forgets_keys, drops_database, .. } =
             Receipts::decode(receipts).map_err(|_| unreadable(index))?;
         if forgets_keys {
             keys::forget(rows, &database, index);
+        }
+        if drops_database {
+            shared.feeds.drop_all(rows, &database);
+            shared.tokens.send_modify(|all| tokens::forget_database(rows, all, &database, index));
         }
         for receipt in receipts {
             if let Some(outbox) = receipt.outbox {

@@ -90,11 +90,11 @@ impl Subscriptions {
         let mut rows: Vec<Vec<Value>> = Vec::new();
         match action {
             TokenAction::IssueRead => {
-                self.token = node.issue_token(name, Rights::Read, None).await?
+                self.token = node.issue_token(name, Rights::Read, None, None).await?
             }
             TokenAction::IssueWrite => {
                 let lifetime = Some(Duration::from_secs(30 * 86_400));
-                self.token = node.issue_token(name, Rights::Write, lifetime).await?;
+                self.token = node.issue_token(name, Rights::Write, lifetime, None).await?;
             }
             TokenAction::Revoke => node.revoke_token(name).await?,
             TokenAction::List => {

@@ -47,6 +47,6 @@ impl ApplyHandle {
     /// Makes the apply thread panic after its queued work.
     #[cfg(any(test, feature = "testing"))]
     pub async fn panic_applying(&self) {
-        self.queue.panic().await;
+        _ = self.queue.send(Work::Panic).await;
     }
 }

@@ -1,5 +1,6 @@
 //! The apply thread, which writes committed entries to the files and to the system database.
 
+mod commit_index;
 pub(super) mod deferred;
 pub(super) mod fast_path;
 pub(super) mod handle;

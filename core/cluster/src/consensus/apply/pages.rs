@@ -15,6 +15,7 @@ use quorumlite_system::proto::Commits;
 use quorumlite_system::{Catalog, Entry, EntryKind, Writer};
 use tokio::sync::oneshot;
 
+use super::commit_index::CommitIndex;
 use crate::consensus::codec;
 use crate::consensus::integrity::startup_check::read_error;
 
@@ -30,6 +31,7 @@ pub(crate) struct PageApplier {
     /// apply thread finishes them, which saves waking the runtime twice. They have a group of their own,
     /// because they must not delay Raft.
     pub(crate) commit_tasks: TaskGroup,
+    pub(crate) index: Arc<CommitIndex>,
     /// By the ID of the commits.
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<u64>>>>,
     /// By database.
@@ -57,8 +59,9 @@ impl PageApplier {
         };
         let (places, indexes) = (Places::load(dir)?, (purged, writer.applied().index(), logged));
         let store = Store::open(places, writer.catalog()?, indexes, Box::new(read_entry))?.into();
-        let (waiting, listeners) = Default::default();
-        Ok(PageApplier { store, commit_tasks: TaskGroup::new(), waiting, listeners })
+        let (waiting, listeners, index): (_, _, Arc<CommitIndex>) = Default::default();
+        index.reset(indexes.1);
+        Ok(PageApplier { store, commit_tasks: TaskGroup::new(), index, waiting, listeners })
     }
 
     /// See [`Store::has_space`].
@@ -70,6 +73,7 @@ impl PageApplier {
 
     /// Applies consecutive committed entries, and returns those that have pages.
     pub(crate) fn apply(&self, entries: &[Entry]) -> Vec<store::Entry> {
+        self.index.record(entries);
         let (mut changed, mut listeners) = (Vec::new(), self.listeners.lock());
         for (index, it) in commits(entries).filter(|(_, it)| !it.changes.is_empty()) {
             if listeners.get(&it.database).is_some_and(|listener| !listener(index, &it.changes)) {
@@ -91,6 +95,7 @@ impl PageApplier {
     /// Continues from the `catalog` of a snapshot at the log index `applied`.
     pub(crate) fn reset(&self, catalog: Catalog, applied: u64) {
         self.waiting.lock().clear();
+        self.index.reset(applied.max(self.store.applied()));
         self.store.reset(catalog, applied);
     }
 

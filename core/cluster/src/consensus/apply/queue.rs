@@ -22,6 +22,10 @@ pub(crate) enum Work {
     Install(ReadyImage, oneshot::Sender<Result<Applied>>),
     /// As `Install`, outside Raft, so a refused image is not fatal.
     TakePages(ReadyImage, oneshot::Sender<Result<Applied>>),
+    /// On a device with a token, applies commits that are not in its log, and syncs their files.
+    ApplySelected(Vec<quorumlite_system::Entry>, oneshot::Sender<Result<Applied>>),
+    /// Calls a function between two entries. It must not block.
+    Run(Box<dyn FnOnce() + Send>),
     /// Applies deferred entries if the pause has ended.
     Resume,
     #[cfg(any(test, feature = "testing"))]
@@ -50,22 +54,16 @@ impl ApplyFailure {
 pub(crate) struct ApplyQueue(pub(crate) mpsc::WeakSender<Work>);
 
 impl ApplyQueue {
-    /// Makes the apply thread panic.
-    #[cfg(any(test, feature = "testing"))]
-    pub(crate) async fn panic(&self) {
-        if let Some(queue) = self.0.upgrade() {
-            _ = queue.send(Work::Panic).await;
-        }
+    pub(crate) async fn send(&self, work: Work) -> Result<()> {
+        self.0.upgrade().ok_or_else(Error::closed)?.send(work).await.map_err(|_| Error::closed())
     }
 
-    pub(super) async fn request(
+    pub(crate) async fn request(
         &self,
         work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work,
     ) -> Result<()> {
-        let queue = self.0.upgrade().ok_or_else(Error::closed)?;
         let (tx, rx) = oneshot::channel();
-        queue.send(work(tx)).await.map_err(|_| Error::closed())?;
-        drop(queue);
+        self.send(work(tx)).await?;
         rx.await.unwrap_or_else(|_| Err(Error::closed())).map(drop)
     }
 }

@@ -71,6 +71,8 @@ impl ApplyLoop {
                     drop(image);
                     _ = reply.send(installed);
                 }
+                Work::ApplySelected(entries, reply) => _ = reply.send(self.apply_selected(entries)),
+                Work::Run(function) => function(),
                 Work::Resume => {}
                 #[cfg(any(test, feature = "testing"))]
                 Work::Panic => panic!("injected by a test"),
@@ -183,6 +185,30 @@ impl ApplyLoop {
             self.applied.send_replace(self.writer.applied().index());
             answer(entries, results);
         });
+        self.limit_wals(&changed);
+    }
+
+    /// No log could repeat these `entries`, so the files are durable before the system database has them.
+    fn apply_selected(&mut self, mut entries: Vec<quorumlite_system::Entry>) -> Result<Applied> {
+        self.guarded(Ok(()))?;
+        self.database.health().check_sound()?;
+        entries.retain(|entry| entry.position.index > self.writer.applied().index());
+        self.measure_space_if_due();
+        if !self.pages.has_space(&entries, self.database.usage().is_low()) {
+            return Err(no_space("the WAL cannot grow"));
+        }
+        let changed = self.pages.apply(&entries);
+        self.pages.store.sync();
+        match entries.into_iter().try_for_each(|entry| self.writer.apply(entry).map(drop)) {
+            Err(error) if self.is_recoverable(&error) => return Err(error),
+            applied => self.guarded(applied)?,
+        }
+        self.applied.send_replace(self.writer.applied().index());
+        self.limit_wals(&changed);
+        Ok(self.writer.applied().clone())
+    }
+
+    fn limit_wals(&self, changed: &[quorumlite_pages::store::Entry]) {
         let names = changed.iter().filter_map(|(_, changes)| Some(&changes.first()?.database));
         names
             .collect::<BTreeSet<_>>()

@@ -11,6 +11,7 @@ use quorumlite_base::host::disk::{self, Cause};
 use quorumlite_log::{Done, Log, LogPosition};
 use quorumlite_system::{Applied, Database, Writer};
 
+use crate::consensus::codec;
 use crate::consensus::member::DirectoryId;
 
 /// Runs the checks, and marks the log as in use. Blocks.
@@ -103,7 +104,8 @@ pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
     }
     let last = state.last.map_or(0, |last| last.index);
 
-    if last < end.index && log.was_closed() {
+    // The commits of a device with a token are not in its log.
+    if last < end.index && log.was_closed() && !has_dialled_out(log) {
         return Err(mismatch(format!(
             "the database has applied entries up to {}, and the log, which was closed, ends at {last}",
             end.index
@@ -116,6 +118,12 @@ pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Whether `log` belongs to a dial-out replica, whose votes name no node.
+pub(crate) fn has_dialled_out(log: &Log) -> bool {
+    let vote = log.vote().and_then(|vote| codec::decode(vote, "the stored vote").ok());
+    vote.is_some_and(|vote: crate::proto::Vote| vote.node_id.is_empty())
 }
 
 fn lost_between(applied: u64, purged: LogPosition) -> Error {

@@ -23,8 +23,9 @@ use crate::proto::Method;
 
 /// The timeout of one request, in which the source reads up to 4,096 pages.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The number of databases that are fetched at once.
-const CONCURRENCY: usize = 4;
+/// The number of databases that a device and a member fetch at once. A small one takes about ten syncs, which
+/// the file system can combine with those of others.
+const CONCURRENCY: (usize, usize) = (4, 16);
 
 /// A node that has copies of the databases.
 pub(crate) trait Source: Sync {
@@ -146,7 +147,9 @@ impl SnapshotReceiver {
                 fetched => fetched,
             }
         };
-        stream::iter(names).map(fetch).buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+        let at_once =
+            if sources.iter().any(Source::is_distant) { CONCURRENCY.0 } else { CONCURRENCY.1 };
+        stream::iter(names).map(fetch).buffer_unordered(at_once).try_collect::<()>().await?;
         let store = store.clone();
         blocking(move || Ok(store.sync())).await.map(drop)
     }

@@ -231,6 +231,17 @@ impl SnapshotReceiver {
         Ok(compare)
     }
 
+    /// Starts a transfer whose image the caller writes itself.
+    ///
+    /// # Errors
+    /// `SNAPSHOT_INSTALLING`.
+    pub(crate) fn begin_view(&self) -> Result<FileGuard> {
+        let file_lock = self.file_lock.clone().try_lock_owned().map_err(|_| installing())?;
+        *self.progress.lock() =
+            Some(SnapshotProgress { total_bytes: 0, present_bytes: 0, received_bytes: 0 });
+        Ok(file_lock)
+    }
+
     /// Aborts the transfer if its sender disappears, because it keeps files open.
     fn watch(&self, id: u64) {
         let current = Arc::downgrade(&self.current);

@@ -83,6 +83,7 @@ export interface Member {
 
 export interface Feed {
   name: string;
+  database: string;
   tables: string[];
   position: number;
   acknowledged: number;
@@ -126,6 +127,7 @@ export interface Backups {
 export interface DeviceToken {
   name: string;
   rights: "read" | "write";
+  databases: string[];
   issued_at_ms: number;
   expires_at_ms: number | null;
 }

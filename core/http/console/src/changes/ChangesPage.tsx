@@ -8,10 +8,12 @@ import { Badge, Card, Empty, NeedsPermission, Notice, Table } from "../ui/basics
 import { ConfirmButton, Dialog } from "../ui/Dialog";
 import { Tail } from "./Tail";
 
-export function ChangesPage({ params }: PageProps) {
+export function ChangesPage({ params, databases }: PageProps) {
   const { overview, can } = useNode();
   const [creating, setCreating] = useState(false);
-  const { feeds } = overview!.status;
+  const feeds = overview!.status.feeds.filter(
+    ({ database }) => database === (databases.current ?? database),
+  );
   const current = feeds.find(({ name }) => name === params.get("feed")) ?? feeds[0];
   return (
     <>

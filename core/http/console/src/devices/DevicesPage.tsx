@@ -41,7 +41,7 @@ export function DevicesPage() {
         {tokens.length ? (
           <Table
             title="Device tokens"
-            headings={["Name", "State", "Rights", "Issued", "Expires", ""]}
+            headings={["Name", "State", "Rights", "Databases", "Issued", "Expires", ""]}
           >
             {tokens.map((token) => (
               <TokenRow key={token.name} token={token} onRevoke={() => revoke(token.name)} />
@@ -86,6 +86,7 @@ function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise
         <Badge tone={expired ? "warn" : "good"}>{expired ? "Expired" : "Valid"}</Badge>
       </td>
       <td data-label="Rights">{rights}</td>
+      <td data-label="Databases">{token.databases.join(", ")}</td>
       <td data-label="Issued">{dateTime(issued_at_ms)}</td>
       <td data-label="Expires">{expires_at_ms === null ? "Never" : dateTime(expires_at_ms)}</td>
       <td class="actions">
@@ -107,10 +108,12 @@ interface NewTokenProps {
 function NewToken({ existing, onIssued, onClose }: NewTokenProps) {
   const [name, setName] = useState("");
   const [rights, setRights] = useState("read");
+  const [list, setList] = useState("main");
   const [days, setDays] = useState(90);
 
   async function issue() {
-    const body = { rights, expires: days ? days * 86_400 : undefined };
+    const databases = list.split(",").map((name) => name.trim());
+    const body = { rights, databases, expires: days ? days * 86_400 : undefined };
     const response = await request("POST", path(name), { body });
     onIssued((await response.json()).token);
   }
@@ -120,6 +123,10 @@ function NewToken({ existing, onIssued, onClose }: NewTokenProps) {
       <label class="labelled">
         Device name
         <input required onInput={(event) => setName(event.currentTarget.value)} />
+      </label>
+      <label class="labelled">
+        Databases, separated by commas
+        <input required value={list} onInput={(event) => setList(event.currentTarget.value)} />
       </label>
       <div class="row">
         <Select label="Rights" value={rights} options={["read", "write"]} onChange={setRights} />
@@ -136,7 +143,7 @@ function NewToken({ existing, onIssued, onClose }: NewTokenProps) {
           The device stays disconnected until it has the new one.
         </Notice>
       )}
-      <p class="muted">Any token lets its holder copy the whole database.</p>
+      <p class="muted">Its holder can copy those databases. A * in a name stands for any text.</p>
     </Dialog>
   );
 }

@@ -7,15 +7,16 @@ import java.net.ServerSocket
 import java.nio.file.Files
 import kotlinx.coroutines.runBlocking
 
-/** A one-node cluster in this process, with the table and a device token. */
+/** A one-node cluster in this process, with two users' databases and a device token for one. */
 class TodoServer : AutoCloseable {
     private val folder = Files.createTempDirectory("todo").toFile()
     val deviceDirectory = "$folder/device"
     val address = "127.0.0.1:${ServerSocket(0).use { it.localPort }}"
     var node = start()
     val token = runBlocking {
-        node.execute("CREATE TABLE todo(id INTEGER PRIMARY KEY, text TEXT UNIQUE, done INTEGER DEFAULT 0)")
-        node.issueToken("phone", Rights.WRITE)
+        node.createDatabase("users/bob")
+        node.createDatabase("users/ann").execute("CREATE TABLE todo(id INTEGER PRIMARY KEY, text TEXT UNIQUE, done INTEGER DEFAULT 0)")
+        node.issueToken("phone", Rights.WRITE, databases = listOf("users/ann"))
     }
 
     fun start() = runBlocking { Quorumlite.open(Config("$folder/server", listen = address, secret = "of the tests")) }

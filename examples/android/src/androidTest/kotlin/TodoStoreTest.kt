@@ -19,12 +19,14 @@ class TodoStoreTest {
 
     @Test(timeout = 120_000)
     fun changesTravelBothWays() = withStore {
-        server.node.execute("INSERT INTO todo(text) VALUES ('milk'), ('tea')")
+        assertEquals(listOf("users/ann"), node.databases())
+        val ann = server.node.database("users/ann")
+        ann.execute("INSERT INTO todo(text) VALUES ('milk'), ('tea')")
         todos.first { it.size == 2 }
         setDone(1, true)
         remove(2)
         assertEquals(listOf(Todo(1, "milk", true)), todos.first { it.size == 1 })
-        assertEquals(listOf(1L, "milk", 1L), server.node.query("SELECT * FROM todo").single().toList())
+        assertEquals(listOf(1L, "milk", 1L), ann.query("SELECT * FROM todo").single().toList())
     }
 
     @Test(timeout = 120_000)

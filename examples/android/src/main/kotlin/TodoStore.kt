@@ -43,7 +43,7 @@ class TodoStore private constructor(val node: Node) : AutoCloseable by node {
     suspend fun dismissRejected() = node.outbox.rejected().forEach { node.outbox.dismiss(it.id) }
 
     companion object {
-        /** Only the first call needs the network. The servers create the table. */
+        /** Only the first call needs the network. The token names the user's database, which the servers create. */
         suspend fun open(directory: String, servers: List<String>, token: String) =
             TodoStore(Quorumlite.open(Config(directory, role = Role.LEARNER, join = servers, token = token)))
     }

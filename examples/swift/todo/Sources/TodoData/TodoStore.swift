@@ -19,7 +19,7 @@ public struct SyncState: Equatable, Sendable {
 public struct TodoStore: Sendable {
     public let node: Node
 
-    /// Only the first call needs the network. The servers create the table.
+    /// Only the first call needs the network. The token names the user's database.
     public init(directory: String, servers: [String], token: String) async throws {
         node = try await Quorumlite.open(
             Config(directory: directory, join: servers, role: .learner, token: token))

@@ -26,9 +26,10 @@ final class TodoStoreTests: XCTestCase {
 
     override func setUp() async throws {
         try await startServer()
-        try await server.execute(
+        try await server.createDatabase("users/bob")
+        try await server.createDatabase("users/ann").execute(
             "CREATE TABLE todo(id INTEGER PRIMARY KEY, text TEXT UNIQUE, done INTEGER DEFAULT 0)")
-        token = try await server.issueToken("phone", rights: .write)
+        token = try await server.issueToken("phone", rights: .write, databases: ["users/ann"])
         try await openStore()
     }
 
@@ -39,13 +40,15 @@ final class TodoStoreTests: XCTestCase {
     }
 
     func testChangesTravelBothWays() async throws {
-        try await server.execute("INSERT INTO todo(text) VALUES ('milk'), ('tea')")
+        let (ann, names) = try await (server.database("users/ann"), store.node.databases())
+        XCTAssertEqual(names, ["users/ann"])
+        try await ann.execute("INSERT INTO todo(text) VALUES ('milk'), ('tea')")
         _ = try await store.todos.first { $0.count == 2 }
         try await store.setDone(1, true)
         try await store.remove(2)
         let todos = try await store.todos.first { $0.count == 1 }
         XCTAssertEqual(todos, [Todo(id: 1, text: "milk", done: true)])
-        let rows = try await server.query("SELECT text FROM todo WHERE done")
+        let rows = try await ann.query("SELECT text FROM todo WHERE done")
         XCTAssertEqual(try rows.map { try $0.get("text") }, ["milk"])
     }
 

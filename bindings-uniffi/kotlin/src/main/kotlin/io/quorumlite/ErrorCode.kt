@@ -485,6 +485,10 @@ public object ErrorCode {
      * `main`.
      */
     public const val CONFIG_DATABASE_UNKNOWN: String = "CONFIG_DATABASE_UNKNOWN"
+    /** `create_database` was given the name of an existing database. */
+    public const val CONFIG_DATABASE_EXISTS: String = "CONFIG_DATABASE_EXISTS"
+    /** The name for a new database is invalid, or `main` was to be dropped. */
+    public const val CONFIG_DATABASE_NAME: String = "CONFIG_DATABASE_NAME"
     /**
      * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
      * combined with `join`, `peers` or the learner role.
@@ -595,6 +599,8 @@ public object ErrorCode {
     public const val FORBIDDEN_TOKEN: String = "FORBIDDEN_TOKEN"
     /** The device's token does not allow this call or statement. */
     public const val FORBIDDEN_RIGHTS: String = "FORBIDDEN_RIGHTS"
+    /** The device's token does not name this database, or the database was dropped. */
+    public const val FORBIDDEN_DATABASE: String = "FORBIDDEN_DATABASE"
     /** The peer has a different secret. */
     public const val FORBIDDEN_SECRET: String = "FORBIDDEN_SECRET"
     /** The backup store rejected the credentials or denied access. */

@@ -46,9 +46,9 @@ internal fun io.quorumlite.ffi.Consistency.toPublic() = Consistency.entries[ordi
 
 /** What a device may do with its token. */
 public enum class Rights {
-    /** Keeps a replica of the whole database. */
+    /** Keeps a replica of the token's databases. */
     READ,
-    /** Also inserts, updates and deletes rows in any of the application's tables. */
+    /** Also inserts, updates and deletes rows in any of their tables. */
     WRITE,
 }
 
@@ -269,12 +269,18 @@ public data class Config(
      * by default; turn it off on a distant member whose reads may be slow.
      */
     val readLeases: Boolean = true,
+    /**
+     * The database that this handle or connection uses, which must exist. The default is
+     * `main`, or on a device whose token does not cover that, the first database that the token
+     * names.
+     */
+    val database: String? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -323,6 +329,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     importFile = importFile?.let { path(it, "importFile") },
     token = token?.let { text(it, "token") },
     readLeases = readLeases,
+    database = database?.let { text(it, "database") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -784,6 +791,8 @@ public data class TokenInfo(
     val issuedAtMs: Long,
     /** When the token expires or has expired, in milliseconds since 1970, if ever. */
     val expiresAtMs: Long?,
+    /** The names and patterns of the databases that the device may use. */
+    val databases: List<String>,
 )
 
 internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
@@ -791,6 +800,7 @@ internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
     rights = rights.toPublic(),
     issuedAtMs = issuedAtMs.toLong(),
     expiresAtMs = expiresAtMs?.toLong(),
+    databases = databases,
 )
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */
@@ -804,6 +814,28 @@ public data class ContentHash(
 internal fun io.quorumlite.ffi.ContentHash.toPublic() = ContentHash(
     hash = hash,
     index = index.toLong(),
+)
+
+/** How far `migrate_databases` has come. */
+public data class MigrationProgress(
+    /** The database that has just been finished. */
+    val database: String,
+    /** The number of databases that are finished, whatever the outcome. */
+    val done: Int,
+    /** The number of databases that match the pattern. */
+    val total: Int,
+    /** How many of the finished ones had pending migrations, which are now applied. */
+    val migrated: Int,
+    /** How many of the finished ones have failed. */
+    val failed: Int,
+)
+
+internal fun io.quorumlite.ffi.MigrationProgress.toPublic() = MigrationProgress(
+    database = database,
+    done = done.toInt(),
+    total = total.toInt(),
+    migrated = migrated.toInt(),
+    failed = failed.toInt(),
 )
 
 /** A change on a node or in its cluster. */

@@ -25,7 +25,11 @@ import kotlinx.coroutines.flow.Flow
  * Any call that needs the cluster may throw [QuorumliteException.Unavailable] or [QuorumliteException.Timeout].
  * Calls on a closed node throw [QuorumliteException.Closed].
  */
-public class Node internal constructor(private val native: NativeNode) : AutoCloseable {
+public class Node internal constructor(
+    private val native: NativeNode,
+    /** The handle that [database] was called on. Garbage collection of that would close the node. */
+    private val parent: Node? = null,
+) : AutoCloseable {
     private val closing = AtomicBoolean()
     private val direct = Direct(native.directKey(), native)
 
@@ -580,16 +584,25 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun feed(name: String): Feed = Feed(name, openHandle { open().feed(text(name, "name"), it) })
 
     /**
-     * Returns a [Config.token], with which one device replicates the whole database. The cluster keeps only its
+     * Returns a [Config.token], with which one device replicates some databases. The cluster keeps only its
      * hash, so it cannot be shown again. See docs/devices.md.
      *
      * @param name the device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
      *   replaced and the device keeps its outbox.
      * @param expires the lifetime from now. By default there is no limit.
+     * @param databases names, or patterns in which `*` stands for any text. The device learns nothing about others.
+     *   The default is this handle's database.
      * @throws QuorumliteException.Config if an argument is invalid, or the node has no secret or certificates.
      */
-    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): String =
-        call { it.issueToken(text(name, "name"), rights.toNative(), expires?.toDouble(DurationUnit.SECONDS)) }
+    public suspend fun issueToken(
+        name: String,
+        rights: Rights = Rights.READ,
+        expires: Duration? = null,
+        databases: List<String>? = null,
+    ): String {
+        val names = databases?.map { text(it, "databases") }
+        return call { it.issueToken(text(name, "name"), rights.toNative(), expires?.toDouble(DurationUnit.SECONDS), names) }
+    }
 
     /**
      * Revokes a token and disconnects its device.
@@ -689,6 +702,67 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /** Applies the migration files in a folder, named like `0001_people.sql`. */
     public suspend fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): MigrationReport =
         runMigrations(open(), path(folder, "folder"), emptyList(), dryRun, timeout)
+
+    /**
+     * Lists the databases: first `main`, then the others by name. A device has only its own.
+     *
+     * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
+     */
+    public suspend fun databases(): List<String> = call { it.databases() }
+
+    /**
+     * Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the database [name]. Its other
+     * methods act on the node. It is cheap, need not be closed, and works until the node is. See docs/databases.md.
+     *
+     * ```kotlin
+     * node.createDatabase("users/ann")
+     * node.database("users/ann").execute("CREATE TABLE note(text TEXT)")
+     * ```
+     *
+     * @throws QuorumliteException.Config if there is no such database (`CONFIG_DATABASE_UNKNOWN`).
+     */
+    public suspend fun database(name: String): Node = Node(call { it.database(text(name, "name")) }, parent ?: this)
+
+    /**
+     * Creates a database on all nodes, and returns a handle on it, as [database] does.
+     *
+     * @param name 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
+     * @param migrations a folder as for [migrate]. They run in the transaction that creates the database.
+     * @throws QuorumliteException.Config if it exists (`CONFIG_DATABASE_EXISTS`), or the name is invalid
+     *   (`CONFIG_DATABASE_NAME`).
+     * @throws QuorumliteException if a migration fails. Nothing is created.
+     */
+    public suspend fun createDatabase(name: String, migrations: String? = null): Node {
+        val folder = migrations?.let { path(it, "migrations") }
+        return Node(call { it.createDatabase(text(name, "name"), folder) }, parent ?: this)
+    }
+
+    /**
+     * Deletes a database on all nodes and devices, with its feeds and keys.
+     *
+     * @throws QuorumliteException.Config if there is none (`CONFIG_DATABASE_UNKNOWN`), or for `main`
+     *   (`CONFIG_DATABASE_NAME`).
+     */
+    public suspend fun dropDatabase(name: String): Unit = call { it.dropDatabase(text(name, "name")) }
+
+    /**
+     * Applies a folder of [migrations] to all databases that match [pattern], and returns how many had pending ones.
+     * After a crash or an error, calling this again continues with those that are left.
+     *
+     * @param pattern a name in which `*` stands for any text. Such a pattern never matches `main`.
+     * @param progress called after each database. An exception ends the call.
+     * @throws QuorumliteException as for [migrate]. If a database fails, the others are still migrated, and the error
+     *   then names the first one.
+     */
+    public suspend fun migrateDatabases(pattern: String, migrations: String, progress: (MigrationProgress) -> Unit = {}): Int {
+        val migrator = mapErrors { open().databasesMigrator(text(pattern, "pattern"), path(migrations, "migrations")) }
+        var migrated = 0
+        while (true) {
+            val now = detachable { migrator.next() }?.toPublic() ?: return migrated
+            migrated = now.migrated
+            progress(now)
+        }
+    }
 
     /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String = mapErrors { open().metricsText() }

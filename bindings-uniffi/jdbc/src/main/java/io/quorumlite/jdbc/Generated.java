@@ -47,5 +47,6 @@ final class Generated {
             "max_database_bytes",
             "import_file",
             "token",
-            "read_leases");
+            "read_leases",
+            "database");
 }

@@ -12,6 +12,7 @@ import io.quorumlite.LogLevel
 import io.quorumlite.LogRecord
 import io.quorumlite.Member
 import io.quorumlite.Migration
+import io.quorumlite.MigrationProgress
 import io.quorumlite.MigrationReport
 import io.quorumlite.Node
 import io.quorumlite.Quorumlite
@@ -283,6 +284,28 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         timeout: Duration? = null,
     ): CompletableFuture<MigrationReport> = calls.promise { node.migrate(migrations, dryRun, timeout.toKotlin()) }
 
+    /** Lists the databases: see [Node.databases]. */
+    public fun databases(): CompletableFuture<List<String>> = calls.promise { node.databases() }
+
+    /** Returns a handle on one database: see [Node.database]. */
+    public fun database(name: String): CompletableFuture<AsyncNode> = calls.promise { AsyncNode(node.database(name)) }
+
+    /** Creates a database on all nodes: see [Node.createDatabase]. */
+    @JvmOverloads
+    public fun createDatabase(name: String, migrations: String? = null): CompletableFuture<AsyncNode> =
+        calls.promise { AsyncNode(node.createDatabase(name, migrations)) }
+
+    /** Deletes a database on all nodes and devices: see [Node.dropDatabase]. */
+    public fun dropDatabase(name: String): CompletableFuture<Void?> = calls.completion { node.dropDatabase(name) }
+
+    /** Applies a folder of migrations to many databases: see [Node.migrateDatabases]. */
+    @JvmOverloads
+    public fun migrateDatabases(
+        pattern: String,
+        migrations: String,
+        progress: Consumer<MigrationProgress>? = null,
+    ): CompletableFuture<Int> = calls.promise { node.migrateDatabases(pattern, migrations) { progress?.accept(it) } }
+
     /**
      * Writes an online backup to a file: see [Node.backup].
      *
@@ -397,10 +420,14 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Ends a suspension. The node reconnects and catches up in the background. See [Node.resume]. */
     public fun resume(): CompletableFuture<Void?> = calls.completion { node.resume() }
 
-    /** Returns a token with which one device replicates the database: see [Node.issueToken]. */
+    /** Returns a token with which one device replicates some databases: see [Node.issueToken]. */
     @JvmOverloads
-    public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): CompletableFuture<String> =
-        calls.promise { node.issueToken(name, rights, expires.toKotlin()) }
+    public fun issueToken(
+        name: String,
+        rights: Rights = Rights.READ,
+        expires: Duration? = null,
+        databases: List<String>? = null,
+    ): CompletableFuture<String> = databases?.toList().let { calls.promise { node.issueToken(name, rights, expires.toKotlin(), it) } }
 
     /** Revokes a token and disconnects its device. See [Node.revokeToken]. */
     public fun revokeToken(name: String): CompletableFuture<Void?> = calls.completion { node.revokeToken(name) }

@@ -314,4 +314,12 @@ public class ConfigBuilder(dir: String) {
      */
     public fun readLeases(value: Boolean): ConfigBuilder =
         apply { config = config.copy(readLeases = value) }
+
+    /**
+     * The database that this handle or connection uses, which must exist. The default is
+     * `main`, or on a device whose token does not cover that, the first database that the token
+     * names.
+     */
+    public fun database(value: String): ConfigBuilder =
+        apply { config = config.copy(database = value) }
 }
