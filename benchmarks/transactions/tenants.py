@@ -137,6 +137,4 @@ def report_databases(options):
         nodes, folder = cluster(stack, options, 0.002)
         nodes[-1].call(create, ["large"], options.kilobytes * options.databases)
         alone = time_to_join(stack, nodes, folder)
-    print(
-        f"A new node catches up in {joined:.1f} s, {joined / alone:.1f} x one database of that size"
-    )
+    print(f"A new node catches up in {joined:.1f} s, {joined / alone:.1f} x one of that size")

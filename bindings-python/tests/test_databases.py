@@ -192,3 +192,26 @@ def test_writes_elsewhere_cause_a_device_no_traffic(member: Node, tmp_path: Path
             assert len(values(device)) == 101
             # A poll may begin or end meanwhile.
             assert chunks_for(bob) <= 6
+
+
+def test_a_device_that_is_killed_ends_with_equal_copies(
+    member: Node, tmp_path: Path, folder: Path
+) -> None:
+    member.create_database("team", folder)
+    names = ["users/ann", "team"]
+    options = dial(member, member.issue_token("phone", databases=names))
+    follow = f"import quorumlite, sys; n = quorumlite.open(sys.argv[1], **{options}); input(1)"
+    for count in range(1, 25, 4):
+        command = [sys.executable, "-uc", follow, str(tmp_path / "phone")]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as device:
+            assert device.stdout
+            assert device.stdout.read(1)
+            for i in range(2 * count):
+                name = [*names, f"users/{MARKER}"][i % 3]
+                member.database(name).execute("INSERT INTO t VALUES (randomblob(30000))")
+                if i == count:
+                    device.kill()
+    with quorumlite.open(tmp_path / "phone", **options) as phone:
+        for name in names:
+            assert values(phone.database(name)) == values(member.database(name))
+    assert quorumlite.check(tmp_path / "phone").ok

@@ -52,6 +52,21 @@ def test_a_file_is_adopted_and_stays_plain(monkeypatch: pytest.MonkeyPatch, tmp_
     assert plain_count() == 4
 
 
+def test_a_backup_command_that_locks_and_copies_the_file_gets_every_commit() -> None:
+    backup = (
+        "import shutil, sqlite3; db = sqlite3.connect('app.db'); db.execute('BEGIN IMMEDIATE');"
+        "shutil.copy('app.db', 'copy.db')"
+    )
+    application = (
+        "import sqlite3, subprocess, sys; db = sqlite3.connect('app.db');"
+        "db.executescript('CREATE TABLE t(v); INSERT INTO t VALUES (1)');"
+        f"subprocess.run([sys.executable, '-c', {backup!r}], check=True)"
+    )
+    call(*RUN, sys.executable, "-c", application)
+    with closing(sqlite3.connect("copy.db")) as copy:
+        assert copy.execute("SELECT v FROM t").fetchall() == [(1,)]
+
+
 def test_a_misspelled_variable_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORUMLITE_PORT", "set by Kubernetes")
     call(*RUN, sys.executable, "-c", "")

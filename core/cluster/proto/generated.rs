@@ -169,6 +169,9 @@ pub struct DatabaseLease {
     pub id: u64,
     #[prost(enumeration = "LeaseStatus", tag = "3")]
     pub status: i32,
+    /// Its last commits are on their way, so an earlier leader may have passed it on. See `CommitRequest.ends_lease`.
+    #[prost(bool, tag = "4")]
+    pub is_ending: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

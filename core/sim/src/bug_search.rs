@@ -81,7 +81,9 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         UncountedRefusal => can_fail_over && runs(Workload::Counter) && plan.workloads.len() <= 2,
         AcknowledgeDirtyRead | SkipReceiptCheck => runs(Workload::Unique),
         StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
-        LeaseNeverExpires => can_fail_over && plan.checks_write_lock && plan.member_fault.is_none(),
+        LeaseNeverExpires | PassLeaseBeforeCommit => {
+            can_fail_over && plan.checks_write_lock && plan.member_fault.is_none()
+        }
         CatchUpWithLock => plan.sickness == Some(Sickness::FollowerDisk),
         RetryLockAtOnce => {
             let is_fast = plan.sync.max(plan.apply) <= Duration::from_millis(2);

@@ -44,7 +44,7 @@ pub use hooks::timed_out;
 pub use inspect::{ColumnInfo, StatementInfo, integrity_check, quick_check};
 pub use per_database::PerDatabase;
 pub use plain_file::prepare_plain_file;
-pub use pool::{Pool, Pooled, Read};
+pub use pool::{HolderPermit, Pool, Pooled, Read};
 pub use settings::sqlite_defaults;
 pub use sql::*;
 pub use stack::with_stack;

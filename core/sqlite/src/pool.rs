@@ -37,6 +37,11 @@ const DESCRIPTOR_WAIT: Duration = Duration::from_millis(2);
 const MAX_DESCRIPTOR_WAITS: u32 = 100;
 /// The limit on the transactions and streams of one database. Each may block a thread.
 const MAX_HOLDERS: usize = 256;
+/// The limit for all databases together. A runtime of Tokio has 512 threads for blocking work by default.
+const MAX_ALL_HOLDERS: usize = 384;
+
+/// The right to keep a connection between calls.
+pub type HolderPermit = [OwnedSemaphorePermit; 2];
 
 /// The bounds of one query.
 #[derive(Clone)]
@@ -58,6 +63,7 @@ pub struct Pool {
     queries: Arc<Semaphore>,
     queries_by_database: PerDatabase<Semaphore>,
     holders: PerDatabase<Semaphore>,
+    all_holders: Arc<Semaphore>,
     /// The connections have used up the descriptors of the process.
     lacks_files: AtomicBool,
     /// Held by the query that gets the next connection then.
@@ -87,6 +93,7 @@ impl Pool {
             queries,
             queries_by_database: PerDatabase::default(),
             holders,
+            all_holders: Arc::new(Semaphore::new(MAX_ALL_HOLDERS)),
             lacks_files: AtomicBool::new(false),
             turn: Mutex::default(),
             quick,
@@ -113,14 +120,14 @@ impl Pool {
     ///
     /// # Errors
     /// `BUSY_TRANSACTIONS`.
-    pub async fn admit_holder(
-        &self,
-        database: &str,
-        deadline: Instant,
-    ) -> Result<OwnedSemaphorePermit> {
+    pub async fn admit_holder(&self, database: &str, deadline: Instant) -> Result<HolderPermit> {
         let advice = "transactions and streams at once: end them sooner, and close unused ones";
-        let permits = self.holders_of(database);
-        admit(&permits, deadline, || busy("BUSY_TRANSACTIONS", MAX_HOLDERS, advice)).await
+        let (own, busy) =
+            (self.holders_of(database), |max| move || busy("BUSY_TRANSACTIONS", max, advice));
+        Ok([
+            admit(&own, deadline, busy(MAX_HOLDERS)).await?,
+            admit(&self.all_holders, deadline, busy(MAX_ALL_HOLDERS)).await?,
+        ])
     }
 
     fn holders_of(&self, database: &str) -> Arc<Semaphore> {
@@ -134,9 +141,10 @@ impl Pool {
         let open = || {
             let mut connection = Connection::open(&self.mount, database, options)?;
             // The same connection serves every call while they do not overlap, so one large cache is enough.
-            let is_alone = self.running() <= 1
+            let is_alone = database == MAIN
+                && self.running() <= 1
                 && self.holders_of(database).available_permits() + 1 >= MAX_HOLDERS;
-            let kibibytes = if database == MAIN && is_alone { 16_384 } else { 2000 };
+            let kibibytes = if is_alone { 16_384 } else { 2000 };
             // This also opens the files. The caller's statement meets any other error again.
             match connection.run(&format!("PRAGMA cache_size = -{kibibytes}"), &Limits::none()) {
                 Err(error) if error.code() == "TOO_MANY_OPEN_FILES" => Err(error),

@@ -11,12 +11,12 @@ use quorumlite_base::params;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_cluster::check_size;
+use quorumlite_sqlite::HolderPermit;
 use quorumlite_sqlite::{
     Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, after_blanks, locate,
     mentions, timed_out,
 };
 use quorumlite_system::Key;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Record, Sink};
@@ -45,7 +45,7 @@ pub(crate) struct State {
     pub(super) key: Option<Key>,
     pub(super) after: u64,
     connection: Option<Source>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<HolderPermit>,
     pub(super) open: Option<Open>,
     /// Why the transaction has ended, if its caller may not know that.
     pub(crate) failure: Option<Error>,
@@ -138,10 +138,7 @@ impl State {
     }
 
     /// Returns `permit` if it is needed only during the call.
-    pub(super) fn keep_permit(
-        &mut self,
-        mut permit: Option<OwnedSemaphorePermit>,
-    ) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn keep_permit(&mut self, mut permit: Option<HolderPermit>) -> Option<HolderPermit> {
         if !self.is_session() && self.permit.is_none() {
             self.permit = permit.take();
         }

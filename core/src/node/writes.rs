@@ -190,7 +190,7 @@ impl Node {
         async move { entering?.admitted(deadline).await }
     }
 
-    /// Waits until every write queued so far has succeeded or failed.
+    /// Waits until every write queued so far for this database has succeeded or failed.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them; `Closed`.

@@ -618,6 +618,14 @@ impl Connection {
         }
     }
 
+    /// With a rollback journal, a backup command may take the write lock and copy the file, as Trac's `hotcopy`
+    /// does. Such a command is a new process, so the first lock of each process completes the real file.
+    pub(crate) fn checkpoint_at_first_lock(&mut self) {
+        if self.mount.is_first_lock(&self.name) {
+            _ = self.call(Call::Checkpoint(false));
+        }
+    }
+
     pub(crate) fn call(&mut self, call: Call) -> Result<proto::Reply> {
         self.client.call(call, self.options.timeout)
     }

@@ -341,6 +341,8 @@ impl DatabaseFile {
         if let Some(wal) = &mut self.wal {
             wal.begin_write();
             self.last_frame = wal.last_frame();
+        } else {
+            self.connection.checkpoint_at_first_lock();
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! [`Mount`]: the places of one node, as the VFS of a process sees them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -65,6 +65,8 @@ struct Cache {
     memory: Option<Arc<SharedMemory>>,
     /// By the database's path, with the epoch in which it was opened.
     readers: BTreeMap<PathBuf, (u64, Weak<Reader>)>,
+    /// See [`Mount::is_first_lock`].
+    locked: BTreeSet<String>,
 }
 
 /// While this lives, the node takes deleted and replaced files for the work of the application.
@@ -158,6 +160,14 @@ impl Mount {
     /// Makes connections try `connector` before the socket. A forked child does not inherit it.
     pub fn set_local(&self, connector: Connector) {
         self.cache.get().lock().local = Some(connector.into());
+    }
+
+    /// Returns true once for each database, unless the node runs in this process.
+    pub(crate) fn is_first_lock(&self, name: &str) -> bool {
+        let mut cache = self.cache.get().lock();
+        cache.local.is_none()
+            && !cache.locked.contains(name)
+            && cache.locked.insert(name.to_owned())
     }
 
     /// The path at which the VFS opens the database `name`.

@@ -37,10 +37,10 @@ class AsyncDatabaseMethods(Handle[NativeNode]):
         return await run(_quorumlite.list_databases, self._native)
 
     async def database(self, name: str) -> Self:
-        """Return a handle whose SQL, live queries, feeds, keys, migrations and backups use ``name``.
+        """Return a handle on the database ``name``.
 
-        Its other methods act on the node. It is cheap, needs no ``close``, and works until the node
-        is closed.
+        Its SQL, live queries, feeds, keys, migrations and backups use that database, and its other
+        methods act on the node. It is cheap, needs no ``close``, and works until the node closes.
 
         Raises:
             ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``).

@@ -37,6 +37,20 @@ final class LockTests: NodeTestCase {
         XCTAssertEqual(seen.map { $0.map { $0?.token ?? 0 } }, [0, lock.token, 0, nil])
     }
 
+    func testDatabasesAreCreatedMigratedAndDropped() async throws {
+        let (node, folder) = (try await standalone(), try directory())
+        try "CREATE TABLE t(v)".write(toFile: folder + "/1_t.sql", atomically: true, encoding: .utf8)
+        let ann = try await node.createDatabase("users/ann", migrations: folder)
+        try await ann.execute("INSERT INTO t VALUES (1)")
+        try await node.createDatabase("users/bob")
+        let migrated = try await node.migrateDatabases("users/*", migrations: folder)
+        let rows = try await node.database("users/bob").query("SELECT * FROM t")
+        XCTAssertEqual([migrated, rows.count], [1, 0])
+        try await node.dropDatabase("users/bob")
+        let names = try await node.databases()
+        XCTAssertEqual(names, ["main", "users/ann"])
+    }
+
     func testMigrationsFromSQLCallbacksAndFiles() async throws {
         struct TestError: Error {}
         let node = try await standalone()

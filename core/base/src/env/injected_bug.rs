@@ -92,6 +92,8 @@ bugs! {
     AcknowledgeDirtyRead,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
+    /// The leader passes the write lock on before it has decided the last holder's commits.
+    PassLeaseBeforeCommit,
     /// A node keeps the write lock while it catches up, however long that takes.
     CatchUpWithLock,
     /// A node that has delayed others asks for the write lock again at once.

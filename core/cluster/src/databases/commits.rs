@@ -39,6 +39,9 @@ const MEASURE_BYTES: u64 = 256 << 10;
 /// How long other nodes wait for this one to apply its own commit.
 const APPLY_PATIENCE: Duration = Duration::from_secs(1);
 
+/// How long after the end of a turn its commits wait for that of the last holder.
+const LAST_HOLDER_TIME: Duration = Duration::from_millis(5);
+
 /// The consecutive commits of one request.
 struct Group {
     name: String,
@@ -104,7 +107,8 @@ impl Databases {
                     let (this, name, outcome) =
                         (self.clone(), ticket.name.clone(), outcome.clone());
                     self.replica.runtime.spawn(async move {
-                        if env::timeout(time, result_of(&outcome)).await.is_err() {
+                        if env::timeout(time + LAST_HOLDER_TIME, result_of(&outcome)).await.is_err()
+                        {
                             this.send_pending(&name);
                         }
                     });

@@ -71,6 +71,11 @@ impl Decider {
             let turn =
                 self.gates.enter([(Subject::Database(request.database.clone()), true)]).await;
             let (term, is_chunk) = (self.current_term().await?, request.id == 0);
+            if let Some(lease) =
+                ends_lease.filter(|_| InjectedBug::PassLeaseBeforeCommit.is_active())
+            {
+                self.lease_table.end(term, lease);
+            }
             let decided = self.detach(self.clone().decide(request, term, turn)).await?;
             // The commits are applied here, so the grant to the next holder names their log index.
             ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease));

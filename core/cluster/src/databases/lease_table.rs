@@ -72,6 +72,8 @@ struct Queued {
     id: u64,
     /// The node has been told that it holds the lease, by this leader or an earlier one.
     is_granted: bool,
+    /// It gives way to a node that reports a grant: see `DatabaseLease.is_ending`.
+    is_ending: bool,
 }
 
 impl LeaseTable {
@@ -227,7 +229,9 @@ impl State {
                 continue;
             }
             let queue = self.queues.entry(lease.database.clone()).or_default();
-            let is_free = queue.front().is_none_or(|first| !first.is_granted);
+            let is_free = queue
+                .front()
+                .is_none_or(|first| !first.is_granted || first.is_ending && !lease.is_ending);
             let is_granted = is_free && lease.status() != LeaseStatus::Waiting;
             // The grant of the last leader may have arrived after the first report to this one.
             if before.contains_key(&lease.id) {
@@ -236,12 +240,12 @@ impl State {
                 }
                 queue.retain(|queued| (queued.instance, queued.id) != (instance, lease.id));
             }
-            if is_granted && self.grace.is_some() {
+            if is_granted && !lease.is_ending && self.grace.is_some() {
                 self.reported.insert(lease.database.clone());
             }
             queue.insert(
                 if is_granted { 0 } else { queue.len() },
-                Queued { instance, id: lease.id, is_granted },
+                Queued { instance, id: lease.id, is_granted, is_ending: lease.is_ending },
             );
         }
     }
@@ -324,22 +328,31 @@ mod tests {
         state.update(&LeasesRequest { instance, sequence: id, leases, ..LeasesRequest::default() });
     }
 
+    /// Makes `instance` report that it holds the lease 1, and returns the queue.
+    fn report(state: &mut State, instance: u64, is_ending: bool) -> Vec<u64> {
+        let status = LeaseStatus::Recalled as i32;
+        let leases = vec![DatabaseLease { database: "main".to_owned(), id: 1, status, is_ending }];
+        state.update(&LeasesRequest { instance, sequence: 2, leases, ..LeasesRequest::default() });
+        state.queues["main"].iter().map(|it| it.instance).collect()
+    }
+
     #[test]
     fn a_lease_that_a_commit_has_ended_does_not_return_with_its_next_renewal() {
         let mut state = State::default();
-        for instance in [1, 2] {
-            ask(&mut state, instance, 1);
-        }
+        ask(&mut state, 1, 1);
+        ask(&mut state, 2, 1);
         state.end(LeaseId { instance: 1, id: 1 });
-        let status = LeaseStatus::Recalled as i32;
-        let leases = vec![DatabaseLease { database: "main".to_owned(), id: 1, status }];
-        state.update(&LeasesRequest {
-            instance: 1,
-            sequence: 2,
-            leases,
-            ..LeasesRequest::default()
-        });
-        assert_eq!(Vec::from_iter(state.queues["main"].iter().map(|it| it.instance)), [2]);
+        assert_eq!(report(&mut state, 1, true), [2]);
+    }
+
+    #[test]
+    fn a_new_leader_prefers_the_next_holder_to_one_whose_lease_is_ending() {
+        let mut state = State { grace: Some(Instant::now()), ..State::default() };
+        assert_eq!(report(&mut state, 1, true), [1]);
+        assert!(state.reported.is_empty());
+        ask(&mut state, 3, 1);
+        assert_eq!(report(&mut state, 2, false), [2, 1, 3]);
+        assert_eq!(report(&mut state, 1, true), [2, 1, 3]);
     }
 
     #[test]

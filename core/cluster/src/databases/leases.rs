@@ -95,6 +95,7 @@ impl Databases {
                 database: name.clone(),
                 id: lease.id,
                 status: lease.status as i32,
+                is_ending: lease.is_ending,
             })
         });
         LeasesRequest {

@@ -112,7 +112,7 @@ pub(super) struct Lease {
     pub(super) granted: Instant,
     pub(super) renewed: Instant,
     /// The group in flight returns it to the leader, so no other transaction may begin.
-    is_ending: bool,
+    pub(super) is_ending: bool,
 }
 
 /// How long a request for the lock waits.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
 use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::boxed;

@@ -1,7 +1,6 @@
 //! [`Limits`]: keeps the writes of devices and HTTP users from starving the leader's other writers.
 
 use std::collections::BTreeMap;
-
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
