@@ -112,7 +112,7 @@ export async function migrateDatabases(
   const [show, signal] = [o.progress ?? (() => {}), check.signal(o.signal)];
   if (typeof show !== "function") throw new TypeError("progress must be a function");
   const migrator = native.databasesMigrator(node, pattern, folder);
-  for (let migrated = 0; ; ) {
+  for (let migrated = 0; ;) {
     const progress = await call(signal, (cancel) => migrator.next(cancel));
     if (!progress) return migrated;
     migrated = progress.migrated;

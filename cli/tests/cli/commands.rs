@@ -204,11 +204,11 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 24 + usize::from(cfg!(feature = "http")));
+    assert_eq!(count, 25 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
-    // The program itself and the five actions of `feeds` and `tokens` also have pages.
-    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 6);
+    // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have pages.
+    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 9);
     assert!(outcome(&run(quorumlite("man"), "")).1.contains("Exit status"));
     let (status, _, err) = outcome(&run(quorumlite("status --json"), ""));
     let error: Value = serde_json::from_str(&err).expect("JSON");

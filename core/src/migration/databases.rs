@@ -1,4 +1,4 @@
-//! Migrations for many databases: a new one that starts from them, and all that match a pattern.
+//! Creating a database, which starts from migrations, and migrating all that match a pattern.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::status::MigrationProgress;
+use quorumlite_pages::{MAIN, names};
 
 use super::definition::{Migration, Migrations, Work, invalid_migration};
 use super::history::MigrationReport;
@@ -20,7 +21,7 @@ use crate::{Node, Transaction, bulk};
 const CONCURRENCY: usize = 16;
 
 /// Commits the first version of the database of `node`, which has all of `migrations`.
-pub(crate) async fn create(node: &Node, migrations: Option<Migrations>) -> Result<()> {
+async fn create(node: &Node, migrations: Option<Migrations>) -> Result<()> {
     let all = match migrations {
         Some(migrations) => migrations.load().await?,
         None => Vec::new(),
@@ -42,7 +43,7 @@ pub(crate) async fn create(node: &Node, migrations: Option<Migrations>) -> Resul
     node.transaction_with(bulk::transaction_options(None), fill).await
 }
 
-pub(crate) fn already_exists(name: &str) -> Error {
+fn already_exists(name: &str) -> Error {
     let message = format!("the database {name:?} exists already: use database(), or another name");
     Error::config("CONFIG_DATABASE_EXISTS", message)
 }
@@ -60,6 +61,35 @@ async fn apply(node: &Node, transaction: &Transaction, migration: &Migration) ->
 }
 
 impl Node {
+    /// Creates the database `name` on all nodes, and returns a [handle](Node::database) on it. It is
+    /// empty, or has all of `migrations`: they run in the transaction that creates it.
+    ///
+    /// A name has 1 to 200 bytes, and must be valid as a relative path, such as `users/ann`.
+    ///
+    /// # Errors
+    /// `Config` if it exists (`CONFIG_DATABASE_EXISTS`) or the name is invalid (`CONFIG_DATABASE_NAME`);
+    /// that of a migration; otherwise as [`Node::execute`]. Nothing is created then, unless the error says
+    /// that it [may be applied](Error::maybe_applied).
+    pub fn create_database(
+        &self,
+        name: &str,
+        migrations: Option<Migrations>,
+    ) -> impl Future<Output = Result<Node>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            names::check_new(&name)?;
+            if self.backend.sql().has_token {
+                let message =
+                    "a device with a token cannot create a database: call that on a member";
+                return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+            } else if name == MAIN {
+                return Err(already_exists(MAIN));
+            }
+            create(&self.on_new_database(&name), migrations).await?;
+            Ok(self.on_database(&name))
+        })
+    }
+
     /// [Migrates](Node::migrate) every database whose name matches `pattern`, several at once, and returns
     /// how many of them had pending migrations. `on_progress` is called after each database.
     ///
@@ -111,6 +141,8 @@ struct Run {
     progress: MigrationProgress,
     /// That of the first database that has failed.
     error: Option<Error>,
+    /// How many of the last databases have failed for a reason that may pass, such as a timeout.
+    unavailable: usize,
 }
 
 impl DatabasesMigrator {
@@ -141,7 +173,7 @@ async fn start(node: Node, pattern: String, migrations: Migrations) -> Result<Ru
         async move { (name, task.await.unwrap_or_else(|_| Err(Error::closed()))) }
     };
     let results = stream::iter(names).map(migrate).buffer_unordered(CONCURRENCY).boxed();
-    Ok(Run { results, progress, error: None })
+    Ok(Run { results, progress, error: None, unavailable: 0 })
 }
 
 impl Run {
@@ -151,12 +183,15 @@ impl Run {
             let advice = format!("{failed} of {total} databases were not migrated");
             return self.error.clone().map_or(Ok(None), |error| Err(error.with_advice(advice)));
         };
+        let is_unavailable = |error: &Error| matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout);
+        self.unavailable = if result.as_ref().is_err_and(is_unavailable) { self.unavailable + 1 } else { 0 };
         let progress = &mut self.progress;
         match result.map_err(|error| error.context(format_args!("database {name:?}"))) {
             Ok(report) => progress.migrated += u32::from(!report.applied.is_empty()),
             // It was dropped meanwhile.
             Err(error) if error.code() == "CONFIG_DATABASE_UNKNOWN" => {}
-            Err(error) if ends_all(&error) => return Err(error),
+            // Every other database would fail too, each after its timeout.
+            Err(error) if error.kind() == ErrorKind::Closed || self.unavailable >= CONCURRENCY => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, "a database was not migrated");
                 progress.failed += 1;
@@ -166,12 +201,6 @@ impl Run {
         (progress.database, progress.done) = (name, progress.done + 1);
         Ok(Some(progress.clone()))
     }
-}
-
-/// Whether every other database would fail too, each after its timeout.
-fn ends_all(error: &Error) -> bool {
-    error.kind() == ErrorKind::Closed
-        || matches!(error.code(), "NO_LEADER" | "OFFLINE" | "SUSPENDED" | "NOT_A_MEMBER")
 }
 
 impl fmt::Debug for DatabasesMigrator {

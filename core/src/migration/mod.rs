@@ -10,7 +10,7 @@ mod migrator;
 mod text;
 
 pub use databases::DatabasesMigrator;
-pub(crate) use databases::{already_exists, create};
+
 pub use definition::{Migration, Migrations};
 pub use history::MigrationReport;
 pub use migrator::{MigrateOptions, MigrationStep, Migrator};

@@ -1,13 +1,12 @@
-//! Listing, using, creating and dropping the databases of a node. See `docs/databases.md`.
+//! Listing, using and dropping the databases of a node. See `docs/databases.md`.
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_pages::{MAIN, names};
 
 use super::{AdminCommand, Node};
 use crate::backend::Route;
-use crate::migration::{self, Migrations};
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{Names, reply, unexpected};
 
@@ -102,38 +101,11 @@ impl Node {
                     && self.backend.is_dial_out() => {}
             caught_up => caught_up?,
         }
-        is_known().await?.then_some(()).ok_or_else(|| names::unknown(name))
-    }
-
-    /// Creates the database `name` on all nodes, and returns a [handle](Node::database) on it. It is
-    /// empty, or has all of `migrations`: they run in the transaction that creates it.
-    ///
-    /// A name has 1 to 200 bytes, and must be valid as a relative path, such as `users/ann`.
-    ///
-    /// # Errors
-    /// `Config` if it exists (`CONFIG_DATABASE_EXISTS`) or the name is invalid (`CONFIG_DATABASE_NAME`);
-    /// that of a migration; otherwise as [`Node::execute`]. Nothing is created then, unless the error says
-    /// that it [may be applied](Error::maybe_applied).
-    pub fn create_database(
-        &self,
-        name: &str,
-        migrations: Option<Migrations>,
-    ) -> impl Future<Output = Result<Node>> + Send {
-        let name = name.to_owned();
-        boxed(async move {
-            names::check_new(&name)?;
-            if self.backend.sql().has_token {
-                let message =
-                    "a device with a token cannot create a database: call that on a member";
-                return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
-            } else if name == MAIN {
-                return Err(migration::already_exists(MAIN));
-            }
-            let database = self.on_database(&name);
-            let backend = database.backend.clone().with(|sql| sql.creates_database = true);
-            migration::create(&Node { backend, ..database.clone() }, migrations).await?;
-            Ok(database)
-        })
+        let unknown = || match self.backend.sql().has_token {
+            true => names::unknown(name).with_advice("a device has only those that its token names"),
+            false => names::unknown(name),
+        };
+        is_known().await?.then_some(()).ok_or_else(unknown)
     }
 
     /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys. Tokens
@@ -147,6 +119,12 @@ impl Node {
     /// (`CONFIG_DATABASE_NAME`); otherwise as [`Node::execute`].
     pub fn drop_database(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         self.admin(AdminCommand::on_member("drop_database", name), None)
+    }
+
+    /// A handle whose transactions may create the database `name`.
+    pub(crate) fn on_new_database(&self, name: &str) -> Node {
+        let node = self.on_database(name);
+        Node { backend: node.backend.clone().with(|sql| sql.creates_database = true), ..node }
     }
 
     pub(crate) fn on_database(&self, name: &str) -> Node {

@@ -157,15 +157,8 @@ async fn a_follower_can_write_to_a_new_database_that_the_leader_has_not_applied_
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
     let held = leader.core_for_test().consensus.database().pause_apply();
-    let path = follower.core_for_test().reads.pool.mount().path("new.db");
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    let create = move || {
-        let (flags, vfs) = (rusqlite::OpenFlags::default(), crate::pages::VFS_NAME);
-        rusqlite::Connection::open_with_flags_and_vfs(path, flags, vfs)?
-            .execute_batch("CREATE TABLE t(a)")
-    };
-    tokio::task::spawn_blocking(create).await.unwrap().unwrap();
-    let new = follower.database("new.db").await.unwrap();
+    let schema = vec![crate::Migration::sql(1, "t", "CREATE TABLE t(a)")];
+    let new = follower.create_database("new.db", Some(schema.into())).await.unwrap();
     let release = async {
         tokio::time::sleep(Duration::from_millis(200)).await;
         drop(held);

@@ -73,7 +73,8 @@ async fn a_consumer_resumes_after_its_last_acknowledgement() {
     assert_eq!((info.acknowledged, info.position, info.lag), (first.position, second.position, 1));
     let metrics = node.metrics_text().unwrap();
     assert!(
-        metrics.contains("quorumlite_feed_lag_records{node=\"n\",feed=\"f\"} 1\n"),
+        metrics
+            .contains("quorumlite_feed_lag_records{node=\"n\",feed=\"f\",database=\"main\"} 1\n"),
         "{metrics}"
     );
     let feed = node.feed("f").await.unwrap();

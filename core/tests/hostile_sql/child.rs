@@ -137,8 +137,11 @@ async fn check(first: &Node, second: &Node) -> String {
                 return format!("{:?} {} hashing: {e}", e.kind(), e.code());
             }
         };
-        if one.index == two.index {
-            return if one.hash == two.hash { "Ok".into() } else { "Differs DIFFERS".into() };
+        // A device with a token skips the entries that change no page.
+        if one.hash == two.hash {
+            return "Ok".into();
+        } else if one.index == two.index {
+            return "Differs DIFFERS".into();
         }
         if Instant::now() > deadline {
             return format!("Behind BEHIND at {} and {}", one.index, two.index);

@@ -31,8 +31,12 @@ fn begin(store: &Store, device: Option<u64>) -> FetchResponse {
 }
 
 fn continues(store: &Store, last: &FetchResponse, device: Option<u64>) -> bool {
-    let request =
-        FetchRequest { snapshot: last.snapshot, first_page: last.next_page, ..Default::default() };
+    let request = FetchRequest {
+        database: MAIN.to_owned(),
+        snapshot: last.snapshot,
+        first_page: last.next_page,
+        ..Default::default()
+    };
     store.serve(&request, device).is_ok()
 }
 
