@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import check, until
+from conftest import RunPython, check, until
 from quorumlite import Node, dbapi2
 from test_tokens import dial, open_member, refusal
 
@@ -215,3 +215,39 @@ def test_a_device_that_is_killed_ends_with_equal_copies(
         for name in names:
             assert values(phone.database(name)) == values(member.database(name))
     assert quorumlite.check(tmp_path / "phone").ok
+
+
+def test_sqlalchemy_and_django_choose_a_database(
+    tmp_path: Path, folder: Path, run_python: RunPython
+) -> None:
+    sqlalchemy = pytest.importorskip("sqlalchemy")
+    with quorumlite.open(tmp_path / "alone") as node:
+        node.create_database("ann", folder)
+        engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/alone?database=ann")
+
+        def insert() -> None:
+            with engine.begin() as connection:
+                connection.exec_driver_sql("INSERT INTO t VALUES (1)")
+
+        insert()
+        node.drop_database("ann")
+        ann = node.create_database("ann", folder)
+        with pytest.raises(sqlalchemy.exc.OperationalError):
+            insert()
+        if sys.version_info >= (3, 11):  # Earlier versions do not tell the code of an error.
+            insert()
+            assert values(ann) == [1]
+        engine.dispose()
+
+        django = f"""if True:
+            import django
+            from django.conf import settings
+            from django.db import connection
+            default = {{"ENGINE": "quorumlite.django", "NAME": {str(tmp_path / "alone")!r}}}
+            settings.configure(DATABASES={{"default": default | {{"OPTIONS": {{"%s": "ann"}}}}}})
+            django.setup()
+            connection.cursor().execute("INSERT INTO t VALUES (2)")
+        """
+        assert 'the option "db"' in run_python(django % "database").stderr
+        check(run_python(django % "db"))
+        assert values(ann)[-1] == 2

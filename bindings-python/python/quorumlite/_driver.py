@@ -81,7 +81,9 @@ def url_options(url: str) -> dict[str, Any]:
     pairs = [pair.partition("=") for pair in query.split("&")]
     own = {name: text for name, _, text in pairs if name in ("consistency", "transaction_mode")}
     rest = "&".join("".join(pair) for pair in pairs if pair[0] not in own)
-    return _quorumlite.parse_url(f"{base}?{rest}") | own
+    options = _quorumlite.parse_url(f"{base}?{rest}") | own
+    # In `sqlite3.connect`, `database` is the name of the first argument.
+    return {"db" if name == "database" else name: value for name, value in options.items()}
 
 
 def _split_uri(uri: str) -> tuple[str, str]:
@@ -108,8 +110,10 @@ def _apply_mode(arguments: dict[str, Any], options: dict[str, Any]) -> None:
 
 def _share(database: str | Node | AsyncNode, options: dict[str, Any]) -> _Share:
     if isinstance(database, str):
-        timeout = options.pop("node_timeout", None)
-        return _Share(open_shared(database, timeout=timeout, **options), False)
+        timeout, name = options.pop("node_timeout", None), options.pop("db", None)
+        return _Share(open_shared(database, timeout=timeout, database=name, **options), False)
+    if isinstance(database, Node) and "db" in options:
+        database = database.database(options.pop("db"))
     if options:
         raise TypeError(f"the node is already open: omit {', '.join(options)}")
     return _Share(database, True)

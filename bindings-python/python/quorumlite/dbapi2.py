@@ -38,7 +38,8 @@ def connect(  # noqa: D417
             ``quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002&secret=…``; or a
             ``quorumlite.Node`` or ``AsyncNode``. All connections to one directory share a node,
             also across processes. It closes two seconds after the last of them.
-        options: Those of ``quorumlite.open``, whose ``timeout`` is named ``node_timeout`` here.
+        options: Those of ``quorumlite.open``, whose ``timeout`` is named ``node_timeout`` here,
+            and whose ``database`` is named ``db``.
             ``consistency`` applies to this connection; the default is ``"acknowledged"``, or
             ``"session"`` on a dial-out replica. ``transaction_mode="immediate"`` is short for
             ``isolation_level="IMMEDIATE"``.

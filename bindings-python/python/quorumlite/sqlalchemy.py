@@ -60,6 +60,11 @@ class Dialect(SQLiteDialect_pysqlite):
         secret = {} if url.password is None else {"secret": str(url.password)}
         return arguments, dict(options) | ours | secret
 
+    def is_disconnect(self, e: Any, connection: Any, cursor: Any) -> bool:
+        """Also discard a connection that cannot read, as after its database was dropped."""
+        cannot_read = getattr(e, "sqlite_errorname", None) == "SQLITE_IOERR_RDLOCK"
+        return cannot_read or super().is_disconnect(e, connection, cursor)
+
     def do_commit(self, dbapi_connection: Any) -> None:
         """Commit, or roll back if that fails.
 

@@ -183,15 +183,19 @@ impl Run {
             let advice = format!("{failed} of {total} databases were not migrated");
             return self.error.clone().map_or(Ok(None), |error| Err(error.with_advice(advice)));
         };
-        let is_unavailable = |error: &Error| matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout);
-        self.unavailable = if result.as_ref().is_err_and(is_unavailable) { self.unavailable + 1 } else { 0 };
+        let is_unavailable =
+            |error: &Error| matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout);
+        self.unavailable =
+            if result.as_ref().is_err_and(is_unavailable) { self.unavailable + 1 } else { 0 };
         let progress = &mut self.progress;
         match result.map_err(|error| error.context(format_args!("database {name:?}"))) {
             Ok(report) => progress.migrated += u32::from(!report.applied.is_empty()),
             // It was dropped meanwhile.
             Err(error) if error.code() == "CONFIG_DATABASE_UNKNOWN" => {}
             // Every other database would fail too, each after its timeout.
-            Err(error) if error.kind() == ErrorKind::Closed || self.unavailable >= CONCURRENCY => return Err(error),
+            Err(error) if error.kind() == ErrorKind::Closed || self.unavailable >= CONCURRENCY => {
+                return Err(error);
+            }
             Err(error) => {
                 tracing::warn!(%error, "a database was not migrated");
                 progress.failed += 1;

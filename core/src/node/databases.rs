@@ -102,7 +102,9 @@ impl Node {
             caught_up => caught_up?,
         }
         let unknown = || match self.backend.sql().has_token {
-            true => names::unknown(name).with_advice("a device has only those that its token names"),
+            true => {
+                names::unknown(name).with_advice("a device has only those that its token names")
+            }
             false => names::unknown(name),
         };
         is_known().await?.then_some(()).ok_or_else(unknown)

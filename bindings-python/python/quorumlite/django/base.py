@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any
 
+from django.core.exceptions import ImproperlyConfigured  # type: ignore[import-untyped]
 from django.db.backends.sqlite3 import base as sqlite3  # type: ignore[import-untyped]
 from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
 
@@ -24,6 +25,9 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
     @async_unsafe
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
         """Connect; the first connection of the process opens the node."""
+        if "database" in self.settings_dict["OPTIONS"]:
+            # Django would use it in place of NAME, and so open a new, empty directory.
+            raise ImproperlyConfigured('choose one of the node\'s databases with the option "db"')
         options = dict(conn_params)
         database: Any = os.fspath(options.pop("database"))
         # A private database in memory, or a file: URI, lasts only as long as its connection.
