@@ -130,11 +130,13 @@ def report_databases(options):
         print(f"Created {len(idle)} databases in {time.monotonic() - start:.0f} s", flush=True)
         many = rate()
         print(
-            f"{ACTIVE} active: {many:.0f} commits a second, {many / few:.2f} x without the others"
+            f"{ACTIVE} active: {many:.0f} commits a second, {many / few:.2f} x without the others",
+            flush=True,
         )
         joined = time_to_join(stack, nodes, folder)
+        print(f"A new node catches up in {joined:.1f} s", flush=True)
     with ExitStack() as stack:
         nodes, folder = cluster(stack, options, 0.002)
         nodes[-1].call(create, ["large"], options.kilobytes * options.databases)
         alone = time_to_join(stack, nodes, folder)
-    print(f"A new node catches up in {joined:.1f} s, {joined / alone:.1f} x one of that size")
+    print(f"That is {joined / alone:.1f} x the time for one database of the same total size")
