@@ -39,7 +39,8 @@ final class LockTests: NodeTestCase {
 
     func testDatabasesAreCreatedMigratedAndDropped() async throws {
         let (node, folder) = (try await standalone(), try directory())
-        try "CREATE TABLE t(v)".write(toFile: folder + "/1_t.sql", atomically: true, encoding: .utf8)
+        try "CREATE TABLE t(v)".write(
+            toFile: folder + "/1_t.sql", atomically: true, encoding: .utf8)
         let ann = try await node.createDatabase("users/ann", migrations: folder)
         try await ann.execute("INSERT INTO t VALUES (1)")
         try await node.createDatabase("users/bob")
