@@ -7,7 +7,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -179,19 +178,23 @@ def test_writes_elsewhere_cause_a_device_no_traffic(member: Node, tmp_path: Path
         threading.Thread(target=relay, args=[listener], daemon=True).start()
         options = dial(member, ann.issue_token("phone"))
         options["join"] = [f"127.0.0.1:{listener.getsockname()[1]}"]
-        with quorumlite.open(tmp_path / "phone", **options) as device:
+        with (
+            quorumlite.open(tmp_path / "phone", **options) as device,
+            device.watch("SELECT count(*) FROM t") as live,
+        ):
+            next(live)
 
-            def chunks_for(database: Node) -> int:
+            def chunks_for_one_write(others: int) -> int:
                 before = len(chunks)
-                for _ in range(100):
-                    database.execute("INSERT INTO t VALUES (1)")
-                    time.sleep(0.005)
+                for _ in range(others):
+                    bob.execute("INSERT INTO t VALUES (1)")
+                ann.execute("INSERT INTO t VALUES (1)")
+                next(live)
                 return len(chunks) - before
 
-            assert chunks_for(ann) > 20
-            assert len(values(device)) == 101
-            # A poll may begin or end meanwhile.
-            assert chunks_for(bob) <= 6
+            assert chunks_for_one_write(others=0) > 0
+            # That write takes a poll and its answer. Another poll may begin or end meanwhile.
+            assert chunks_for_one_write(others=100) <= 10
 
 
 def test_a_device_that_is_killed_ends_with_equal_copies(
