@@ -16,10 +16,15 @@ use crate::sync::Mutex;
 /// runtime, not on [`super::runtime::runtime`].
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
     let (result, receiver) = channel();
-    let work = move || {
+    start(Box::new(move || {
         let _standard = StandardFloats::new();
         drop(result.send(work()));
-    };
+    }));
+    receiver
+}
+
+/// Not generic, so that tokio's code for a task is compiled only once.
+fn start(work: Box<dyn FnOnce() + Send>) {
     // After such a panic the job stays in tokio's queue, where a later thread may find it.
     let work = Arc::new(Mutex::new(Some(work)));
     let queued = work.clone();
@@ -33,5 +38,4 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Rece
     {
         work();
     }
-    receiver
 }

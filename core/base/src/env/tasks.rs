@@ -1,13 +1,15 @@
-//! Starting tasks.
+//! Starts tasks. They are boxed, because tokio would otherwise be compiled again for the type of each one.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
+use crate::boxed::boxed;
+
 /// Starts `task` on the runtime of the caller.
 #[inline]
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(task)
+    tokio::spawn(boxed(task))
 }
 
 /// Like [`spawn`], and registers the task with `tracker`.
@@ -16,7 +18,7 @@ pub fn spawn_tracked<T: Send + 'static>(
     tracker: &TaskTracker,
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    tracker.spawn(task)
+    tracker.spawn(boxed(task))
 }
 
 /// A handle to a node's runtime, for callers outside any runtime.
@@ -54,6 +56,6 @@ impl Spawner {
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.0.spawn(task)
+        self.0.spawn(boxed(task))
     }
 }
