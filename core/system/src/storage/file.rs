@@ -54,13 +54,18 @@ pub(crate) fn prepare_path(dir: &Path) -> Result<PathBuf> {
 
 /// Makes the durable file `new` take the place of the closed one at `path`.
 pub(crate) fn replace(path: &Path, new: &Path) -> Result<()> {
-    let mut journal = path.as_os_str().to_owned();
-    journal.push("-journal");
     let sync = || files::sync_dir(path.parent().unwrap_or(path));
     // SQLite would apply the old journal to the new file.
-    let removed = files::remove_if_exists(journal.as_ref()).and_then(|()| sync());
+    let removed = files::remove_if_exists(&journal_of(path)).and_then(|()| sync());
     let renamed = removed.and_then(|()| files::rename(new, path)).and_then(|()| sync());
+    _ = files::remove_if_exists(&journal_of(new));
     renamed.map_err(|e| disk_error("replace", path, e))
+}
+
+fn journal_of(path: &Path) -> PathBuf {
+    let mut journal = path.as_os_str().to_owned();
+    journal.push("-journal");
+    journal.into()
 }
 
 impl File {
@@ -83,7 +88,12 @@ impl File {
             created.map_err(|e| disk_error("create", path, e))?;
         }
         let tracked = TrackedPath::of(path).map_err(|e| disk_error("find", path, e))?;
-        Ok(File { conn: connect(path).map_err(from_sqlite)?, tracked })
+        let conn = connect(path).map_err(from_sqlite)?;
+        // If SQLite had to create it on a full disk, its error would not tell that from a broken one.
+        if !journal_of(path).exists() {
+            _ = files::create(&journal_of(path));
+        }
+        Ok(File { conn, tracked })
     }
 
     /// # Errors
