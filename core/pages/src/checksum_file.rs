@@ -108,6 +108,10 @@ impl ChecksumFile {
         self.write_record(SEAL_OFFSET, &[index, version, checksum])
     }
 
+    pub(crate) fn remove_seal(&self) -> Result<()> {
+        self.0.write(SEAL_OFFSET, &[0; (CHECKSUMS_OFFSET - SEAL_OFFSET) as usize])
+    }
+
     pub(crate) fn checksum(&self, number: u32) -> Result<u64> {
         self.0.read_array(checksum_offset(number)).map(u64::from_le_bytes)
     }

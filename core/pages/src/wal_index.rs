@@ -43,7 +43,7 @@ const FIRST_MARK_LOCK: u64 = 123;
 const IN_USE_LOCK: u64 = 128;
 
 /// The header of the index, as it is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Header(pub(crate) [u32; HEADER_WORDS]);
 
 impl Header {

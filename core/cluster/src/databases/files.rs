@@ -27,6 +27,8 @@ use super::{Databases, load_receipt};
 use crate::consensus::{blocking, codec, fetch_database, with_callback};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// On average, a check looks at no more closed files than this. Opening one checks it too.
+const CLOSED_PER_CHECK: usize = 200;
 /// The log is kept for about this long before the files are synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 /// The places are searched for new files in at most this share of the time.
@@ -223,8 +225,12 @@ impl Databases {
     }
 
     /// Deals with the files that have a problem, or that other programs touched at least `delay` ago.
-    pub(super) async fn check_files(self: &Arc<Self>, delay: Duration) -> Result<()> {
-        let mut names = self.on_store(Store::find_touched).await?;
+    pub(super) async fn check_files(
+        self: &Arc<Self>,
+        delay: Duration,
+        includes_closed: bool,
+    ) -> Result<()> {
+        let mut names = self.on_store(move |store| store.find_touched(includes_closed)).await?;
         if !names.is_empty() {
             env::sleep(delay).await;
         }
@@ -270,9 +276,10 @@ impl Databases {
     /// Runs until it is dropped.
     pub(super) async fn keep_checking(self: &Arc<Self>) {
         let mut next_scan = env::now();
-        loop {
+        for round in 0_usize.. {
             self.pause(CHECK_INTERVAL).await;
-            _ = self.check_files(SETTLE_TIME).await;
+            let includes_closed = round.is_multiple_of(1 + self.store.len() / CLOSED_PER_CHECK);
+            _ = self.check_files(SETTLE_TIME, includes_closed).await;
             if env::now() >= next_scan && !self.active.lock().is_empty() {
                 let begun = env::now();
                 if let Err(error) = self.adopt_new_files(SETTLE_TIME).await {

@@ -275,7 +275,7 @@ impl Session {
             Some(Call::Supervise(Supervise { is_active, fence, is_first })) => {
                 let adoption = databases.first_adoption.lock().take();
                 // Whatever has happened until now is judged by who was active then.
-                let checked = databases.check_files(Duration::ZERO).await;
+                let checked = databases.check_files(Duration::ZERO, true).await;
                 self.set_active(databases, is_active.then_some(fence));
                 let adopted = databases.adopt_new_files(Duration::ZERO).await;
                 drop(adoption);

@@ -94,8 +94,9 @@ impl Store {
             && self.update(&database, &mut file, &[]).is_ok()
     }
 
-    /// The names of the databases whose files may not be as this node has left them.
-    pub fn find_touched(&self) -> Vec<String> {
+    /// The names of the databases whose files may not be as this node has left them. Those that are closed
+    /// are looked at only if `includes_closed`, since there can be very many.
+    pub fn find_touched(&self, includes_closed: bool) -> Vec<String> {
         let is_suspect = |database: &Database| {
             let (state, paths) = (database.history.lock().state, self.places.paths(&database.name));
             let mut file = database.file.lock();
@@ -111,7 +112,8 @@ impl Store {
             }
             self.is_touched(&file, &paths.database)
         };
-        self.all().iter().filter(|it| is_suspect(it)).map(|it| it.name.clone()).collect()
+        let databases = if includes_closed { self.all() } else { self.open.lock().clone().into() };
+        databases.iter().filter(|it| is_suspect(it)).map(|it| it.name.clone()).collect()
     }
 
     /// The names of the SQLite files in the places that the log does not know, and that have not

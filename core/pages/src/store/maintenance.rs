@@ -49,8 +49,11 @@ impl Store {
         if self.is_used.load(SeqCst) {
             self.delete_dropped();
         }
-        let is_unused =
-            |it: &Arc<Database>| Arc::strong_count(it) == 1 && it.history.lock().is_empty();
+        let is_unused = |it: &Arc<Database>| {
+            // The catalog of a snapshot is installed only after its files have been fetched.
+            let is_fetched = || it.file.try_lock().is_none_or(|file| file.seen.is_some());
+            Arc::strong_count(it) == 1 && !is_fetched() && it.history.lock().is_empty()
+        };
         self.open.lock().retain(|it| it.file.try_lock().is_none_or(|file| file.writer.is_some()));
         self.databases.lock().retain(|_, database| !is_unused(database));
         self.store_synced(&mut stored)
@@ -187,7 +190,7 @@ impl Store {
     /// Runs `work` on the writer. If that fails, so does the database.
     fn on_writer<T>(
         &self,
-        database: &Database,
+        database: &Arc<Database>,
         file: &mut File,
         work: impl FnOnce(&mut Writer) -> crate::Result<T>,
     ) -> Result<T> {

@@ -57,6 +57,8 @@ pub struct Store {
     databases: Mutex<BTreeMap<String, Arc<Database>>>,
     /// Those that may have a writer, in the order in which they are closed if there are too many.
     open: Mutex<VecDeque<Arc<Database>>>,
+    /// Those that may have a problem. The node asks often, and there can be very many others.
+    failed: Mutex<BTreeMap<String, Arc<Database>>>,
     /// The last log index that the histories include.
     applied: AtomicU64,
     /// The end of the log at the start. A file may be anywhere up to there.
@@ -145,6 +147,7 @@ impl Store {
             read_entry,
             databases: Mutex::default(),
             open: Mutex::default(),
+            failed: Mutex::default(),
             applied: AtomicU64::new(applied),
             logged,
             synced: Mutex::default(),
@@ -218,7 +221,7 @@ impl Store {
             self.applied.store(applied, SeqCst);
             self.memory.next_epoch();
             for database in changed {
-                _ = self.update(&database, &mut database.file.lock(), &[]);
+                self.update_if_needed(&database, &mut database.file.lock());
             }
             self.memory.set_applied(applied);
         }
@@ -276,6 +279,11 @@ impl Store {
         self.all().into_iter().find(is_found).map(|database| database.name.clone())
     }
 
+    /// The number of databases that the store knows of. This does not block.
+    pub fn len(&self) -> usize {
+        self.databases.lock().len()
+    }
+
     /// Whether the store knows of no database. This does not block.
     pub fn is_empty(&self) -> bool {
         self.databases.lock().is_empty()
@@ -283,9 +291,12 @@ impl Store {
 
     /// The name and the cause for each database that cannot be read. This does not block.
     pub fn problems(&self) -> Vec<(String, Error)> {
-        let problem =
-            |it: Arc<Database>| Some((it.name.clone(), it.history.lock().problem.clone()?));
-        self.all().into_iter().filter_map(problem).collect()
+        let mut problems = Vec::new();
+        self.failed.lock().retain(|name, database| {
+            let problem = database.history.lock().problem.clone();
+            problem.map(|error| problems.push((name.clone(), error))).is_some()
+        });
+        problems
     }
 
     /// Says which file was last kept aside, and why, until the user has removed it.
@@ -343,11 +354,13 @@ impl Store {
     }
 
     /// Records why `database` cannot be read, and makes its connections notice.
-    fn fail(&self, database: &Database, error: Error) -> Error {
+    fn fail(&self, database: &Arc<Database>, error: Error) -> Error {
         self.stop_if_fatal(&error);
         let path = self.places.paths(&database.name).database;
         let error = error.context(path.display());
-        if database.history.lock().problem.replace(error.clone()).is_none() {
+        let is_new = database.history.lock().problem.replace(error.clone()).is_none();
+        if is_new {
+            self.failed.lock().insert(database.name.clone(), database.clone());
             tracing::warn!(%error, "a database cannot be used on this node");
             self.memory.next_epoch();
         }
@@ -403,7 +416,7 @@ impl Drop for Loan<'_> {
         if let Some(writer) = self.writer.take().filter(|_| !self.store.is_closed.load(SeqCst)) {
             self.store.keep_open(&self.database, &mut file, writer);
         }
-        _ = self.store.update(&self.database, &mut file, &[]);
+        self.store.update_if_needed(&self.database, &mut file);
         self.database.history.lock().is_fetching = false;
     }
 }

@@ -58,6 +58,22 @@ impl Store {
         }
     }
 
+    /// As [`Store::update`], but does not open a file only to find that the log has nothing for it. A new
+    /// replica would otherwise open every database twice.
+    pub(super) fn update_if_needed(&self, database: &Arc<Database>, file: &mut File) {
+        let history = database.history.lock();
+        let is_current = |(_, seen)| seen == history.state.version || history.is_empty();
+        let is_needless = file.writer.is_none()
+            && !file.is_damaged
+            && file.touched.is_none()
+            && history.problem.is_none()
+            && file.seen.is_some_and(is_current);
+        drop(history);
+        if !is_needless {
+            _ = self.update(database, file, &[]);
+        }
+    }
+
     fn replay(&self, database: &Arc<Database>, file: &mut File, recent: &[Entry]) -> Result<()> {
         // Read first, so that the history includes it.
         let applied = self.applied.load(SeqCst);
@@ -276,7 +292,7 @@ impl Store {
     }
 
     /// Creates the folders of `paths`, and checks that no link leads elsewhere.
-    fn prepare_folders(&self, paths: &Paths) -> Result<()> {
+    pub(super) fn prepare_folders(&self, paths: &Paths) -> Result<()> {
         if resolve(&paths.database) != paths.database {
             return Err(damaged("its path has a symbolic link: put the real file or folder there"));
         }
@@ -297,7 +313,9 @@ impl Store {
             let Some(mut file) = (!is_wanted).then(|| other.file.try_lock()).flatten() else {
                 return true;
             };
-            file.is_evicted |= file.writer.take().is_some();
+            let is_closed =
+                |writer: Box<Writer>| writer.is_sealed() && writer.close().unwrap_or(false);
+            file.is_evicted |= !file.writer.take().is_none_or(is_closed);
             excess -= 1;
             false
         });

@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 
+use super::replay::stamp_at;
 use super::{Found, Store, unavailable};
 use crate::page::{Pages, Position, page_checksum};
 use crate::proto::{FetchRequest, FetchResponse, Opened, State};
 use crate::reader::Reader;
+use crate::writer::Writer;
 
 /// The pages that one request compares.
 pub(super) const PAGES_PER_REQUEST: usize = 4096;
@@ -215,6 +217,20 @@ impl Store {
         self.memory.next_epoch();
         let own = loan.writer.take().filter(|_| position.is_some());
         let paths = self.places.paths(name);
+        if own.is_none() && response.next_page > state.page_count && !paths.database.exists() {
+            self.prepare_folders(&paths)?;
+            Writer::create_sealed(
+                &paths,
+                state.shape(),
+                &content_of(&response, &state)?,
+                state.position(),
+            )?;
+            let mut file = loan.database.file.lock();
+            (file.is_damaged, file.touched, file.volume) =
+                (false, None, self.places.volume_of(name));
+            file.seen = stamp_at(&paths.database).map(|stamp| (stamp, state.version));
+            return Ok(());
+        }
         let writer = loan.writer.insert(self.writer_for(&paths, own, state.page_size)?);
         let mut transaction = writer.begin()?;
         transaction.resize(state.shape())?;
@@ -240,6 +256,20 @@ impl Store {
         writer.rewind_wal()?;
         Ok(())
     }
+}
+
+/// The database file in the only `response` to a request without checksums, which omits the pages of zeros.
+fn content_of(response: &FetchResponse, state: &State) -> crate::Result<Vec<u8>> {
+    let shape = state.shape().check()?;
+    if shape.page_count as usize > PAGES_PER_REQUEST {
+        return Err(crate::Error::Malformed);
+    }
+    let (mut content, size) = (vec![0; shape.bytes() as usize], shape.page_size as usize);
+    for (number, page) in response.numbers.iter().zip(response.pages.chunks(size)) {
+        shape.check_page(*number, page)?;
+        content[(*number as usize - 1) * size..][..size].copy_from_slice(page);
+    }
+    Ok(content)
 }
 
 /// Ends the least recently used of the snapshots that `count`, if there are `limit` of them.

@@ -71,13 +71,18 @@ impl Writer {
         if !self.truncate_wal()? {
             return Ok(false);
         }
-        self.position.map_or(Ok(()), |position| self.files.checksums.set_seal(position))?;
-        self.guard_sync(|writer| writer.files.wal.sync().and(writer.files.checksums.0.sync()))?;
+        if !self.is_sealed() {
+            self.position.map_or(Ok(()), |position| self.files.checksums.set_seal(position))?;
+            self.guard_sync(|writer| writer.files.wal.sync().and(writer.files.checksums.0.sync()))?;
+        }
         self.files.remove_wal_if_unused(&self.paths).map(|()| true)
     }
 
     fn sync_wal(&mut self) -> Result<()> {
         self.check_not_failed()?;
+        if self.is_sealed() {
+            return self.check_paths().and_then(|()| self.check_not_overwritten());
+        }
         if let Some(frames) = self.inherited_frames {
             self.rewrite_wal(frames)?;
             // The system may have dropped the lost frames from its cache since the recovery.

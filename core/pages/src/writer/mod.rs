@@ -48,6 +48,8 @@ pub struct Writer {
     /// A recovery would not find all frames, so commits are durable only in the database file.
     has_damaged_wal: bool,
     has_failed_sync: bool,
+    /// The position at which the files were opened, if they were sealed and so are durable.
+    sealed: Option<Position>,
 }
 
 impl Writer {
@@ -117,6 +119,11 @@ impl Writer {
     /// Whether the WAL has frames that the database file lacks.
     pub fn has_unmerged_frames(&self) -> bool {
         self.files.index.backfilled() < self.state.frames
+    }
+
+    /// Whether the files are as [`Writer::close`] has left them, so that closing them again needs no sync.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.sealed.is_some() && self.sealed == self.position
     }
 
     pub(crate) fn has_failed_sync(&self) -> bool {

@@ -4,18 +4,22 @@ use std::path::Path;
 use std::{fs, io};
 
 use quorumlite_base::host::folder::TrackedPath;
+use quorumlite_base::host::private::{self, Existing};
+use quorumlite_base::host::system;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::Writer;
-use crate::checksum_file::Stamp;
+use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
-use crate::files::{Files, Paths, remove};
+use crate::files::{Files, Paths, remove, sync_folder};
 use crate::lock_file::{LockFile, SHARED_BYTES};
 use crate::page::{
     MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, unpack_page_size,
 };
+use crate::places::RESERVED_SUFFIX;
 use crate::wal::{self, Recovered, WalState};
-use crate::wal_index::{MARKS, UNUSED_MARK};
+use crate::wal_index::{Header, MARKS, UNUSED_MARK};
 
 impl Writer {
     /// Creates a database without tables, whose pages are the same on every machine. Its position is
@@ -42,8 +46,7 @@ impl Writer {
         if !is_unused {
             return Err(Error::Locked);
         }
-        // These belong to a deleted database, and SQLite would apply its WAL or journal to the new one.
-        ["-wal", "-shm", "-journal"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))?;
+        remove_journals(paths)?;
         let checksums = File::open_beside(&paths.checksums, &database)?;
         checksums.set_len(0).and_then(|()| checksums.sync())?;
         paths.sync_folders()?;
@@ -51,6 +54,51 @@ impl Writer {
         database.sync()?;
         drop(database);
         Writer::open(paths, None)
+    }
+
+    /// Creates a sealed database with the `content` of `position`, where there is no file. This needs far
+    /// fewer syncs than a transaction on an empty database. After a crash the file is missing or complete.
+    ///
+    /// # Errors
+    /// `ChecksumMismatch`; `Io`, which is `AlreadyExists` if another program has created the file.
+    pub(crate) fn create_sealed(
+        paths: &Paths,
+        shape: Shape,
+        content: &[u8],
+        position: Position,
+    ) -> Result<()> {
+        let pages = (1..).zip(content.chunks(shape.check()?.page_size as usize));
+        let sums: Vec<_> = pages.map(|(number, page)| page_checksum(number, page)).collect();
+        if sums.iter().fold(shape.checksum(), |all, sum| all.wrapping_add(*sum))
+            != position.checksum
+        {
+            return Err(Error::ChecksumMismatch);
+        }
+        // The name is short, because that of the database may be as long as the file system allows.
+        let hash = xxh3_64(paths.database.as_os_str().as_encoded_bytes());
+        let partial = paths.database.with_file_name(format!("{hash:016x}{RESERVED_SUFFIX}"));
+        let create = || {
+            private::create_file(&partial, Existing::Truncate).map_err(at(&partial))?;
+            let database = File::open_existing(&partial, true)?;
+            database.write(0, content)?;
+            let checksums = ChecksumFile(File::open_beside(&paths.checksums, &database)?.into());
+            checksums.0.set_len(0)?;
+            checksums.set_checksums(1, &sums)?;
+            checksums.set_position(&Header::default(), position)?;
+            checksums.set_stamp(Stamp::renew(&database)?)?;
+            database.sync().and_then(|()| checksums.0.sync())?;
+            drop(database);
+            // A database without a checksum file would count as the application's.
+            paths.checksums.parent().map_or(Ok(()), sync_folder)?;
+            if file_size(&paths.database)?.is_some() {
+                return Err(at(&paths.database)(io::ErrorKind::AlreadyExists.into()));
+            }
+            remove_journals(paths)?;
+            system::rename(&partial, &paths.database).map_err(at(&paths.database))?;
+            paths.database.parent().map_or(Ok(()), sync_folder)?;
+            checksums.set_seal(position)
+        };
+        create().inspect_err(|_| _ = remove(&partial))
     }
 
     /// Opens an existing database. `synced` is its position at the last [`Writer::sync`], if the caller
@@ -106,6 +154,7 @@ impl Writer {
             inherited_frames: Some(state.frames),
             has_damaged_wal: false,
             has_failed_sync: false,
+            sealed: None,
         };
         // The next checkpoint copies all frames, because the previous one may not have reached the disk.
         writer.files.index.set_backfilled(0);
@@ -115,6 +164,9 @@ impl Writer {
             writer.publish(None)?;
         }
         let position = writer.find_position(synced)?;
+        if !writer.has_stale_checksums && writer.files.wal.len()? == 0 {
+            writer.sealed = writer.files.checksums.seal()?;
+        }
         writer.publish(position)?;
         for mark in 1..MARKS {
             // A reader that may not write to the index needs a mark that is already set.
@@ -182,9 +234,17 @@ impl Writer {
             self.files.checksums.set_checksums(first, checksums)?;
             first = end + 1;
         }
+        // The file may be a copy that nobody has synced.
+        self.sealed = None;
+        self.files.checksums.remove_seal()?;
         self.guard_sync(|writer| writer.files.checksums.0.sync())?;
         self.stamp.map_or(Ok(()), |stamp| self.files.checksums.set_stamp(stamp))
     }
+}
+
+/// Removes the files of a deleted database, whose WAL or journal SQLite would apply to a new one.
+fn remove_journals(paths: &Paths) -> Result<()> {
+    ["-wal", "-shm", "-journal"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))
 }
 
 /// `None` if the file does not exist.

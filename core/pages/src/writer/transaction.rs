@@ -35,6 +35,7 @@ impl Writer {
     /// position need not be known.
     pub fn begin(&mut self) -> Result<Transaction<'_>> {
         self.check_not_failed()?;
+        self.sealed = None;
         self.restart_wal(false)?;
         if !self.has_wal_header {
             // If the old header outlived a power cut, it would make some of the old frames valid again.

@@ -23,7 +23,7 @@ use crate::proto::Method;
 
 /// The timeout of one request, in which the source reads up to 4,096 pages.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The number of databases that a device and a member fetch at once. A small one takes about ten syncs, which
+/// The number of databases that a device and a member fetch at once. A small one takes four syncs, which
 /// the file system can combine with those of others.
 const CONCURRENCY: (usize, usize) = (4, 16);
 
