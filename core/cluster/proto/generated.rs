@@ -111,7 +111,7 @@ pub struct CommitRequest {
     /// See `system.Receipts`. Only the leader sets it, for its own commits.
     #[prost(bool, tag = "9")]
     pub skips_read_leases: bool,
-    /// Set if these are the last commits under a lease, which the leader ends as soon as it has decided them.
+    /// Set if these are the last commits under a lease, which the leader ends as soon as they are in its log.
     #[prost(message, optional, tag = "10")]
     pub ends_lease: ::core::option::Option<LeaseId>,
 }
@@ -150,14 +150,30 @@ pub struct LeasesRequest {
     #[prost(message, repeated, tag = "5")]
     pub leases: ::prost::alloc::vec::Vec<DatabaseLease>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeasesResponse {
-    /// A log index that includes the commits under all earlier leases.
+    /// A log index that includes the commits under all earlier leases, apart from those in `inherited`.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     /// The status of each lease in the request.
     #[prost(enumeration = "LeaseStatus", repeated, tag = "2")]
     pub statuses: ::prost::alloc::vec::Vec<i32>,
+    /// For the leases that this response grants, the last holder's commits that `index` may lack.
+    #[prost(message, repeated, tag = "3")]
+    pub inherited: ::prost::alloc::vec::Vec<AppendedCommits>,
+}
+/// Commits that are in the log of a leader, which has not applied them yet. They may still be lost.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendedCommits {
+    /// Consecutive changes of one database, at least one. Each has a `state`.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<::quorumlite_pages::proto::Change>,
+    /// See `CommitRequest.id`.
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+    /// The term of that leader.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
 }
 /// A node's right to pass the write lock of a database among its connections.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

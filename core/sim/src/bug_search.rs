@@ -81,7 +81,7 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         UncountedRefusal => can_fail_over && runs(Workload::Counter) && plan.workloads.len() <= 2,
         AcknowledgeDirtyRead | SkipReceiptCheck => runs(Workload::Unique),
         StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
-        LeaseNeverExpires | PassLeaseBeforeCommit => {
+        LeaseNeverExpires | PassLeaseWithoutCommits | TrustInheritedCommits | AcceptLostBase => {
             can_fail_over && plan.checks_write_lock && plan.member_fault.is_none()
         }
         CatchUpWithLock => plan.sickness == Some(Sickness::FollowerDisk),

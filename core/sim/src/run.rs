@@ -68,6 +68,7 @@ impl Run {
             write_lock::check_commits();
             write_lock::check_runaway();
             nemesis::interrupt_holder();
+            nemesis::lose_inherited_commit();
         }
         for _ in (0..4).filter(|_| world.plan.checks_read_leases) {
             nemesis::disturb_holder();

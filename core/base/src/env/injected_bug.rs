@@ -92,8 +92,12 @@ bugs! {
     AcknowledgeDirtyRead,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
-    /// The leader passes the write lock on before it has decided the last holder's commits.
-    PassLeaseBeforeCommit,
+    /// The leader passes the write lock on without the last holder's commits.
+    PassLeaseWithoutCommits,
+    /// A node assumes that the commits which came with the write lock survive a change of leader.
+    TrustInheritedCommits,
+    /// A new leader accepts the commits of a node's turn, although it lacks those that the node has inherited.
+AcceptLostBase,
     /// A node keeps the write lock while it catches up, however long that takes.
     CatchUpWithLock,
     /// A node that has delayed others asks for the write lock again at once.

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
+use futures_util::FutureExt;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
@@ -50,7 +51,8 @@ impl Consensus {
     /// Appends `entry` if this node still leads in `term`, and waits until it has applied it. The entry
     /// makes a database grow by `growth` bytes. Without growth, it is accepted on a full disk too.
     ///
-    /// Returns the result if it is a command, unless applying was paused meanwhile.
+    /// It calls `when_logged` if the entry is in this node's log and not yet applied. Returns the result if it
+    /// is a command, unless applying was paused meanwhile.
     ///
     /// # Errors
     /// `SQLITE_FULL`, `NOT_LEADER`, or one whose effect is unknown.
@@ -59,16 +61,28 @@ impl Consensus {
         term: u64,
         entry: EntryData,
         growth: u64,
+        when_logged: Option<&(dyn Fn() + Sync)>,
     ) -> Result<(Commit, Option<CommandResult>)> {
         let (bytes, begun) = (growth.max(entry.0.len() as u64), env::now());
         self.space.admit(&self.database, growth > 0, bytes)?;
-        let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
+        let (responder, mut result) = ProgressResponder::<TypeConfig, _>::complete_only();
         let lost = || Error::closed().with_effect(Effect::Unknown);
         let appended = async {
             let write = self.raft.write(entry).with_leader(log_id(term, 0).leader_id);
             let mut sent = pin!(write.responder(responder).into_future());
             poll_fn(|cx| self.tasks.help(|| sent.as_mut().poll(cx))).await.map_err(|_| lost())?;
-            let response = result.await.map_err(|_| lost())?.map_err(|e| not_written(&e))?;
+            let mut early = None;
+            if let Some(when_logged) = when_logged {
+                // Raft handles its messages in order, so it has refused or logged the entry after this.
+                self.raft.with_raft_state(|_| ()).await.map_err(|_| lost())?;
+                early = (&mut result).now_or_never();
+                early.is_none().then(when_logged);
+            }
+            let response = match early {
+                Some(response) => response,
+                None => result.await,
+            };
+            let response = response.map_err(|_| lost())?.map_err(|e| not_written(&e))?;
             let index = response.log_id.index;
             // The entry is answered at once while applying is paused.
             self.apply.applied().wait_for(|applied| *applied >= index).await.map_err(|_| lost())?;

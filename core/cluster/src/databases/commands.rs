@@ -66,7 +66,7 @@ impl Decider {
             _ => {}
         }
         command.timestamp_us = consensus.log_time_us();
-        consensus.append(term, codec::command_to_entry(&command), 0).await
+        consensus.append(term, codec::command_to_entry(&command), 0, None).await
     }
 }
 

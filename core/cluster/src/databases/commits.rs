@@ -36,8 +36,8 @@ const CHUNK_TIME: Duration = Duration::from_secs(1);
 /// The free space is measured only for a commit that makes the file cross a multiple of this.
 const MEASURE_BYTES: u64 = 256 << 10;
 
-/// How long other nodes wait for this one to apply its own commit.
-const APPLY_PATIENCE: Duration = Duration::from_secs(1);
+/// How long other nodes wait for this one to apply a commit on which it has built.
+pub(super) const APPLY_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long after the end of a turn its commits wait for that of the last holder.
 const LAST_HOLDER_TIME: Duration = Duration::from_millis(5);
@@ -306,10 +306,9 @@ impl Databases {
         loop {
             self.locks.change(name, |lock| {
                 if lock.is_decided && lock.is_recalled() {
-                    let error = conflict().with_advice("this node is slow to apply the log");
-                    for later in lock.pending.drain(lock.in_flight..) {
-                        later.outcome.send_replace(Some(Err(error.clone())));
-                    }
+                    lock.fail_pending(
+                        &conflict().with_advice("this node is slow to apply the log"),
+                    );
                 }
             });
             env::sleep(STALL_TIME).await;
@@ -359,15 +358,16 @@ impl Databases {
         self.locks.change(name, |lock| {
             lock.pending.drain(..std::mem::take(&mut lock.in_flight));
             lock.is_decided = false;
+            // An answer of the leader has a log index that includes the inherited commits, unless they are lost.
+
+            lock.inherited.take_if(|it| index > 0 || it.outcome.borrow().is_some());
             (lock.index, lock.moved.0) = (lock.index.max(index), env::now());
             if let Some(cause) = failure {
                 let error = conflict().with_advice(format_args!(
                     "the earlier commit failed with: {}",
                     cause.message()
                 ));
-                lock.pending
-                    .drain(..)
-                    .for_each(|later| _ = later.outcome.send_replace(Some(Err(error.clone()))));
+                lock.fail_pending(&error);
             }
             self.send_next(name, lock, false);
         });

@@ -20,8 +20,9 @@ use quorumlite_system::{Lookup, Lookups, feeds, no_space};
 
 use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
+use super::locks::MAX_PENDING_BYTES;
 use crate::consensus::{Commit, blocking, codec, not_ready};
-use crate::proto::{CommitRequest, CommitResponse};
+use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
 use crate::routing::deadline::within;
 use crate::routing::leader::replaced;
@@ -71,14 +72,10 @@ impl Decider {
             let turn =
                 self.gates.enter([(Subject::Database(request.database.clone()), true)]).await;
             let (term, is_chunk) = (self.current_term().await?, request.id == 0);
-            if let Some(lease) =
-                ends_lease.filter(|_| InjectedBug::PassLeaseBeforeCommit.is_active())
-            {
-                self.lease_table.end(term, lease);
-            }
+
             let decided = self.detach(self.clone().decide(request, term, turn)).await?;
-            // The commits are applied here, so the grant to the next holder names their log index.
-            ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease));
+            // The lease still exists after a refusal, or if the commits were too large to pass on.
+            ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease, None));
             match decided {
                 Ok(commit) => {
                     if skips_read_leases {
@@ -157,11 +154,21 @@ impl Decider {
         term: u64,
         _turn: Entered,
     ) -> Result<Result<Commit>> {
-        let CommitRequest { database, mut changes, id, conditions, receipts, fence, .. } = request;
+        let CommitRequest {
+            database,
+            mut changes,
+            id,
+            conditions,
+            receipts,
+            fence,
+            ends_lease,
+            ..
+        } = request;
         let (consensus, store) = (&self.replica.consensus, self.replica.consensus.store());
         let (base, first) = (store.state(&database), changes.first().cloned());
         let chunks = |first: &Change| store.chunks(&database, first.result().version, UPLOAD_TIME);
-        let is_unchecked = InjectedBug::SkipBaseCheck.is_active();
+        let is_unchecked = InjectedBug::SkipBaseCheck.is_active()
+            || InjectedBug::AcceptLostBase.is_active() && ends_lease.is_some();
         match &first {
             Some(first) if first.is_chunk && first.chunks + 1 == chunks(first) => {
                 return Ok(Ok(Commit { term, index: store.applied(), took: None }));
@@ -210,7 +217,20 @@ impl Decider {
         let timestamp_us = consensus.log_time_us();
         let commits =
             Commits { timestamp_us, changes, id, database, receipts, acknowledgements, records };
-        Ok(Ok(consensus.append(term, codec::commits_to_entry(&commits), growth).await?.0))
+        let bytes: usize = commits.changes.iter().map(|change| change.delta.len()).sum();
+        let pass_on = ends_lease.filter(|_| bytes <= MAX_PENDING_BYTES).map(|lease| {
+            let (table, changes) = (&self.lease_table, &commits.changes);
+            move || {
+                table.end(term, lease, Some(AppendedCommits { changes: changes.clone(), id, term }))
+            }
+        });
+        let when_logged = pass_on.as_ref().map(|pass_on| pass_on as _);
+        let appended =
+            consensus.append(term, codec::commits_to_entry(&commits), growth, when_logged).await;
+        if pass_on.is_some() {
+            self.lease_table.forget_appended(&commits.database);
+        }
+        Ok(Ok(appended?.0))
     }
 
     fn check_conditions(&self, conditions: &[Condition]) -> Result<()> {

@@ -14,7 +14,9 @@ use tokio::sync::watch;
 
 use super::locks::LEASE_TIME;
 use crate::consensus::MemberEntry;
-use crate::proto::{DatabaseLease, LeaseId, LeaseStatus, LeasesRequest, LeasesResponse};
+use crate::proto::{
+    AppendedCommits, DatabaseLease, LeaseId, LeaseStatus, LeasesRequest, LeasesResponse,
+};
 use crate::replica::Replica;
 
 /// The longest time for which the answer to a request is delayed.
@@ -25,6 +27,10 @@ const GRACE_TIME: Duration = Duration::from_millis(100);
 const MAX_GRACE_TIME: Duration = Duration::from_secs(1);
 /// An election that follows the last leader's message so soon was not caused by a timeout.
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
+/// Commits of at most so many databases are passed on at a time, which limits the size of a response.
+const MAX_APPENDED: usize = 16;
+/// A database counts as contended for this long after a node has had to end its turn.
+const CONTENTION_TIME: Duration = Duration::from_secs(1);
 /// How often a new leader looks whether it may grant leases.
 const OPENING_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -55,6 +61,10 @@ struct State {
     nodes: BTreeMap<u64, Node>,
     /// By database. The first lease of each is the one that is held.
     queues: BTreeMap<String, VecDeque<Queued>>,
+    /// By database, the commits that have ended a lease and are not yet applied here. A grant includes them.
+    appended: BTreeMap<String, AppendedCommits>,
+    /// By database, the instance whose commits have last ended a lease, and when.
+    last_turns: BTreeMap<String, (u64, Instant)>,
 }
 
 struct Node {
@@ -125,10 +135,13 @@ impl LeaseTable {
                 let is_news =
                     !request.leases.iter().map(|lease| lease.status).eq(statuses.iter().copied());
                 if is_news || !is_latest || statuses.is_empty() || env::now() >= deadline {
-                    return Ok(LeasesResponse {
-                        index: state.index.max(consensus.store().applied()),
-                        statuses,
-                    });
+                    let waiting = LeaseStatus::Waiting as i32;
+                    let inherited = (request.leases.iter().zip(&statuses))
+                        .filter(|(lease, status)| lease.status == waiting && **status != waiting)
+                        .filter_map(|(lease, _)| state.appended.get(&lease.database).cloned())
+                        .collect();
+                    let index = state.index.max(consensus.store().applied());
+                    return Ok(LeasesResponse { index, statuses, inherited });
                 }
                 let expiries = state.nodes.values().map(|node| node.expiry);
                 let is_opening = state.grace.is_some() || !state.has_caught_up;
@@ -182,14 +195,24 @@ impl LeaseTable {
             .map(|it| it.node_id.clone())
     }
 
-    /// Passes a lease on, because its last commits are decided in `term`. That saves the trip of their outcome
-    /// to the holder and back.
-    pub(super) fn end(&self, term: u64, lease: LeaseId) {
+    /// Passes a lease on, because its last commits are decided in `term`. Unless they are applied or refused,
+    /// they must be `appended`, until [`LeaseTable::forget_appended`].
+    pub(super) fn end(&self, term: u64, lease: LeaseId, appended: Option<AppendedCommits>) {
         let mut state = self.state.lock();
-        if state.term == term {
+        if state.term == term && (appended.is_none() || state.appended.len() < MAX_APPENDED) {
+            let appended = appended.filter(|_| !InjectedBug::PassLeaseWithoutCommits.is_active());
+            state
+                .appended
+                .extend(appended.and_then(|it| Some((it.changes.first()?.database.clone(), it))));
             state.end(lease);
             self.changed.send_replace(());
         }
+    }
+
+    /// Ends [`LeaseTable::end`]'s record of the commits of `database`, which are applied here or belong to an
+    /// earlier term.
+    pub(super) fn forget_appended(&self, database: &str) {
+        self.state.lock().appended.remove(database);
     }
 
     /// Ends the leases of a node that has closed a connection. If it is alive, it reports them again.
@@ -252,9 +275,12 @@ impl State {
 
     fn end(&mut self, LeaseId { instance, id }: LeaseId) {
         let Some(node) = self.nodes.get_mut(&instance) else { return };
-        if let Some(database) = node.leases.get(&id).cloned() {
-            node.ended.insert(id);
+        if let Some(database) = node.leases.get(&id).cloned()
+            && node.ended.insert(id)
+        {
             self.dequeue(&database, instance, id);
+            self.last_turns.retain(|_, (_, at)| env::since(*at) < CONTENTION_TIME);
+            self.last_turns.insert(database, (instance, env::now()));
         }
     }
 
@@ -278,7 +304,12 @@ impl State {
         let is_open =
             self.has_caught_up && (self.grace.is_none() || self.reported.contains(&lease.database));
         let Some(queue) = self.queues.get_mut(&lease.database) else { return LeaseStatus::Waiting };
-        let is_contended = queue.len() > 1;
+        // The last holder asks again only when its commits are acknowledged. A recall at that time would split
+        // this turn into two groups, and cost two more round trips.
+        let last_turn = self.last_turns.get(&lease.database);
+        let is_contended = queue.len() > 1
+            || last_turn
+                .is_some_and(|(other, at)| *other != instance && env::since(*at) < CONTENTION_TIME);
         match queue.front_mut() {
             Some(first)
                 if (first.instance, first.id) == (instance, lease.id)

@@ -108,16 +108,21 @@ impl Databases {
     }
 
     /// Takes over the leader's answer to a request that was sent `at` that time.
-    fn accept(&self, request: LeasesRequest, response: &LeasesResponse, at: Instant) {
+    fn accept(self: &Arc<Self>, request: LeasesRequest, response: &LeasesResponse, at: Instant) {
         for (asked, status) in request.leases.into_iter().zip(response.statuses()) {
             self.locks.change(&asked.database, |lock| {
                 let Some(lease) = lock.lease.as_mut().filter(|lease| lease.id == asked.id) else {
                     return;
                 };
-                if lease.status == LeaseStatus::Waiting && status != LeaseStatus::Waiting {
+                let is_granted =
+                    lease.status == LeaseStatus::Waiting && status != LeaseStatus::Waiting;
+                if is_granted {
                     (lease.granted, lock.index) = (env::now(), lock.index.max(response.index));
                 }
                 (lease.status, lease.renewed) = (status, at);
+                if is_granted {
+                    self.inherit(&asked.database, lock, response);
+                }
             });
         }
     }

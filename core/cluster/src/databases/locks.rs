@@ -36,7 +36,7 @@ const TIME_SLICE: Duration = Duration::from_millis(20);
 /// A lease expires this long after its last renewal.
 pub(super) const LEASE_TIME: Duration = Duration::from_secs(2);
 /// The lock does not pass on while more bytes are pending, since each holder gets a copy of them.
-const MAX_PENDING_BYTES: usize = 256 << 10;
+pub(super) const MAX_PENDING_BYTES: usize = 256 << 10;
 
 /// If so many slots for early locks are in use, the lock cannot be revoked.
 const SLOT_ATTEMPTS: usize = 256;
@@ -66,7 +66,8 @@ pub(super) struct Lock {
     waiters: BTreeMap<u64, Waiter>,
     /// When the lock or the database last made progress, and the database's version then.
     pub(super) moved: (Instant, u64),
-    /// The commits that this node has not applied yet, oldest first.
+    pub(super) inherited: Option<Inherited>,
+    /// This node's commits that it has not applied yet, oldest first.
     pub(super) pending: VecDeque<Pending>,
     /// How many of them are on their way to the leader.
     pub(super) in_flight: usize,
@@ -103,6 +104,12 @@ pub(super) struct Pending {
     pub(super) is_conditional: bool,
     pub(super) keeps_lock: bool,
     pub(super) timeout: Duration,
+    pub(super) outcome: Outcome,
+}
+
+/// The last commits of another node, on which the pending commits build. See [`super::inherited`].
+pub(super) struct Inherited {
+    pub(super) changes: Vec<Change>,
     pub(super) outcome: Outcome,
 }
 
@@ -235,6 +242,7 @@ impl Locks {
                 holder: None,
                 waiters: BTreeMap::new(),
                 moved: (env::now(), self.store.state(name).version),
+                inherited: None,
                 pending: VecDeque::new(),
                 in_flight: 0,
                 is_decided: false,
@@ -389,7 +397,20 @@ impl Lock {
 
     /// The state after the pending commits, if there are any.
     pub(super) fn head(&self) -> Option<State> {
-        self.pending.iter().rev().filter(|it| !it.change.is_chunk).find_map(|it| it.change.state)
+        self.changes().rev().filter(|change| !change.is_chunk).find_map(|change| change.state)
+    }
+
+    /// The inherited and the pending commits, oldest first.
+    fn changes(&self) -> impl DoubleEndedIterator<Item = &Change> {
+        let inherited = self.inherited.iter().flat_map(|it| &it.changes);
+        inherited.chain(self.pending.iter().map(|it| &it.change))
+    }
+
+    /// Fails the pending commits that are not in flight.
+    pub(super) fn fail_pending(&mut self, error: &Error) {
+        for later in self.pending.drain(self.in_flight..) {
+            later.outcome.send_replace(Some(Err(error.clone())));
+        }
     }
 }
 
@@ -455,9 +476,9 @@ impl Ticket {
                 return Err(lock.index);
             }
             let head = lock.head().unwrap_or_else(|| self.locks.store.state(&self.name));
-            let changes = lock.pending.iter().map(|it| &it.change);
-            let pending = changes.filter(|change| change.state.is_some()).cloned().collect();
-            let outcome = lock.pending.back().map(|it| it.outcome.clone());
+            let pending = lock.changes().filter(|change| change.state.is_some()).cloned().collect();
+            let inherited = lock.inherited.as_ref().map(|it| &it.outcome);
+            let outcome = lock.pending.back().map(|it| &it.outcome).or(inherited).cloned();
             Ok((Grant { head: Some(head), pending, early: self.early(lock) }, outcome))
         })
     }

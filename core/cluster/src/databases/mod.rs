@@ -3,7 +3,7 @@
 //! Each SQLite connection, in any process, has a [`session`] here. To write, it takes the database's
 //! write lock from this node's queue ([`locks`]), for which the node needs a lease from the leader
 //! ([`leases`], [`lease_table`]). Its commit goes to the leader ([`commits`]), which checks it and
-//! appends it ([`decider`]). Every node then applies it to its own file. [`files`] adopts new files and
+//! appends it ([`decider`]), and the next node builds on it at once ([`inherited`]). Every node then applies it to its own file. [`files`] adopts new files and
 //! repairs damaged ones.
 
 mod commands;
@@ -13,6 +13,7 @@ mod drop;
 mod files;
 mod gates;
 mod handover;
+mod inherited;
 mod lease_table;
 mod leases;
 mod local_link;

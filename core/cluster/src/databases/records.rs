@@ -166,7 +166,7 @@ impl Decider {
             records,
             ..Default::default()
         };
-        consensus.append(term, codec::commits_to_entry(&commits), 0).await.map(drop)
+        consensus.append(term, codec::commits_to_entry(&commits), 0, None).await.map(drop)
     }
 }
 

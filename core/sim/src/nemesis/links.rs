@@ -57,6 +57,13 @@ pub fn isolate_during(machine: usize, meanwhile: impl FnOnce()) {
     });
 }
 
+/// Keeps a leader from replicating its log, while it still answers the requests of other nodes.
+pub fn block_outgoing_during(machine: usize, meanwhile: impl FnOnce()) {
+    let what = format!("the connections that {} has opened are cut", name(machine));
+    let set = |is_blocked| move |link: &mut Link| link.blocks_outgoing = is_blocked;
+    degrade_links(what, meanwhile, |from, _| from == machine, set(true), set(false));
+}
+
 pub fn partition() {
     let all = rng::order(world().plan.machines);
     let (these, those) = all.split_at(all.len() / 2);

@@ -3,6 +3,7 @@
 mod admin;
 mod bit_flips;
 mod devices;
+mod handover;
 mod links;
 mod members;
 mod processes;
@@ -16,6 +17,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 pub use bit_flips::edit_database;
+pub use handover::lose_inherited_commit;
 pub use members::begin_alone;
 pub use processes::blackout;
 pub use read_leases::disturb_holder;

@@ -13,6 +13,8 @@ pub struct Link {
     latency: Duration,
     /// The number of partitions that currently cut this link.
     pub cuts: u32,
+    /// Cuts only the connections that the sender has opened, as its firewall might.
+    pub blocks_outgoing: bool,
     /// A fixed extra delay per packet.
     pub lag: Duration,
     /// The maximum extra delay per packet.
@@ -30,7 +32,17 @@ pub struct Link {
 impl Link {
     pub(super) fn new(latency: Duration) -> Link {
         let (lag, delay, busy_until) = Default::default();
-        Link { latency, cuts: 0, lag, delay, drops: None, repeats: None, rate: None, busy_until }
+        Link {
+            latency,
+            cuts: 0,
+            blocks_outgoing: false,
+            lag,
+            delay,
+            drops: None,
+            repeats: None,
+            rate: None,
+            busy_until,
+        }
     }
 
     /// The arrival time of `bytes` bytes sent now.

@@ -32,7 +32,7 @@ pub struct Network {
 struct State {
     /// By sender, then by receiver.
     links: Vec<Vec<Link>>,
-    /// The two directions of a connection are adjacent: see [`back`].
+    /// The two directions of a connection are adjacent, and the first is from the side that has opened it.
     pipes: Vec<Pipe>,
     /// The next delivery time of each non-empty pipe.
     due: BinaryHeap<Reverse<(Duration, usize)>>,
@@ -191,7 +191,8 @@ impl State {
     fn deliver(&mut self, id: usize) {
         let pipe = &mut self.pipes[id];
         let to = pipe.to;
-        if !self.is_on[to] || self.links[pipe.from][to].drops_packet() {
+        let link = &self.links[pipe.from][to];
+        if !self.is_on[to] || link.blocks_outgoing && id < back(id) || link.drops_packet() {
             if let Some(again) = pipe.retransmit() {
                 self.due.push(Reverse((again, id)));
             }
