@@ -16,7 +16,7 @@ import warnings
 import case_format
 from case_format import Block, Call, Case, Step
 
-MISUSE = {"SQL_PARAMETERS", "SQL_MULTIPLE_STATEMENTS"}
+MISUSE = {"SQL_PARAMETERS", "SQL_INVALID"}
 NAMES_UNKNOWN_TO_PYTHON = {3091: "SQLITE_CONSTRAINT_DATATYPE"}
 SQLITE_NAMES = {"CONFLICT": "SQLITE_BUSY_SNAPSHOT"}
 NUMBERED = re.compile(r"\?[0-9]")

@@ -108,7 +108,7 @@ def rotation(run, victim):
     try:
         quorumlite.open("old-secret", role="learner", join=run.deployment.peers, secret=old).close()
     except quorumlite.Error as error:
-        check(error.code == "FORBIDDEN_SECRET", f"the old secret gives {error.code}: {error}")
+        check(error.code == "FORBIDDEN_CREDENTIALS", f"the old secret gives {error.code}: {error}")
     else:
         raise CheckError("the old secret still gives access")
 

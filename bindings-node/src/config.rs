@@ -2,15 +2,15 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorumlite::{Error, VoterPolicy};
+use quorumlite::{Error, ErrorCode, VoterPolicy};
 
 /// A duration of the core.
 ///
 /// # Errors
-/// `CONFIG_TIMEOUT` where `v` is negative, not a number or too large.
+/// `CONFIG_INVALID` where `v` is negative, not a number or too large.
 pub(crate) fn seconds(name: &str, v: Option<f64>) -> quorumlite::Result<Option<Duration>> {
     v.map(Duration::try_from_secs_f64).transpose().map_err(|e| {
-        Error::config("CONFIG_TIMEOUT", format!("{name} is not a number of seconds: {e}"))
+        Error::new(ErrorCode::ConfigInvalid, format!("{name} is not a number of seconds: {e}"))
     })
 }
 

@@ -3,7 +3,7 @@
 
 use napi::bindgen_prelude::{Object, ToNapiValue};
 use napi::{Env, JsValue, Result, sys};
-use quorumlite::Error;
+use quorumlite::{Error, ErrorCode};
 
 type Build = dyn for<'e> FnOnce(&'e Env) -> Result<Object<'e>> + Send;
 
@@ -49,7 +49,7 @@ pub(crate) fn outcome<T: ToNapiValue + Send + 'static>(result: quorumlite::Resul
 pub(crate) fn failure(error: Error) -> Lazy {
     Lazy::object(move |o| {
         o.set("kind", error.kind().as_str())?;
-        o.set("code", error.code())?;
+        o.set("code", error.code().as_str())?;
         o.set("message", error.message())?;
         o.set("retryable", error.retryable())?;
         o.set("leader", error.leader())?;
@@ -63,7 +63,7 @@ pub(crate) fn panicked() -> Lazy {
                    is unknown. Please report it, with the output on standard error";
     let failure = Lazy::object(move |o| {
         o.set("kind", "Internal")?;
-        o.set("code", "INTERNAL_PANIC")?;
+        o.set("code", ErrorCode::InternalPanic.as_str())?;
         o.set("message", message)?;
         o.set("retryable", false)?;
         o.set("leader", None::<String>)?;

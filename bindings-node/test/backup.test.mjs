@@ -22,13 +22,13 @@ test("a backup is a SQLite file, and a dump loads into another node", async (t) 
   const again = await open(":memory:", { boot: path });
   assert.deepEqual(await again.query("SELECT a FROM t"), [{ a: "x" }]);
   await again.close();
-  await assert.rejects(node.backup(path), { kind: "Config", code: "CONFIG_BACKUP_EXISTS" });
+  await assert.rejects(node.backup(path), { kind: "Config", code: "CONFIG_EXISTS" });
   await node.backup(pathToFileURL(path), { format: "sql", overwrite: true });
   const other = await open(":memory:");
   t.after(() => other.close());
   await other.executeScriptFile(path);
   assert.deepEqual(await other.query("SELECT a FROM t"), [{ a: "x" }]);
-  await assert.rejects(node.backup(path, { format: "zip" }), { code: "CONFIG_BACKUP_FORMAT" });
+  await assert.rejects(node.backup(path, { format: "zip" }), { code: "CONFIG_INVALID" });
   await assert.rejects(node.backup(path, { formats: "sql" }), TypeError);
 });
 
@@ -107,8 +107,8 @@ test("point-in-time recovery from automatic backups", { timeout: 60_000 }, async
   }
   await node.close();
   const restore = (more) => open(":memory:", { restore: { url: store.url, ...more } });
-  await assert.rejects(restore({}), { kind: "Config", code: "CONFIG_BACKUP_KEY" });
-  await assert.rejects(restore({ options: { region: "x" } }), { code: "CONFIG_STORE" });
+  await assert.rejects(restore({}), { kind: "Config", code: "CONFIG_INVALID" });
+  await assert.rejects(restore({ options: { region: "x" } }), { code: "CONFIG_INVALID" });
   await assert.rejects(restore({ toTime: "yesterday" }), TypeError);
   await assert.rejects(restore({ totime: new Date() }), TypeError);
 });

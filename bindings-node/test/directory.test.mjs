@@ -28,7 +28,7 @@ test("check of a healthy, an open and a missing directory", async (t) => {
     report.members.map((m) => m.nodeId),
     [report.nodeId],
   );
-  await assert.rejects(check(join(dir, "missing")), { code: "CONFIG_DIRECTORY" });
+  await assert.rejects(check(join(dir, "missing")), { code: "CONFIG_INVALID" });
   await assert.rejects(check(7), TypeError);
 });
 

@@ -28,11 +28,11 @@ test("error kinds of a healthy node", async (t) => {
   await fails("INSERT INTO t VALUES (1)", "Constraint", "SQLITE_CONSTRAINT_UNIQUE");
   await fails("INSERT INTO t VALUES (NULL)", "Constraint", "SQLITE_CONSTRAINT_NOTNULL");
   await fails("", "Sql", "SQL_EMPTY");
-  await fails("SELECT 1\0", "Sql", "SQL_NUL");
+  await fails("SELECT 1\0", "Sql", "SQL_INVALID");
   await assert.rejects(node.execute("ATTACH 'x' AS y"), { kind: "Forbidden", retryable: false });
   await assert.rejects(node.query("SELECT 1", [], { consistency: "some" }), {
     kind: "Config",
-    code: "CONFIG_CONSISTENCY",
+    code: "CONFIG_INVALID",
   });
   await assert.rejects(
     node.query(

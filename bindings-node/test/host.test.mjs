@@ -69,7 +69,7 @@ test(
           await (await open(dir)).close();
           break;
         } catch (e) {
-          if (e.code !== "INTERNAL_THREADS") throw e;
+          if (e.code !== "OUT_OF_RESOURCES") throw e;
         }
         refused++;
       }

@@ -19,7 +19,7 @@ test("a lock is held until it is disposed of, and guards writes", async (t) => {
   assert.deepEqual([lock.held, lock.signal.aborted], [true, false]);
   assert.equal(await node.tryLock("job"), null);
   const other = await node.lock("other", LONG);
-  await assert.rejects(node.lock("other", { timeoutMs: 10 }), { code: "TIMEOUT_LOCK" });
+  await assert.rejects(node.lock("other", { timeoutMs: 10 }), { code: "TIMEOUT" });
   const signal = AbortSignal.timeout(10);
   await assert.rejects(node.lock("other", { ...LONG, signal }), { name: "AbortError" });
   await other.release();

@@ -44,7 +44,7 @@ test("status and metrics", async (t) => {
 });
 
 test("log records reach the callback", async (t) => {
-  assert.throws(() => startLogging("loud"), { code: "CONFIG_LOGGING" });
+  assert.throws(() => startLogging("loud"), { code: "CONFIG_INVALID" });
   const records = [];
   startLogging("warning", (record) => records.push(record));
   const dir = directory(t);

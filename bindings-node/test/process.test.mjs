@@ -124,7 +124,7 @@ test("a child process keeps neither port nor directory", async (t) => {
 test("a wildcard address cannot be advertised", async (t) => {
   for (const advertise of ["0.0.0.0:7001", "[::]:7001"]) {
     const options = { listen: "127.0.0.1:7001", advertise, secret: "s" };
-    await assert.rejects(open(join(directory(t), "n"), options), { code: "CONFIG_ADVERTISE" });
+    await assert.rejects(open(join(directory(t), "n"), options), { code: "CONFIG_INVALID" });
   }
 });
 

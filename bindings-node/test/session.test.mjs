@@ -123,7 +123,7 @@ test("waiting for the write lock times out, can be aborted, and leaves timers ru
     ["next"],
   ]);
   assert.throws(() => node.session({ transactionMode: "soon" }), {
-    code: "CONFIG_TRANSACTION_MODE",
+    code: "CONFIG_INVALID",
   });
 });
 
@@ -158,5 +158,5 @@ test("a script runs from text and from a file", async (t) => {
     message: /line 3: no such table: nowhere/,
   });
   assert.equal(await count(node), 6);
-  await assert.rejects(node.executeScriptFile(join(dir, "none.sql")), { code: "SCRIPT_READ" });
+  await assert.rejects(node.executeScriptFile(join(dir, "none.sql")), { code: "DISK_ERROR" });
 });

@@ -185,7 +185,7 @@ test("the errors of a stream have their codes", async (t) => {
         if (x % 5000 === 1) await new Promise((resolve) => setTimeout(resolve, 500));
       }
     },
-    { code: "BUSY_STREAM_IDLE" },
+    { code: "BUSY_TRANSACTION_TIME" },
   );
   const open = await node.queryStream(NUMBERS, [1e7]);
   await node.close();

@@ -179,7 +179,7 @@ test("savepoints that overlap end the transaction", async (t) => {
   const overlap = node.transaction(async (tx) => {
     await Promise.allSettled([tx.savepoint(add), tx.savepoint(add)]);
   });
-  await assert.rejects(overlap, { code: "CONFIG_SAVEPOINT" });
+  await assert.rejects(overlap, { code: "CONFIG_INVALID" });
   assert.equal(await value(node), 0);
 });
 
@@ -199,7 +199,7 @@ test("options are validated and applied", async (t) => {
     1,
   );
   const wrong = node.transaction(add, { mode: "exclusive" });
-  await assert.rejects(wrong, { code: "CONFIG_TRANSACTION_MODE" });
+  await assert.rejects(wrong, { code: "CONFIG_INVALID" });
   await assert.rejects(node.transaction(add, { retry: 1 }), TypeError);
   await assert.rejects(node.transaction(add, { retries: -1 }), RangeError);
   await assert.rejects(node.transaction("SELECT 1"), TypeError);

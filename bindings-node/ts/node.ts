@@ -467,7 +467,7 @@ export class Node {
    * Runs a script from a file of any size.
    *
    * @throws {@link QuorumliteError}
-   * - `Unavailable` if the file cannot be read (`SCRIPT_READ`).
+   * - `Unavailable` if the file cannot be read (`DISK_ERROR`).
    * - Other kinds as for `executeScript`.
    */
   async executeScriptFile(path: string | URL, options?: CallOptions): Promise<ScriptSummary> {
@@ -557,7 +557,7 @@ export class Node {
    *
    * @param name The device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its
    * token is replaced and the device keeps its outbox.
-   * @throws {@link QuorumliteError} `CONFIG_TOKEN` if an argument is invalid, or the node has no secret or
+   * @throws {@link QuorumliteError} `CONFIG_INVALID` if an argument is invalid, or the node has no secret or
    * certificates.
    */
   async issueToken(name: string, options?: TokenOptions): Promise<string> {
@@ -579,7 +579,7 @@ export class Node {
   /**
    * Revokes a token and disconnects its device, which keeps the data that it has.
    *
-   * @throws {@link QuorumliteError} `Config` if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
+   * @throws {@link QuorumliteError} `Config` if there is no such token (`CONFIG_INVALID`).
    */
   async revokeToken(name: string, options?: SignalOptions): Promise<void> {
     const signal = check.signalOption(options, "revokeToken");
@@ -604,7 +604,7 @@ export class Node {
    * feed exists with the same definition, so every instance may call it at start.
    *
    * @throws {@link QuorumliteError} `CONFIG_FEED` for an invalid name, table, size limit or webhook;
-   * `CONFIG_FEED_EXISTS` if the feed has another definition.
+   * `CONFIG_EXISTS` if the feed has another definition.
    */
   async createFeed(name: string, options?: FeedOptions): Promise<void> {
     return createFeed(this.#native, check.text(name, "name"), options);
@@ -667,8 +667,8 @@ export class Node {
    * Acquires a cluster-wide lock. Locks are not reentrant.
    *
    * @throws {@link QuorumliteError}
-   * - `Timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
-   * - `Config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+   * - `Timeout` if the lock was not acquired in time (`TIMEOUT`).
+   * - `Config` if the name or the time to live is out of range (`CONFIG_INVALID`).
    * @example
    * ```ts
    * const lock = await node.lock("cleanup", { ttlMs: 30_000 });
@@ -688,7 +688,7 @@ export class Node {
    * Like `lock`, but returns null if the lock is already held.
    *
    * @throws {@link QuorumliteError}
-   * - `Config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+   * - `Config` if the name or the time to live is out of range (`CONFIG_INVALID`).
    * - `Timeout` if the cluster did not answer in time.
    */
   async tryLock(name: string, options?: LockOptions): Promise<Lock | null> {
@@ -699,7 +699,7 @@ export class Node {
    * Runs `work` while holding a lock, then releases it.
    *
    * @throws {@link QuorumliteError}
-   * - `Timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
+   * - `Timeout` if the lock was not acquired in time (`TIMEOUT`).
    * - `Conflict` if the lock was lost before the work ended (`LOCK_LOST`).
    */
   async withLock<T>(
@@ -717,7 +717,7 @@ export class Node {
    * Returns a lock's holder at the node's consistency level, or null if it is free.
    *
    * @throws {@link QuorumliteError} `Config` if the name is not 1 to 255 bytes long
-   * (`CONFIG_LOCK`).
+   * (`CONFIG_INVALID`).
    */
   async lockHolder(name: string, options?: SignalOptions): Promise<LockHolder | null> {
     return locks.lockHolder(this.#native, name, check.signalOption(options, "lockHolder"));
@@ -727,7 +727,7 @@ export class Node {
    * Yields a lock's holder, then each change until the node closes. A brief holder may be skipped.
    *
    * @throws {@link QuorumliteError} `Config` if the name is not 1 to 255 bytes long
-   * (`CONFIG_LOCK`).
+   * (`CONFIG_INVALID`).
    */
   watchLock(name: string, options?: SignalOptions): AsyncGenerator<LockHolder | null, void> {
     return locks.watchLock(this.#native, name, check.signalOption(options, "watchLock"));
@@ -741,7 +741,7 @@ export class Node {
    * @throws {@link QuorumliteError}
    * - `Config` if the migrations are unreadable, an applied one was changed or removed, or a new
    *   one precedes an applied one.
-   * - `Timeout` if another caller is still migrating (`TIMEOUT_LOCK`).
+   * - `Timeout` if another caller is still migrating (`TIMEOUT`).
    * - Other kinds if a migration fails. Earlier ones stay applied, and retrying is safe.
    * @example
    * ```ts
@@ -792,8 +792,8 @@ export class Node {
    *
    * @param name 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
    * @throws {@link QuorumliteError}
-   * - `Config` if it exists (`CONFIG_DATABASE_EXISTS`), or the name is invalid
-   *   (`CONFIG_DATABASE_NAME`).
+   * - `Config` if it exists (`CONFIG_EXISTS`), or the name is invalid
+   *   (`CONFIG_INVALID`).
    * - Other kinds if a migration fails. Nothing is created.
    */
   async createDatabase(name: string, options?: CreateDatabaseOptions): Promise<Node> {
@@ -816,7 +816,7 @@ export class Node {
    * Deletes a database on all nodes and devices, with its feeds and keys.
    *
    * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`), or for
-   * `main` (`CONFIG_DATABASE_NAME`).
+   * `main` (`CONFIG_INVALID`).
    */
   async dropDatabase(name: string, options?: CallOptions): Promise<void> {
     const nodeId = check.text(name, "name");
@@ -867,7 +867,7 @@ export class Node {
    *
    * @throws {@link QuorumliteError}
    * - `Config` if the target is not a voter, is unreachable, or lags behind.
-   * - `Unavailable` if the target did not take over (`TRANSFER_FAILED`).
+   * - `Unavailable` if the target did not take over (`NOT_READY`).
    */
   async transferLeadership(nodeId: string, options?: CallOptions): Promise<void> {
     check.text(nodeId, "nodeId");
@@ -926,7 +926,7 @@ export class Node {
    * this off. Additional members are learners; one of them replaces an unreachable voter until that
    * voter returns.
    *
-   * @throws {@link QuorumliteError} `Config` if the values are invalid (`CONFIG_VOTERS`).
+   * @throws {@link QuorumliteError} `Config` if the values are invalid (`CONFIG_QUORUM`).
    */
   async keepVoters(voters: number | null, options?: VoterOptions): Promise<void> {
     const count = check.optional(voters, "voters", check.count);
@@ -944,7 +944,7 @@ export class Node {
    * Moves `CURRENT_TIMESTAMP` back to the leader's clock.
    *
    * @throws {@link QuorumliteError} `Config` if the cluster's time is not ahead of the leader's
-   * clock (`CONFIG_CLOCK`).
+   * clock (`CONFIG_INVALID`).
    */
   async resetClock(options?: CallOptions): Promise<void> {
     await this.#admin("reset_clock", check.callOptions(options, "resetClock"));
@@ -989,7 +989,7 @@ export class Node {
    * Stops the node and releases its directory. Further calls wait for the same shutdown. Handles
    * from other calls to `open` keep working.
    *
-   * @throws {@link QuorumliteError} `QUEUE_NOT_WRITTEN` if the node closed before its queued writes
+   * @throws {@link QuorumliteError} `TIMEOUT_MAYBE_APPLIED` if the node closed before its queued writes
    * finished.
    */
   close(): Promise<void> {

@@ -28,7 +28,7 @@ export interface Outbox {
    *
    * @throws {@link QuorumliteError}
    * - `Forbidden` if the statement needs a session, as ATTACH and BEGIN do.
-   * - `Unavailable` if the disk is full or has failed (`OUTBOX_STORAGE`).
+   * - `Unavailable` if the disk is full or has failed (`DISK_ERROR`).
    * @example
    * ```ts
    * await node.outbox.add("INSERT INTO person(name) VALUES (?)", ["ann"]);
@@ -41,7 +41,7 @@ export interface Outbox {
    * Like `add`, for several statements that are applied or rejected together.
    *
    * @throws {@link QuorumliteError}
-   * - `Config` if there is no statement (`CONFIG_OUTBOX`).
+   * - `Config` if there is no statement (`CONFIG_INVALID`).
    * - Other kinds as for `add`.
    */
   addBatch(statements: Iterable<Statement> & object): Promise<number>;
@@ -49,14 +49,14 @@ export interface Outbox {
   /**
    * The writes without a known outcome, oldest first. An applied one stays until reads show it.
    *
-   * @throws {@link QuorumliteError} `Unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
+   * @throws {@link QuorumliteError} `Unavailable` if the outbox cannot be read (`DISK_ERROR`).
    */
   pending(): Promise<OutboxWrite[]>;
 
   /**
    * The rejected writes, oldest first. They stay on disk until they are dismissed.
    *
-   * @throws {@link QuorumliteError} `Unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
+   * @throws {@link QuorumliteError} `Unavailable` if the outbox cannot be read (`DISK_ERROR`).
    */
   rejected(): Promise<OutboxWrite[]>;
 

@@ -132,7 +132,7 @@ export class Transaction {
    * is rethrown; the transaction continues if it is caught. Savepoints must nest, not overlap.
    *
    * @throws {@link QuorumliteError} `Config` if savepoints overlap instead of nesting
-   * (`CONFIG_SAVEPOINT`).
+   * (`CONFIG_INVALID`).
    */
   async savepoint<T>(work: (tx: Transaction) => T | PromiseLike<T>): Promise<T> {
     if (typeof work !== "function") {

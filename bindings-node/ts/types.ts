@@ -145,7 +145,7 @@ export interface BackupOptions extends SignalOptions {
    * `executeScriptFile`.
    */
   format?: "sqlite" | "sql";
-  /** Replaces an existing file instead of failing with `CONFIG_BACKUP_EXISTS`. */
+  /** Replaces an existing file instead of failing with `CONFIG_EXISTS`. */
   overwrite?: boolean;
   /** Leaves out free pages, at the cost of a second copy. */
   vacuum?: boolean;

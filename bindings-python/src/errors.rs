@@ -1,5 +1,6 @@
 //! From the core's errors to the exceptions of `quorumlite._errors`.
 
+use quorumlite::ErrorCode;
 use std::sync::Mutex;
 
 use pyo3::exceptions::PyRuntimeError;
@@ -31,24 +32,24 @@ impl Failure {
     pub(crate) fn into_py(self, py: Python<'_>) -> PyErr {
         let (kind, code, message) = match &self {
             Failure::Core(e) => {
-                return make(py, (e.kind().as_str(), e.code(), e.message()), Some(e));
+                return make(py, (e.kind().as_str(), e.code().as_str(), e.message()), Some(e));
             }
             Failure::Panic => (
                 "Internal",
-                "INTERNAL_PANIC",
+                ErrorCode::InternalPanic.as_str(),
                 "this call failed with an internal error (a panic); whether a write was applied \
                  is unknown. Please report it, with the output on standard error",
             ),
             Failure::Forked => (
                 "Interface",
-                "FORKED",
+                ErrorCode::Forked.as_str(),
                 "this node was opened before os.fork(), and its threads do not exist in the \
                  child; open the database again in the child, or start the process with \
                  multiprocessing's \"spawn\" method",
             ),
             Failure::Lost => (
                 "Internal",
-                "INTERNAL_DESCRIPTORS",
+                ErrorCode::InternalPanic.as_str(),
                 "other code in this process closed Quorumlite's file descriptors \
                  (os.closerange(), or code that turns a process into a daemon); whether a write \
                  was applied is unknown. Restart the process, and close descriptors before the \

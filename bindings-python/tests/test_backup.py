@@ -23,7 +23,7 @@ def test_a_backup_is_a_standard_sqlite_file(node: quorumlite.Node, tmp_path: Pat
     assert made == quorumlite.BackupSummary(node.status().applied_index, path.stat().st_size)
     with pytest.raises(quorumlite.ConfigError) as refused:
         node.backup(path)
-    assert refused.value.code == "CONFIG_BACKUP_EXISTS"
+    assert refused.value.code == "CONFIG_EXISTS"
     node.backup(str(path), overwrite=True, vacuum=True)
     with contextlib.closing(sqlite3.connect(path)) as copy:
         assert copy.execute("SELECT v FROM t").fetchall() == [("a",)]

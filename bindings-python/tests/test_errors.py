@@ -136,7 +136,7 @@ BAD_SQL: list[tuple[str, Any, type[quorumlite.Error], str, int | None]] = [
         "DELETE FROM t; DELETE FROM t",
         None,
         quorumlite.ProgrammingError,
-        "SQL_MULTIPLE_STATEMENTS",
+        "SQL_INVALID",
         None,
     ),
     ("INSERT INTO t(v) VALUES (?)", [], quorumlite.ProgrammingError, "SQL_PARAMETERS", None),
@@ -155,8 +155,8 @@ BAD_SQL: list[tuple[str, Any, type[quorumlite.Error], str, int | None]] = [
         "SQLITE_CONSTRAINT_PRIMARYKEY",
         1555,
     ),
-    ("ATTACH 'x' AS y", None, quorumlite.ForbiddenError, "FORBIDDEN_ATTACH", None),
-    ("BEGIN", None, quorumlite.ForbiddenError, "FORBIDDEN_TRANSACTION_CONTROL", None),
+    ("ATTACH 'x' AS y", None, quorumlite.ForbiddenError, "FORBIDDEN_STATEMENT", None),
+    ("BEGIN", None, quorumlite.ForbiddenError, "FORBIDDEN_STATEMENT", None),
 ]
 
 

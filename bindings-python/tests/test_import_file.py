@@ -53,7 +53,7 @@ def test_imports_once_with_the_wal(tmp_path: Path, run_python: RunPython) -> Non
         assert "has data that is not replicated" in client.stderr
     with pytest.raises(quorumlite.ConfigError) as raised:
         quorumlite.open(tmp_path / "n", import_file=file)
-    assert raised.value.code == "CONFIG_IMPORT_DIFFERS"
+    assert raised.value.code == "CONFIG_LOAD"
     file.unlink()
     with quorumlite.open(tmp_path / "n", import_file=file) as node:
         assert values(node) == ["old", "new"]
@@ -63,7 +63,7 @@ def test_refuses_other_files(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("not a database" * 100)
     with pytest.raises(quorumlite.ConfigError) as raised:
         quorumlite.open(tmp_path / "n", import_file=tmp_path / "text")
-    assert raised.value.code == "CONFIG_IMPORT"
+    assert raised.value.code == "CONFIG_LOAD"
 
 
 def test_a_joiner_with_another_file_does_not_become_a_member(tmp_path: Path) -> None:
@@ -72,7 +72,7 @@ def test_a_joiner_with_another_file_does_not_become_a_member(tmp_path: Path) -> 
     with quorumlite.open(tmp_path / "a", listen=first, import_file=file) as leader:
         with pytest.raises(quorumlite.ConfigError) as raised:
             quorumlite.open(tmp_path / "b", **options)
-        assert raised.value.code == "CONFIG_IMPORT_DIFFERS"
+        assert raised.value.code == "CONFIG_LOAD"
         assert len(leader.members()) == 1
         shutil.copy(file, other)
         with quorumlite.open(tmp_path / "b", **options) as joiner:

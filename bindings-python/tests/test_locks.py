@@ -22,7 +22,7 @@ def test_a_lock_is_held_for_its_block_and_guards_writes(node: Node) -> None:
         assert (lock.held, lock.wait_lost(0), node.try_lock("job")) == (True, False, None)
         with pytest.raises(quorumlite.TimeoutError) as waited, node.lock("other"):
             node.lock("other", timeout=0.01)
-        assert waited.value.code == "TIMEOUT_LOCK"
+        assert waited.value.code == "TIMEOUT"
         node.execute_batch([lock.guard, "INSERT INTO t(v) VALUES (1)"])
     assert (lock.held, lock.wait_lost(), next(holders)) == (False, True, None)
     with pytest.raises(quorumlite.ConflictError) as fenced:

@@ -108,7 +108,7 @@ def test_status_reports_refused_peers(tmp_path: Path, free_port: Callable[[], in
                 join=[address],
                 secret="wrong",
             )
-        assert refused.value.code == "FORBIDDEN_SECRET"
+        assert refused.value.code == "FORBIDDEN_CREDENTIALS"
         # The refusal is recorded after the peer gets its response.
         until(lambda: a.status().last_refusal)
         refusal = a.status().last_refusal
@@ -367,4 +367,4 @@ def test_options_in_a_url_are_converted_to_their_types() -> None:
     url = "quorumlite::memory:?max_log_bytes=2000000&check_interval=1.5&announce=true"
     with pytest.raises(quorumlite.OperationalError, match="announce") as caught:
         quorumlite.dbapi2.connect(url)
-    assert caught.value.code == quorumlite.ErrorCode.CONFIG_NEEDS_LISTEN
+    assert caught.value.code == quorumlite.ErrorCode.CONFIG_INVALID

@@ -193,7 +193,7 @@ def test_a_damaged_write_is_reported_and_blocks_no_other(fleet: Fleet) -> None:
     with fleet.device() as device:
         device.outbox.flush()
         assert values(device) == ["one", "three"]
-        assert rejections(device) == [(ids[1], "CORRUPTION_OUTBOX")]
+        assert rejections(device) == [(ids[1], "CORRUPTION_DIRECTORY")]
 
 
 def test_the_outbox_survives_the_replacement_of_a_damaged_replica(fleet: Fleet) -> None:

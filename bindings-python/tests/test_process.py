@@ -133,7 +133,7 @@ def test_closed_descriptors_cause_no_hang(run_python: RunPython) -> None:
         """
     )
     # The runtime's threads say on standard error how they end.
-    assert (done.returncode, done.stdout) == (0, "INTERNAL_DESCRIPTORS\n" * 3), done.stderr
+    assert (done.returncode, done.stdout) == (0, "INTERNAL_PANIC\n" * 3), done.stderr
 
 
 def test_a_session_keeps_its_node(run_python: RunPython) -> None:
@@ -193,7 +193,7 @@ def test_thread_creation_failure(run_python: RunPython) -> None:
                         quorumlite.open(f"n{more}", timeout=30).close()
                         break
                     except quorumlite.Error as e:
-                        assert e.code == "INTERNAL_THREADS", (more, e.code, e)
+                        assert e.code == "OUT_OF_RESOURCES", (more, e.code, e)
                 threads(1000)
                 node = quorumlite.open("n")
                 node.execute("CREATE TABLE t(a)")
@@ -302,4 +302,4 @@ def test_a_wildcard_address_cannot_be_advertised(tmp_path: Path) -> None:
             quorumlite.open(
                 tmp_path / "n", listen="127.0.0.1:7001", advertise=advertise, secret="s"
             )
-        assert e.value.code == "CONFIG_ADVERTISE"
+        assert e.value.code == "CONFIG_INVALID"

@@ -145,7 +145,7 @@ def test_wrong_credentials_are_reported_and_not_repeated(s3: Child) -> None:
         until(lambda: node.status().backup_error)
         error = str(node.status().backup_error)
         node.execute("CREATE TABLE t(a)")
-    assert error.startswith("FORBIDDEN_STORE: s3://guarded")
+    assert error.startswith("FORBIDDEN_CREDENTIALS: s3://guarded")
     assert "SignatureDoesNotMatch" in error
     assert "the right one" not in error + repr(backups)
     with pytest.raises(quorumlite.ForbiddenError, match="check the credentials"):

@@ -111,7 +111,7 @@ def test_the_errors_of_a_stream(node: quorumlite.Node) -> None:
 
     with pytest.raises(quorumlite.BusyError) as e:
         dawdle()
-    assert e.value.code == "BUSY_STREAM_IDLE"
+    assert e.value.code == "BUSY_TRANSACTION_TIME"
     with pytest.raises(quorumlite.TimeoutError):
         list(node.query_stream(ENDLESS, timeout=0.2))
 

@@ -45,7 +45,7 @@ def test_odd_paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -
 def test_a_path_too_long_for_sqlite(tmp_path: Path) -> None:
     with pytest.raises(quorumlite.ConfigError, match="bytes that SQLite can use") as e:
         quorumlite.open(tmp_path.joinpath(*["n" * 99] * 5))
-    assert e.value.code == "CONFIG_DIRECTORY"
+    assert e.value.code == "CONFIG_INVALID"
 
 
 def test_a_path_in_bytes_is_refused(tmp_path: Path) -> None:

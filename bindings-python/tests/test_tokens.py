@@ -190,8 +190,8 @@ def test_invalid_arguments(member: Node, node: Node, tmp_path: Path) -> None:
         ("a", "admin"),
         *[("a", "read", s) for s in (0, -1, 1e10, float("nan"))],
     ]:
-        assert refusal(member.issue_token, *arguments) == "CONFIG_TOKEN", arguments
-    assert refusal(node.issue_token, "standalone") == "CONFIG_TOKEN"
+        assert refusal(member.issue_token, *arguments) == "CONFIG_INVALID", arguments
+    assert refusal(node.issue_token, "standalone") == "CONFIG_INVALID"
     for wrong in [
         {"token": token[:-3]},
         {"token": ""},
@@ -201,7 +201,7 @@ def test_invalid_arguments(member: Node, node: Node, tmp_path: Path) -> None:
     ]:
         assert (
             refusal(quorumlite.open, tmp_path / "till", **dial(member, token) | wrong)
-            == "CONFIG_TOKEN"
+            == "CONFIG_INVALID"
         )
 
 
@@ -247,6 +247,6 @@ def test_a_new_or_missing_token_is_not_ignored(member: Node, device: Node, tmp_p
     assert refusal(quorumlite.open, tmp_path / "till", **options) == "CONFIG_IN_USE"
     device.close()
     without = options | {"token": None}
-    assert refusal(quorumlite.open, tmp_path / "till", **without) == "CONFIG_TOKEN"
+    assert refusal(quorumlite.open, tmp_path / "till", **without) == "CONFIG_INVALID"
     with quorumlite.open(tmp_path / "till", **options) as renewed:
         renewed.execute(INSERT)

@@ -90,7 +90,7 @@ def test_savepoints_that_overlap_end_the_transaction(node: quorumlite.Node) -> N
 
     with pytest.raises(quorumlite.ConfigError) as e:
         overlap()
-    assert e.value.code == "CONFIG_SAVEPOINT"
+    assert e.value.code == "CONFIG_INVALID"
     assert len(node.query("SELECT * FROM t")) == 0
 
 
@@ -141,7 +141,7 @@ def test_options_are_validated_and_applied(node: quorumlite.Node) -> None:
         assert len(tx.query("SELECT * FROM t")) == 1
     with pytest.raises(quorumlite.ConfigError) as e:
         node.transaction(mode="exclusive")  # type: ignore[arg-type]
-    assert e.value.code == "CONFIG_TRANSACTION_MODE"
+    assert e.value.code == "CONFIG_INVALID"
     with pytest.raises(TypeError):
         quorumlite.Transaction()
 

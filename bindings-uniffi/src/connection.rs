@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorumlite::driver::{self, SharedNode};
-use quorumlite::{Cancel, ConnectionSetting, Consistency, Error, Node, Session, SessionOptions};
+use quorumlite::{
+    Cancel, ConnectionSetting, Consistency, Error, ErrorCode, Node, Session, SessionOptions,
+};
 
 use crate::direct::{Registration, Target};
 use crate::node::{NativeNode, install_http};
@@ -121,8 +123,8 @@ fn with_settings(
 ) -> Result<SessionOptions> {
     for (name, value) in settings {
         let setting = ConnectionSetting::named(&name).ok_or_else(|| {
-            Error::config(
-                "CONFIG_URL",
+            Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "{name} cannot be set when the connection opens: run its PRAGMA afterwards"
                 ),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorumlite::{Error, ErrorKind};
+use quorumlite::{Error, ErrorCode, ErrorKind};
 
 /// The details common to all error kinds.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
@@ -47,7 +47,7 @@ macro_rules! native_error {
         impl From<Error> for NativeError {
             fn from(e: Error) -> Self {
                 let info = ErrorInfo {
-                    code: e.code().to_owned(),
+                    code: e.code().to_string(),
                     message: e.message().to_owned(),
                     retryable: e.retryable(),
                     leader: e.leader().map(str::to_owned),
@@ -89,7 +89,7 @@ impl NativeError {
     /// A panic ended the call.
     pub(crate) fn panic() -> Self {
         NativeError::internal(
-            "INTERNAL_PANIC",
+            ErrorCode::InternalPanic,
             "this call failed with an internal error (a panic); whether a write was applied is \
              unknown. Please report it, with the output on standard error"
                 .to_owned(),
@@ -99,10 +99,10 @@ impl NativeError {
     /// A direct call that this library does not understand.
     pub(crate) fn invalid_request() -> Self {
         let message = "the native library does not match this jar: use the same version of both";
-        NativeError::internal("INTERNAL_PANIC", message.to_owned())
+        NativeError::internal(ErrorCode::InternalPanic, message.to_owned())
     }
 
-    fn internal(code: &str, message: String) -> Self {
+    fn internal(code: ErrorCode, message: String) -> Self {
         NativeError::Internal {
             info: ErrorInfo {
                 code: code.to_owned(),

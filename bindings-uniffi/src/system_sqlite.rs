@@ -12,7 +12,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use libloading::Library;
 use quorumlite::pages::SQLITE_FUNCTIONS;
-use quorumlite::{Error, driver};
+use quorumlite::{Error, ErrorCode, driver};
 
 use crate::connection::DatabaseFile;
 use crate::generated::Consistency;
@@ -92,7 +92,7 @@ impl SystemSqlite {
 }
 
 fn unusable(message: String) -> Error {
-    Error::config("CONFIG_DATABASES", message)
+    Error::new(ErrorCode::ConfigDatabases, message)
 }
 
 #[uniffi::export]

@@ -130,13 +130,13 @@ fn invalid_options_are_config_errors() {
     let dir = tempfile::tempdir().expect("a directory");
     let good = config(&dir.path().join("n"));
     let wrong = [
-        (Config { timeout: Some(f64::NAN), ..good.clone() }, "CONFIG_TIMEOUT"),
-        (Config { timeout: Some(-1.0), ..good.clone() }, "CONFIG_TIMEOUT"),
-        (Config { timeout: Some(f64::MAX), ..good.clone() }, "CONFIG_TIMEOUT"),
-        (Config { ca: Some("a".to_owned()), ..good.clone() }, "CONFIG_CERTIFICATES"),
-        (Config { role: Some(Role::Learner), ..good.clone() }, "CONFIG_NEEDS_LISTEN"),
-        (Config { max_log_bytes: Some(1), ..good.clone() }, "CONFIG_LIMIT"),
-        (Config { node_id: Some("a b".to_owned()), ..good }, "CONFIG_NODE_ID"),
+        (Config { timeout: Some(f64::NAN), ..good.clone() }, "CONFIG_INVALID"),
+        (Config { timeout: Some(-1.0), ..good.clone() }, "CONFIG_INVALID"),
+        (Config { timeout: Some(f64::MAX), ..good.clone() }, "CONFIG_INVALID"),
+        (Config { ca: Some("a".to_owned()), ..good.clone() }, "CONFIG_INVALID"),
+        (Config { role: Some(Role::Learner), ..good.clone() }, "CONFIG_INVALID"),
+        (Config { max_log_bytes: Some(1), ..good.clone() }, "CONFIG_INVALID"),
+        (Config { node_id: Some("a b".to_owned()), ..good }, "CONFIG_INVALID"),
     ];
     for (config, code) in wrong {
         match open(config) {

@@ -1,6 +1,7 @@
 //! [`NodeConnection`]: access to a directory's node, which runs in another process or is opened for
 //! this command.
 
+use quorumlite::ErrorCode;
 use std::path::Path;
 
 use quorumlite::host::Runtime;
@@ -36,7 +37,7 @@ impl NodeConnection {
         options: &NodeOptions,
     ) -> Result<NodeConnection, Failure> {
         let in_use = match failure {
-            Failure::Node(error) if error.code() == "CONFIG_IN_USE" => error,
+            Failure::Node(error) if error.code() == ErrorCode::ConfigInUse => error,
             failure => return Err(failure),
         };
         if options.are_for_opening() {

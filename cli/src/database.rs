@@ -1,6 +1,7 @@
 //! [`DatabaseArg`]: which of a node's databases a command uses.
 
 use clap::Args;
+use quorumlite::ErrorCode;
 use quorumlite::Node;
 use quorumlite::pages::MAIN;
 
@@ -42,5 +43,5 @@ pub async fn require_main(node: &Node) -> quorumlite::Result<()> {
         "this node has no database called main: choose one of {} with --database, or with .use in the shell",
         names.join(", ")
     );
-    Err(quorumlite::Error::config("CONFIG_DATABASE_UNKNOWN", message))
+    Err(quorumlite::Error::new(ErrorCode::ConfigDatabaseUnknown, message))
 }

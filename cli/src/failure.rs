@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fmt, io};
 
-use quorumlite::{CheckReport, Error, ErrorKind, Severity};
+use quorumlite::{CheckReport, Error, ErrorCode, ErrorKind, Severity};
 use serde_json::json;
 
 use crate::output::Output;
@@ -24,7 +24,7 @@ pub enum Failure {
 }
 
 /// The code of errors that originate in this tool.
-pub const COMMAND: &str = "CONFIG_COMMAND";
+pub const COMMAND: ErrorCode = ErrorCode::ConfigCommand;
 /// The exit status if a retry may succeed.
 pub const RETRY_LATER: i32 = 3;
 /// The exit status for damaged data.
@@ -33,7 +33,7 @@ pub const DAMAGED: i32 = 4;
 impl Failure {
     /// An error for an invalid command or argument.
     pub fn usage(message: impl Into<String>) -> Failure {
-        Error::config(COMMAND, message).into()
+        Error::new(COMMAND, message).into()
     }
 
     /// The exit status, as listed by `quorumlite --help`.
@@ -75,7 +75,7 @@ impl Failure {
         let mut error = match self {
             Failure::Node(error) => json!({
                 "kind": error.kind().as_str(),
-                "code": error.code(),
+                "code": error.code().as_str(),
                 "message": error.message(),
                 "retryable": error.retryable(),
             }),
@@ -91,7 +91,7 @@ impl Failure {
 /// The error for a file or folder that the tool must write.
 pub fn unusable(path: &Path, error: io::Error) -> Error {
     let message = format!("cannot write in {}: {error}. Check its permissions", path.display());
-    Error::config("CONFIG_DIRECTORY", message)
+    Error::new(ErrorCode::ConfigInvalid, message)
 }
 
 /// Fails if the report has errors other than the `expected` codes.
@@ -104,7 +104,11 @@ pub fn refuse_damage(report: &CheckReport, expected: &[&str]) -> Result<(), Erro
         errors.filter(|finding| !expected.contains(&finding.code.as_str())).collect();
     let Some(first) = errors.first() else { return Ok(()) };
     let messages: Vec<&str> = errors.iter().map(|finding| finding.message.as_str()).collect();
-    Err(Error::new(ErrorKind::Corruption, first.code.clone(), messages.join("; ")))
+    Err(Error::of_kind(
+        ErrorKind::Corruption,
+        ErrorCode::from_name(&first.code),
+        messages.join("; "),
+    ))
 }
 
 /// Writes a line to standard error, ignoring failure.
@@ -123,7 +127,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             // These codes add no information.
-            Failure::Node(error) if matches!(error.code(), COMMAND | "SQLITE_ERROR") => {
+            Failure::Node(error) if matches!(error.code(), COMMAND | ErrorCode::SQLITE_ERROR) => {
                 error.fmt(f)
             }
             Failure::Node(error) => write!(f, "{error} ({})", error.code()),

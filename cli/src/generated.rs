@@ -138,7 +138,7 @@ pub struct Flags {
     /// The SQLite file that an application has used so far. The node that creates the cluster
     /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
     /// the file may be missing or empty. If it holds other data than was imported, opening
-    /// fails with `CONFIG_IMPORT_DIFFERS`.
+    /// fails with `CONFIG_LOAD`.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub import_file: Option<PathBuf>,
     /// Turns off `read_leases`: Lets this member take a read lease while it reads at

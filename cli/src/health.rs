@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Error, ErrorKind, Node, Status};
+use quorumlite::{Config, Error, ErrorCode, Node, Status};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -21,7 +21,7 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
         _ if can_stop && !status.can_stop => {
             let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");
             let message = format!("writes cannot continue without this node, because {reason}");
-            return Err(Error::new(ErrorKind::Unavailable, "NO_FAILOVER", message).into());
+            return Err(Error::new(ErrorCode::NoQuorum, message).into());
         }
         Some(reason) if !can_stop => return Err(unhealthy(reason).into()),
         _ => {}
@@ -52,7 +52,9 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
 /// directory could lock out a node that is starting.
 async fn status(dir: &Path, polls: bool, timeout: Duration) -> Result<Status, Error> {
     let node = match Node::open(Config::new(dir).client_only(true).timeout(timeout)).await {
-        Err(error) if !matches!(error.code(), "CONFIG_PERMISSION" | "CONFIG_ATTACH") => {
+        Err(error)
+            if !matches!(error.code(), ErrorCode::ConfigPermission | ErrorCode::ConfigAttach) =>
+        {
             return Err(unhealthy(error.message()));
         }
         opened => opened?,
@@ -63,5 +65,5 @@ async fn status(dir: &Path, polls: bool, timeout: Duration) -> Result<Status, Er
 }
 
 fn unhealthy(reason: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, "UNHEALTHY", reason)
+    Error::new(ErrorCode::NotReady, reason)
 }

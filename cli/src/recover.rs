@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::Path;
 
-use quorumlite::{CheckReport, Error, recover_lost_quorum};
+use quorumlite::{CheckReport, Error, ErrorCode, recover_lost_quorum};
 use serde_json::json;
 
 use crate::check::write_report;
@@ -17,13 +17,13 @@ Are all other nodes of the old cluster stopped permanently, do you have a copy o
 one more recent (a higher term, or in the same term a higher index, above)? Type yes to continue: ";
 
 /// The findings of `check` that recovery fixes.
-const FIXED_BY_RECOVERY: [&str; 2] = ["CONFIG_RECOVERY", "CORRUPTION_HISTORY"];
+const FIXED_BY_RECOVERY: [ErrorCode; 2] = [ErrorCode::ConfigRecovery, ErrorCode::CorruptionHistory];
 
 /// Recovers `dir`. `yes` skips the confirmation.
 pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     if !yes && !io::stdin().is_terminal() {
         let message = "recover needs confirmation: run it at a terminal, or pass --yes";
-        return Err(Error::config("CONFIG_RECOVERY", message).into());
+        return Err(Error::new(ErrorCode::ConfigRecovery, message).into());
     }
     let report = quorumlite::check(dir)?;
     refuse_damage(&report, &FIXED_BY_RECOVERY).map_err(|error| {

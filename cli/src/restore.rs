@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use clap::Args;
 use jiff::Timestamp;
 use quorumlite::pages::{Places, resolve};
-use quorumlite::{Config, Error, ErrorKind, Node, Restore, Restored, StoredBackup};
+use quorumlite::{Config, Error, ErrorCode, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 
 use crate::check::write_report;
@@ -87,16 +87,15 @@ fn check_complete(restored: &Restored) -> Result<(), Error> {
          leader had no backups option: set it on every voter",
         restored.index
     );
-    Err(Error::new(ErrorKind::Corruption, "CORRUPTION_BACKUP_INCOMPLETE", message))
+    Err(Error::new(ErrorCode::CorruptionBackup, message))
 }
 
 /// Restores into a directory, or lists the backups.
 pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     let RestoreArgs { url, dir, database, to_time, to_index, cluster, mut node } = args;
-    let to_time = to_time
-        .map(SystemTime::try_from)
-        .transpose()
-        .map_err(|e| Error::config("CONFIG_RESTORE", format!("--to-time is out of range: {e}")))?;
+    let to_time = to_time.map(SystemTime::try_from).transpose().map_err(|e| {
+        Error::new(ErrorCode::ConfigRestore, format!("--to-time is out of range: {e}"))
+    })?;
     let restore = Restore { to_index, to_time, cluster, ..node.stores.latest(&url)? };
     let Some(dir) = dir else {
         let mut all = threads()?.block_on(restore.list())?;

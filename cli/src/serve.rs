@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use quorumlite::pages::{Places, resolve, set_places};
-use quorumlite::{Error, ErrorKind, Event, EventKind, EventStream, Node, Role};
+use quorumlite::{Error, ErrorCode, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
 
 use crate::args::NodeArgs;
@@ -125,7 +125,7 @@ async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Fai
         }
         if event.kind == EventKind::Stopped {
             // Exit with an error, so that a supervisor can restart the process.
-            return Err(Error::new(ErrorKind::Unavailable, "NODE_STOPPED", event.message).into());
+            return Err(Error::new(ErrorCode::NodeStopped, event.message).into());
         }
     }
     Ok(())

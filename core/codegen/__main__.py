@@ -26,7 +26,7 @@ HEADERS = {
     ".ts": f"// {NOTICE}",
 }
 
-problems = list(error_codes.compare_with_sources())
+problems = list(error_codes.find_unused())
 for target in (rust, python, typescript, kotlin, swift, reference):
     for name, lines in target.FILES.items():
         path = ROOT / name

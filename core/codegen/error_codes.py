@@ -10,9 +10,6 @@ DOC = "The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as
 SOURCES = ["core/src", "core/*/src", "cli/src", "bindings-*/src", "bindings-python/python"]
 
 CODE = r"([A-Z][A-Z0-9_]*)"
-CONSTRUCTOR = re.compile(rf'\bError::new\(\s*(?:\w+::)*ErrorKind::(\w+),\s*"{CODE}"')
-HELPERS = {"Error::config": "Config", "node_error": "Unavailable"}
-PREFIXED = re.compile(r'"((?:BUSY|CONFIG|CORRUPTION|FORBIDDEN|SQL)_[A-Z0-9_]+)"')
 
 
 @dataclass
@@ -20,6 +17,11 @@ class Code:
     name: str
     kind: str  # the first word of its section
     doc: str
+
+    @property
+    def variant(self) -> str:
+        """Its name in Rust."""
+        return self.name.title().replace("_", "")
 
 
 def read() -> Iterator[Code]:
@@ -32,31 +34,19 @@ def read() -> Iterator[Code]:
 CODES = list(read())
 
 
-def sources() -> Iterator[tuple[str, str]]:
+def sources() -> Iterator[str]:
     """Hand-written code outside tests."""
     for path in sorted(path for folder in SOURCES for path in ROOT.glob(f"{folder}/**/*")):
         name = path.relative_to(ROOT).as_posix()
         if path.suffix in (".rs", ".py") and not re.search(r"tests(/|\.rs)|^core/sim/", name):
             text = path.read_text("utf-8").split("#[cfg(test)]\nmod tests {")[0]
             if "@generated" not in text:
-                yield name, text
+                yield text
 
 
-def compare_with_sources() -> Iterator[str]:
-    """Reports codes that are unlisted, listed under another kind, or unused."""
-    listed = {code.name: code.kind for code in CODES}
-    unused = set(listed)
-    for name, text in sources():
-        unused -= set(re.findall(f'"{CODE}"', text))
-        used = {(None, code) for code in PREFIXED.findall(text)} | set(CONSTRUCTOR.findall(text))
-        for helper, kind in HELPERS.items():
-            used |= {(kind, code) for code in re.findall(rf'\b{helper}\(\s*"{CODE}"', text)}
-        for kind, code in used:
-            if code.startswith("SQLITE_"):
-                continue
-            if code not in listed:
-                yield f"{name}: add {code} to docs/errors.md"
-            elif kind not in (None, listed[code]):
-                yield f"{name}: {code} is {kind}, but docs/errors.md lists it under {listed[code]}"
-    for code in sorted(unused):
-        yield f"docs/errors.md: no source uses {code}"
+def find_unused() -> Iterator[str]:
+    """Reports the codes that no source uses. The compiler reports those that are not listed."""
+    text = "\n".join(sources())
+    for code in CODES:
+        if not re.search(rf'ErrorCode::({code.variant}|{code.name})\b|"{code.name}"', text):
+            yield f"docs/errors.md: no source uses {code.name}"

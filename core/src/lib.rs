@@ -38,7 +38,7 @@
 //! # Errors and cancellation
 //!
 //! Every failure is an [`Error`]. The "Errors" sections name its [`ErrorKind`], such as `Busy`, and
-//! sometimes its [code](Error::code), such as `BUSY_QUEUE`. `docs/errors.md` lists all codes.
+//! sometimes its [code](Error::code), such as `BUSY_LIMIT`. `docs/errors.md` lists all codes.
 //!
 //! Dropping the future of a read stops the read. Dropping the future of a write only stops the
 //! wait: **the write may still be applied**.
@@ -102,7 +102,7 @@ pub use offline::{check, recover_lost_quorum};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};
 pub use quorumlite_base::consistency::Consistency;
-pub use quorumlite_base::error::{Error, ErrorKind, Result};
+pub use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use quorumlite_base::role::Role;
 pub use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};

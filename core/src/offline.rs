@@ -15,7 +15,7 @@ use crate::driver::close_lingering_in;
 /// recovery.
 ///
 /// # Errors
-/// `Config` if the directory is in use (`CONFIG_IN_USE`) or holds no node (`CONFIG_DIRECTORY`).
+/// `Config` if the directory is in use (`CONFIG_IN_USE`) or holds no node (`CONFIG_INVALID`).
 /// Damaged data is reported as a [`Finding`](crate::Finding).
 pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     close_lingering_in(path.as_ref());

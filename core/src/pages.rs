@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_cluster::DataDirectory;
 pub use quorumlite_pages::{FOLDER, MAIN, Places, names, resolve};
 pub use quorumlite_vfs::{
@@ -39,7 +39,7 @@ pub fn set_places(places: Places) -> Result<Places> {
          options",
         dir.display()
     );
-    Err(Error::config("CONFIG_DATABASES", message))
+    Err(Error::new(ErrorCode::ConfigDatabases, message))
 }
 
 /// # Errors

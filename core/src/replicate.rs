@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
 use quorumlite_base::env::runtime::{Runtime, runtime};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::Places;
@@ -95,7 +95,7 @@ fn check_covers(mount: &Mount, database: &Path) -> Result<()> {
     }
     let message =
         format!("`quorumlite run` does not replicate {0}: add --database {0}", database.display());
-    Err(Error::config("CONFIG_DATABASES", message))
+    Err(Error::new(ErrorCode::ConfigDatabases, message))
 }
 
 /// The caller may be a task of another runtime, on which `block_on` would panic.

@@ -68,7 +68,7 @@ impl RowStream {
     ///
     /// # Errors
     /// `Timeout` on a timeout (`TIMEOUT`) or cancellation (`CANCELLED`), `Busy` if the snapshot had
-    /// to be released (`BUSY_STREAM_IDLE`), `Closed`, and SQLite's errors.
+    /// to be released (`BUSY_TRANSACTION_TIME`), `Closed`, and SQLite's errors.
     /// Rows that were already returned remain valid.
     pub async fn next_rows(&self, max: usize) -> Result<Option<Rows>> {
         let mut state = self.state.lock().await;

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use quorumlite_base::boxed::Boxed;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::consensus::stopped_maybe_applied;
@@ -202,8 +202,7 @@ impl WriteQueue {
         match env::timeout_at(deadline, all).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::new(
-                ErrorKind::Timeout,
-                "TIMEOUT_QUEUE",
+                ErrorCode::Timeout,
                 "timed out waiting for the enqueued writes; they remain queued: call flush again",
             )),
         }
@@ -392,24 +391,23 @@ fn bytes_of(write: &Write) -> usize {
 
 /// The result of a write with one statement.
 pub(crate) fn only_result(result: CommandResult) -> Result<ExecuteResult> {
-    result?.pop().ok_or_else(|| {
-        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "the write returned no result")
-    })
+    result?
+        .pop()
+        .ok_or_else(|| Error::new(ErrorCode::MalformedMessage, "the write returned no result"))
 }
 
 fn settle(outcome: &watch::Sender<Outcome>, result: Result<ExecuteResult>) {
     if let Err(error) = &result
         && outcome.receiver_count() == 0
     {
-        tracing::warn!(%error, code = error.code(), "an enqueued write failed with no caller waiting");
+        tracing::warn!(%error, code = %error.code(), "an enqueued write failed with no caller waiting");
     }
     outcome.send_replace(Some(result));
 }
 
 fn queue_full() -> Error {
     Error::new(
-        ErrorKind::Busy,
-        "BUSY_QUEUE",
+        ErrorCode::BusyLimit,
         format!(
             "the write queue stayed full ({CAPACITY} writes or {} MiB) until the deadline, so this \
              write was not queued: enqueue it later",
@@ -420,8 +418,7 @@ fn queue_full() -> Error {
 
 fn lost(unsent: usize, sent: usize) -> Error {
     Error::new(
-        ErrorKind::Timeout,
-        "QUEUE_NOT_WRITTEN",
+        ErrorCode::TimeoutMaybeApplied,
         format!(
             "the node is closed, but not all enqueued writes were written in time: {unsent} were not sent, and \
              {sent} were in flight and may be applied"

@@ -59,7 +59,7 @@ fn child_node() {
     });
     let node = match opened {
         Ok(node) => node,
-        Err(e) => return println!("\n= {}: {}", e.code(), e.message()),
+        Err(e) => return println!("\n= {}: {}", e.code().as_str(), e.message()),
     };
     let seen = Arc::<Mutex<Seen>>::default();
     let write = |w| runtime.spawn(write(node.clone(), format!("{id}-{life}-{w}"), seen.clone()));
@@ -125,9 +125,9 @@ async fn write(node: Node, writer: String, seen: Arc<Mutex<Seen>>) {
                 seq += 1;
                 seen.acknowledged.insert(writer.clone(), seq);
             }
-            Err(e) if e.code() == "CLOSED" => return,
+            Err(e) if e.code().as_str() == "CLOSED" => return,
             // Retry the same write, which may have been applied.
-            Err(e) => seen.failed.push(e.code().to_owned()),
+            Err(e) => seen.failed.push(e.code().as_str().to_owned()),
         }
     }
 }

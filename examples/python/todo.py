@@ -51,7 +51,7 @@ class Handler(BaseHTTPRequestHandler):
         try:
             return self.node.create_database(name, MIGRATIONS)
         except quorumlite.ConfigError as error:
-            if error.code != "CONFIG_DATABASE_EXISTS":
+            if error.code != "CONFIG_EXISTS":
                 raise
             return self.node.database(name)  # Another request was quicker.
 

@@ -2,19 +2,14 @@
 
 /** The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well. */
 export const ErrorCode = {
-  /** Two columns of an associative HTTP result have the same name. */
-  SQL_DUPLICATE_COLUMNS: "SQL_DUPLICATE_COLUMNS",
+  /**
+   * The text has several statements or a NUL character, a script misplaces BEGIN or COMMIT, an
+   * associative HTTP result has two columns of one name, or a statement from the network needs
+   * more than 256 MiB.
+   */
+  SQL_INVALID: "SQL_INVALID",
   /** The text, or every item of the batch, has no statement. */
   SQL_EMPTY: "SQL_EMPTY",
-  /** The text has more than one statement. */
-  SQL_MULTIPLE_STATEMENTS: "SQL_MULTIPLE_STATEMENTS",
-  /**
-   * A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends inside
-   * a transaction.
-   */
-  SQL_SCRIPT: "SQL_SCRIPT",
-  /** The statement contains a NUL character, at which SQLite would stop reading. */
-  SQL_NUL: "SQL_NUL",
   /** The number or names of the parameters do not match the statement. */
   SQL_PARAMETERS: "SQL_PARAMETERS",
   /** A TEXT value in the result is not UTF-8. */
@@ -25,11 +20,6 @@ export const ErrorCode = {
    * open or for a temporary file, or the leader is waiting for space.
    */
   SQLITE_FULL: "SQLITE_FULL",
-  /**
-   * A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
-   * deeply nested views.
-   */
-  SQL_TOO_MUCH_MEMORY: "SQL_TOO_MUCH_MEMORY",
   /** Two data directories with one `node_id` are joining at the same time. */
   MEMBER_REPLACED: "MEMBER_REPLACED",
   /**
@@ -65,11 +55,6 @@ export const ErrorCode = {
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
   /**
-   * A snapshot was offered to a node that is already ahead of it; only other nodes see this
-   * error.
-   */
-  IMAGE_TOO_OLD: "IMAGE_TOO_OLD",
-  /**
    * No leader was elected before the deadline; a majority of the voters must be running and
    * connected.
    */
@@ -78,17 +63,21 @@ export const ErrorCode = {
   OFFLINE: "OFFLINE",
   /** The leader changed during the call, and the new leader was not reached in time. */
   LEADER_CHANGED: "LEADER_CHANGED",
-  /** The leader changed during the call, and the new leader was not reached in time. */
-  NOT_LEADER: "NOT_LEADER",
-  /** The leader cannot reach a majority of the voters. */
+  /**
+   * The leader cannot reach a majority of the voters, or `quorumlite health --can-stop` found
+   * that it could not without this node.
+   */
   NO_QUORUM: "NO_QUORUM",
-  /** Another membership change is in progress. */
-  MEMBERSHIP_CHANGING: "MEMBERSHIP_CHANGING",
+  /**
+   * A node is starting, closing or catching up, or the cluster is in the middle of another
+   * change. Health checks report this too.
+   */
+  NOT_READY: "NOT_READY",
   /** A file is locked by another program, cannot be opened, or is being copied. */
   DATABASE_UNAVAILABLE: "DATABASE_UNAVAILABLE",
   /** The process that holds the node is gone. */
   NODE_UNREACHABLE: "NODE_UNREACHABLE",
-  /** This node stopped after a local error. */
+  /** This node stopped after a local error, to protect its data. */
   NODE_STOPPED: "NODE_STOPPED",
   /**
    * This node's system database is damaged, and the node is quarantined until it has repaired
@@ -97,11 +86,9 @@ export const ErrorCode = {
   REPLICA_DAMAGED: "REPLICA_DAMAGED",
   /** This node stopped during the write, which may still be applied; the message says why. */
   STOPPED_MAYBE_APPLIED: "STOPPED_MAYBE_APPLIED",
-  /** The files of the outbox cannot be read or written. */
-  OUTBOX_STORAGE: "OUTBOX_STORAGE",
-  /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
+  /** A disk operation failed, and this node has stopped. */
   STORAGE_FAILED: "STORAGE_FAILED",
-  /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
+  /** The system database, the outbox or a script cannot be read or written. */
   DISK_ERROR: "DISK_ERROR",
   /**
    * The data directory or one of its files was removed, moved or replaced while the node was
@@ -116,104 +103,49 @@ export const ErrorCode = {
   NOT_A_MEMBER: "NOT_A_MEMBER",
   /** The call needs another node, and this node is suspended. */
   SUSPENDED: "SUSPENDED",
-  /** No address in `join` reached a member in time. */
-  JOIN_FAILED: "JOIN_FAILED",
   /**
-   * The cluster could not be bootstrapped because some nodes in `peers` did not connect in time
-   * or have a different list; the message names them.
+   * No address in `join` reached a member in time, some nodes in `peers` did not connect or
+   * have a different list, or two nodes have the same `node_id`.
    */
-  PEERS_MISSING: "PEERS_MISSING",
-  /** An address in `join` belongs to this node, or to another with the same `node_id`. */
-  SAME_NODE_ID: "SAME_NODE_ID",
+  JOIN_FAILED: "JOIN_FAILED",
   /**
    * This node's data is older than `max_staleness`, because it has not heard from a leader or
    * has entries left to apply.
    */
   STALE: "STALE",
-  /** The target of a leadership transfer did not take over in time. */
-  TRANSFER_FAILED: "TRANSFER_FAILED",
-  /** The contacted node is starting or stopping, or too far behind to check a token. */
-  STARTING: "STARTING",
-  /** The node cannot start. */
-  START_FAILED: "START_FAILED",
-  /** The contacted node is closing. */
-  SHUTTING_DOWN: "SHUTTING_DOWN",
-  /** This node cannot connect to another node. */
+  /** The connection to another node cannot be made, has broken, or is overloaded. */
   PEER_UNREACHABLE: "PEER_UNREACHABLE",
-  /**
-   * `quorumlite health --can-stop` found that no majority of the voters works without this
-   * node.
-   */
-  NO_FAILOVER: "NO_FAILOVER",
-  /**
-   * `quorumlite health` or `move` found no running node, or one that cannot serve writes or
-   * start the application.
-   */
-  UNHEALTHY: "UNHEALTHY",
   /**
    * The command line tool cannot connect to the node or lost its connection: the process has
    * ended or is suspended, or cannot create a socket in its directory.
    */
   ATTACH_FAILED: "ATTACH_FAILED",
   /**
-   * A backup could not be written because the disk is full or has failed; any existing file is
-   * unchanged.
+   * A backup could not be written, because its disk or its store is full, has failed or is
+   * unreachable. Any existing backup is unchanged.
    */
   BACKUP_FAILED: "BACKUP_FAILED",
-  /**
-   * The backup store is unreachable, timed out, is full or has no such bucket; the message
-   * includes its response.
-   */
-  STORE_FAILED: "STORE_FAILED",
-  /** A script cannot be read; the message gives the operating system's reason. */
-  SCRIPT_READ: "SCRIPT_READ",
-  /** The connection to another node broke or is overloaded. */
-  PEER_LOST: "PEER_LOST",
-  /** The connection to another node broke or is overloaded. */
-  PEER_SLOW: "PEER_SLOW",
-  /** An unexpected node responds at a member's address. */
-  PEER_OTHER_NODE: "PEER_OTHER_NODE",
-  /** A snapshot transfer between nodes was delayed or interrupted. */
-  SNAPSHOT_NOT_READY: "SNAPSHOT_NOT_READY",
-  /** A snapshot transfer between nodes was delayed or interrupted. */
-  SNAPSHOT_DAMAGED: "SNAPSHOT_DAMAGED",
-  /** A snapshot transfer between nodes was delayed or interrupted. */
+  /** A snapshot transfer between nodes was interrupted. */
   SNAPSHOT_REPLACED: "SNAPSHOT_REPLACED",
-  /** A snapshot transfer between nodes was delayed or interrupted. */
-  SNAPSHOT_INSTALLING: "SNAPSHOT_INSTALLING",
   /**
-   * The process has reached its limit on open files and connections; a node whose log or
-   * database was affected has stopped.
+   * The process cannot open another file or start another thread. A node whose log was affected
+   * has stopped.
    */
-  TOO_MANY_OPEN_FILES: "TOO_MANY_OPEN_FILES",
-  /** The operating system refused to start a thread. */
-  INTERNAL_THREADS: "INTERNAL_THREADS",
-  /** The operating system's random number generator failed. */
-  NO_RANDOMNESS: "NO_RANDOMNESS",
-  /** This node detected a bug in Quorumlite and stopped to protect its data. */
-  APPLY_OUT_OF_ORDER: "APPLY_OUT_OF_ORDER",
-  /** The contacted node failed unexpectedly. */
+  OUT_OF_RESOURCES: "OUT_OF_RESOURCES",
+  /** A node failed unexpectedly, or could not start. */
   INTERNAL: "INTERNAL",
-  /** `/readyz` found that the node does not serve writes. */
-  HTTP_NOT_READY: "HTTP_NOT_READY",
   /**
-   * A read or a stream's next batch timed out, or a write timed out before it was proposed and
-   * has no effect.
+   * A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
+   * effect.
    */
   TIMEOUT: "TIMEOUT",
   /** The caller has cancelled the read, or closed the stream. */
   CANCELLED: "CANCELLED",
-  /** A write timed out and may still be applied. */
-  TIMEOUT_MAYBE_APPLIED: "TIMEOUT_MAYBE_APPLIED",
-  /** A lock was not acquired in time, because it is held or the cluster did not respond. */
-  TIMEOUT_LOCK: "TIMEOUT_LOCK",
-  /** `flush` timed out; the remaining queued writes continue. */
-  TIMEOUT_QUEUE: "TIMEOUT_QUEUE",
   /**
-   * The node closed, but some queued writes did not finish within 5 seconds; the message counts
-   * those not sent and those that may be applied.
+   * A write timed out, or was still queued when the node closed. It may have been applied, or
+   * may be applied later.
    */
-  QUEUE_NOT_WRITTEN: "QUEUE_NOT_WRITTEN",
+  TIMEOUT_MAYBE_APPLIED: "TIMEOUT_MAYBE_APPLIED",
   /** Another node did not answer in time; a write may still be applied. */
   PEER_TIMEOUT: "PEER_TIMEOUT",
   /** A retried write arrived after its request ID had expired, so the retry was not applied. */
@@ -228,25 +160,16 @@ export const ErrorCode = {
    * written.
    */
   BUSY_RESULT_TOO_LARGE: "BUSY_RESULT_TOO_LARGE",
-  /** A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements. */
+  /**
+   * A single write or a device's transaction exceeds 16 MiB or 100,000 statements, or a message
+   * exceeds the maximum size.
+   */
   BUSY_COMMAND_TOO_LARGE: "BUSY_COMMAND_TOO_LARGE",
-  /** A read timed out waiting to start; a process runs four reads per core, and at least 16. */
-  BUSY_READ_QUEUE: "BUSY_READ_QUEUE",
+  /** The call has met one of the limits on concurrent work. Nothing was applied. */
+  BUSY_LIMIT: "BUSY_LIMIT",
   /**
-   * The process that owns the node has 512 clients, or one client has 10,000 locks, or 100,000
-   * running calls or event streams.
-   */
-  BUSY_ATTACHED: "BUSY_ATTACHED",
-  /**
-   * A stream was not read within its `idle_timeout` (5 minutes by default); rows already
-   * returned are correct but incomplete.
-   */
-  BUSY_STREAM_IDLE: "BUSY_STREAM_IDLE",
-  /** A transaction or stream timed out waiting to start; a process runs 256 at once. */
-  BUSY_TRANSACTIONS: "BUSY_TRANSACTIONS",
-  /**
-   * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
-   * snapshot.
+   * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream its
+   * `idle_timeout` (5 minutes), and lost its snapshot.
    */
   BUSY_TRANSACTION_TIME: "BUSY_TRANSACTION_TIME",
   /**
@@ -259,66 +182,28 @@ export const ErrorCode = {
    * while others waited. Nothing was applied.
    */
   BUSY_WRITE_LOCK_LOST: "BUSY_WRITE_LOCK_LOST",
-  /**
-   * The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was not
-   * queued.
-   */
-  BUSY_QUEUE: "BUSY_QUEUE",
-  /**
-   * A token has used up its share of the write lock, a quarter of the time; or the leader
-   * refuses writes from devices and HTTP, because three earlier writes have not stopped at
-   * their timeout. Nothing was applied.
-   */
-  BUSY_WRITE_LIMIT: "BUSY_WRITE_LIMIT",
-  /**
-   * The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than 10
-   * minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes. Nothing was
-   * written.
-   */
-  BUSY_KEYS: "BUSY_KEYS",
-  /** The system database changed while a snapshot transfer or a backup was copying it. */
-  BUSY_IMAGE: "BUSY_IMAGE",
-  /** A write or a forwarded result exceeds the maximum message size. */
-  MESSAGE_TOO_LARGE: "MESSAGE_TOO_LARGE",
-  /** A node has reached its connection limit, or too many processes write with one token. */
-  TOO_MANY_CONNECTIONS: "TOO_MANY_CONNECTIONS",
-  /**
-   * The data directory or one of its parents is a file, its path is too long for SQLite, or it
-   * is otherwise unusable.
-   */
-  CONFIG_DIRECTORY: "CONFIG_DIRECTORY",
+  /** An option or an argument is invalid, or cannot be combined with another. */
+  CONFIG_INVALID: "CONFIG_INVALID",
   /**
    * A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
    * for a feed with a webhook.
    */
   CONFIG_FEED: "CONFIG_FEED",
-  /** A feed with this name exists and has other options. */
-  CONFIG_FEED_EXISTS: "CONFIG_FEED_EXISTS",
+  /**
+   * The database or the backup file already exists, or a feed with this name has other options.
+   */
+  CONFIG_EXISTS: "CONFIG_EXISTS",
   /** The feed does not exist, or was dropped while it was open. */
   CONFIG_FEED_UNKNOWN: "CONFIG_FEED_UNKNOWN",
   /** The feed exceeded its size limit, and its changes were discarded. */
   CONFIG_FEED_LOST: "CONFIG_FEED_LOST",
-  /** This build lacks a cargo feature that the call needs. */
-  CONFIG_FEATURE: "CONFIG_FEATURE",
-  /** A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day. */
-  CONFIG_LOCK: "CONFIG_LOCK",
   /**
-   * The migrations are missing or unreadable, a version is missing or duplicated, or a
-   * migration ends its own transaction.
+   * The migrations are unreadable, have a missing or duplicated version, or differ from those
+   * that were applied.
    */
   CONFIG_MIGRATION: "CONFIG_MIGRATION",
-  /** The text or name of an applied migration has changed. */
-  CONFIG_MIGRATION_CHANGED: "CONFIG_MIGRATION_CHANGED",
-  /** The program lacks an applied migration, although it has later ones. */
-  CONFIG_MIGRATION_MISSING: "CONFIG_MIGRATION_MISSING",
-  /** A migration is not applied, but a later one is. */
-  CONFIG_MIGRATION_ORDER: "CONFIG_MIGRATION_ORDER",
-  /** This user may not read and write the data directory, or attach to another user's node. */
+  /** This user may not read and write the data directory, or its file system is read-only. */
   CONFIG_PERMISSION: "CONFIG_PERMISSION",
-  /** This user may not read and write the data directory, or attach to another user's node. */
-  DATA_DIRECTORY: "DATA_DIRECTORY",
-  /** The data directory is on a file system that is mounted read-only. */
-  CONFIG_READ_ONLY: "CONFIG_READ_ONLY",
   /** Another SQLite library, in this process or another one, has the system database open. */
   CONFIG_DATABASE_IN_USE: "CONFIG_DATABASE_IN_USE",
   /**
@@ -331,82 +216,12 @@ export const ErrorCode = {
    */
   CONFIG_COMMAND: "CONFIG_COMMAND",
   /**
-   * The data directory is already open and cannot be shared. This call is `exclusive`; one side
-   * has no `socket`, or is a check or a recovery; the `token` differs; or, within one process,
-   * `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
+   * The data directory is already open and cannot be shared: the call is `exclusive`, or its
+   * options differ from the owner's. Or this process was forked from the owner, which is gone.
    */
   CONFIG_IN_USE: "CONFIG_IN_USE",
-  /**
-   * This process was forked from the directory's owner, so it can only be a client, and no
-   * owner is running; or it was forked during an operation that the fork could not wait for.
-   */
-  CONFIG_FORKED: "CONFIG_FORKED",
-  /**
-   * The log level is unknown, or the Rust program that loads the library already has a
-   * `tracing` subscriber.
-   */
-  CONFIG_LOGGING: "CONFIG_LOGGING",
-  /** A driver named an administrative command that the core does not have. */
-  CONFIG_DRIVER: "CONFIG_DRIVER",
-  /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
-  CONFIG_URL: "CONFIG_URL",
-  /** The node did not finish joining a cluster. */
-  CONFIG_NEEDS_JOIN: "CONFIG_NEEDS_JOIN",
-  /** `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another node. */
-  CONFIG_NODE_ID: "CONFIG_NODE_ID",
-  /** An address is not `host:port`, or cannot be bound. */
-  CONFIG_ADDRESS: "CONFIG_ADDRESS",
   /** Another program listens at this address. */
   CONFIG_ADDRESS_IN_USE: "CONFIG_ADDRESS_IN_USE",
-  /**
-   * `peers` lists only this node, contains a service name, or is combined with `join` or the
-   * learner role.
-   */
-  CONFIG_PEERS: "CONFIG_PEERS",
-  /** `join` names only this node itself. */
-  CONFIG_JOIN: "CONFIG_JOIN",
-  /** `advertise` is a wildcard address, or `listen` is one and `advertise` is not set. */
-  CONFIG_ADVERTISE: "CONFIG_ADVERTISE",
-  /** `listen`, `join` or `peers` is set for an in-memory node, which is always standalone. */
-  CONFIG_MEMORY: "CONFIG_MEMORY",
-  /** A cluster option is set without `listen`. */
-  CONFIG_NEEDS_LISTEN: "CONFIG_NEEDS_LISTEN",
-  /**
-   * An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
-   * used.
-   */
-  CONFIG_HTTP: "CONFIG_HTTP",
-  /**
-   * The node is reachable from other machines, but has no secret or certificates; or its HTTP
-   * server is, but has no users.
-   */
-  CONFIG_INSECURE: "CONFIG_INSECURE",
-  /**
-   * A device token is missing, is malformed or does not fit the other options; or it cannot be
-   * issued with these arguments, or without TLS.
-   */
-  CONFIG_TOKEN: "CONFIG_TOKEN",
-  /** There is no token with this name. */
-  CONFIG_TOKEN_UNKNOWN: "CONFIG_TOKEN_UNKNOWN",
-  /** The secret is empty, or a webhook credential is malformed. */
-  CONFIG_SECRET: "CONFIG_SECRET",
-  /** A certificate or key cannot be read or used. */
-  CONFIG_CERTIFICATE: "CONFIG_CERTIFICATE",
-  /** `ca`, `cert` and `key` are incomplete, or are combined with `secret`. */
-  CONFIG_CERTIFICATES: "CONFIG_CERTIFICATES",
-  /** A timeout is not positive, or exceeds one day. */
-  CONFIG_TIMEOUT: "CONFIG_TIMEOUT",
-  /** The consistency level is unknown. */
-  CONFIG_CONSISTENCY: "CONFIG_CONSISTENCY",
-  /** The role is unknown, or the first node of a cluster is a learner. */
-  CONFIG_ROLE: "CONFIG_ROLE",
-  /**
-   * An empty batch was added to the outbox, a pending write was dismissed, or the active
-   * instance of `quorumlite run` used the outbox.
-   */
-  CONFIG_OUTBOX: "CONFIG_OUTBOX",
-  /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
-  CONFIG_KEY: "CONFIG_KEY",
   /**
    * The idempotency key belongs to an applied write with different SQL or parameters; this
    * write was not applied.
@@ -419,52 +234,16 @@ export const ErrorCode = {
   CONFIG_KEY_COMMITTED: "CONFIG_KEY_COMMITTED",
   /** A transaction or one of its streams was used after the commit or rollback. */
   CONFIG_TRANSACTION_OVER: "CONFIG_TRANSACTION_OVER",
-  /** The transaction mode is unknown. */
-  CONFIG_TRANSACTION_MODE: "CONFIG_TRANSACTION_MODE",
-  /** The savepoint does not exist, or a later one is still open. */
-  CONFIG_SAVEPOINT: "CONFIG_SAVEPOINT",
-  /** An option is outside its allowed range. */
-  CONFIG_LIMIT: "CONFIG_LIMIT",
-  /** The backup's target file already exists. */
-  CONFIG_BACKUP_EXISTS: "CONFIG_BACKUP_EXISTS",
-  /**
-   * The backup's path is a directory, is inside a data directory, has no parent, is not
-   * writable, is in use by another backup, or collides with another database's files.
-   */
-  CONFIG_BACKUP_PATH: "CONFIG_BACKUP_PATH",
-  /** The backup format is unknown, or tables were selected for the `sqlite` format. */
-  CONFIG_BACKUP_FORMAT: "CONFIG_BACKUP_FORMAT",
-  /** The URL, a store option, the key or a number in `backups` or `restore` is invalid. */
-  CONFIG_STORE: "CONFIG_STORE",
-  /**
-   * In `backup_error`: a copy, a predecessor or a replacement of this database backs up to the
-   * same prefix.
-   */
-  CONFIG_BACKUP_CLASH: "CONFIG_BACKUP_CLASH",
-  /**
-   * In `backup_error`: other members have the option `backups`, but the leader does not, so
-   * nothing is backed up.
-   */
-  CONFIG_BACKUP_LEADER: "CONFIG_BACKUP_LEADER",
   /**
    * The store has no backup, none for that index or time, or backups of several clusters or of
    * a drill; or `restore` is combined with `boot`, `join` or the learner role.
    */
   CONFIG_RESTORE: "CONFIG_RESTORE",
-  /** A backup was encrypted with another key, or with none. */
-  CONFIG_BACKUP_KEY: "CONFIG_BACKUP_KEY",
   /**
-   * The SQLite file given to `load` or `boot` is unreadable, is damaged, or has another text
-   * encoding than the database.
+   * The SQLite file given to `load`, `boot` or `import_file` is unreadable or damaged, or has
+   * changed since its import.
    */
   CONFIG_LOAD: "CONFIG_LOAD",
-  /** `import_file` is not a readable SQLite database, or was written during the import. */
-  CONFIG_IMPORT: "CONFIG_IMPORT",
-  /**
-   * `import_file` changed after the import, or differs from the file that the cluster started
-   * from.
-   */
-  CONFIG_IMPORT_DIFFERS: "CONFIG_IMPORT_DIFFERS",
   /**
    * A `--database` of `run` is invalid or differs from the running node's, the extension is
    * missing, the application's SQLite cannot use it or encrypts the file, or its user is not
@@ -476,38 +255,18 @@ export const ErrorCode = {
    * `main`.
    */
   CONFIG_DATABASE_UNKNOWN: "CONFIG_DATABASE_UNKNOWN",
-  /** `create_database` was given the name of an existing database. */
-  CONFIG_DATABASE_EXISTS: "CONFIG_DATABASE_EXISTS",
-  /** The name for a new database is invalid, or `main` was to be dropped. */
-  CONFIG_DATABASE_NAME: "CONFIG_DATABASE_NAME",
-  /**
-   * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
-   * combined with `join`, `peers` or the learner role.
-   */
-  CONFIG_BOOT: "CONFIG_BOOT",
   /**
    * `recover_lost_quorum` was interrupted in this directory, there is nothing in it to recover,
    * or a database is ahead of its log.
    */
   CONFIG_RECOVERY: "CONFIG_RECOVERY",
-  /** `reset_clock` was called, but the last command's time is not ahead of the leader's clock. */
-  CONFIG_CLOCK: "CONFIG_CLOCK",
-  /** The last voter cannot be removed or demoted. */
-  CONFIG_LAST_VOTER: "CONFIG_LAST_VOTER",
   /** No member has this ID. */
   CONFIG_MEMBER: "CONFIG_MEMBER",
   /**
-   * The change would leave too few reachable voters for a quorum, or the learner to promote is
-   * unreachable; the message names the nodes.
+   * The change would leave too few reachable voters, or more than the cluster maintains; or the
+   * member cannot become a voter or the leader yet.
    */
   CONFIG_QUORUM: "CONFIG_QUORUM",
-  /** The member cannot become leader: it is a learner, unreachable or behind. */
-  CONFIG_TRANSFER: "CONFIG_TRANSFER",
-  /**
-   * The voter policy is invalid (the count must be 3, 5, 7 or 9), or a promotion would exceed
-   * the count that the cluster maintains.
-   */
-  CONFIG_VOTERS: "CONFIG_VOTERS",
   /**
    * A newer release wrote the database or the log, or the cluster uses a feature version that
    * this release does not support.
@@ -518,69 +277,47 @@ export const ErrorCode = {
    * longer supports.
    */
   FORMAT_TOO_OLD: "FORMAT_TOO_OLD",
-  /** Another version wrote the log, in a format that this one does not read. */
-  LOG_VERSION: "LOG_VERSION",
   /**
-   * The file of one write in the outbox is damaged; it is listed as rejected, without
-   * statements. It may have been applied before.
+   * The directory's identity file or a write in its outbox is damaged, or its files were copied
+   * or restored without each other.
    */
-  CORRUPTION_OUTBOX: "CORRUPTION_OUTBOX",
+  CORRUPTION_DIRECTORY: "CORRUPTION_DIRECTORY",
   /** The log on disk is damaged before its last synced record, or is missing. */
   CORRUPTION_LOG: "CORRUPTION_LOG",
   /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
   CORRUPTION_DATABASE: "CORRUPTION_DATABASE",
-  /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
+  /**
+   * An object in the backup store was modified, truncated or renamed, or `quorumlite verify`
+   * found that the backups lack some writes.
+   */
   CORRUPTION_BACKUP: "CORRUPTION_BACKUP",
-  /**
-   * `quorumlite verify` found that the cluster had writes that the backups lack, because its
-   * leader had no `backups` option.
-   */
-  CORRUPTION_BACKUP_INCOMPLETE: "CORRUPTION_BACKUP_INCOMPLETE",
-  /**
-   * The startup consistency check failed: the log, the database or the file `node` was copied
-   * or restored without the others.
-   */
-  CORRUPTION_STARTUP_CHECK: "CORRUPTION_STARTUP_CHECK",
   /**
    * This node has applied writes that its cluster lacks, usually because members were restored
    * from older copies.
    */
   CORRUPTION_HISTORY: "CORRUPTION_HISTORY",
-  /** The directory's identity file is damaged, missing or from a newer release. */
-  CORRUPTION_IDENTITY: "CORRUPTION_IDENTITY",
   /**
    * A file is damaged, missing, or was changed by another program. The other databases
    * continue.
    */
   CORRUPTION_PAGES: "CORRUPTION_PAGES",
-  /** A received snapshot is damaged; the node keeps its old state. */
-  CORRUPTION_SNAPSHOT: "CORRUPTION_SNAPSHOT",
-  /** A received snapshot is damaged; the node keeps its old state. */
-  BAD_IMAGE: "BAD_IMAGE",
-  /** A stored record or another node's message cannot be decoded. */
+  /** A stored record, a snapshot or another node's message cannot be decoded. */
   MALFORMED_MESSAGE: "MALFORMED_MESSAGE",
   /** A statement that writes was passed to `query` or `watch`. */
   FORBIDDEN_WRITE_IN_QUERY: "FORBIDDEN_WRITE_IN_QUERY",
-  /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
-  FORBIDDEN_TRANSACTION_CONTROL: "FORBIDDEN_TRANSACTION_CONTROL",
-  /**
-   * ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
-   * INTO.
-   */
-  FORBIDDEN_ATTACH: "FORBIDDEN_ATTACH",
   /** The PRAGMA would change a shared connection, or is not allowed from the network. */
   FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
   /**
-   * The statement uses a temporary object outside a session, or a device with a token combines
-   * one with replicated tables in a transaction that writes.
+   * The statement is not allowed in this call. BEGIN, ATTACH and temporary tables need a
+   * session, `load_extension()` needs a driver, and SQL from the network may not use them,
+   * VACUUM INTO or `sqlite_dbpage`.
    */
-  FORBIDDEN_TEMP: "FORBIDDEN_TEMP",
-  /** SQL called `load_extension()`. */
-  FORBIDDEN_FUNCTION: "FORBIDDEN_FUNCTION",
-  /** SQL from the network used `sqlite_dbpage`, a lock's guard or a feed's acknowledgement. */
   FORBIDDEN_STATEMENT: "FORBIDDEN_STATEMENT",
-  /** The contacted node runs an older version, which does not know the request. */
-  UNKNOWN_METHOD: "UNKNOWN_METHOD",
+  /**
+   * The program at a member's address belongs to another cluster, or does not support this
+   * node's protocol or request.
+   */
+  FORBIDDEN_PEER: "FORBIDDEN_PEER",
   /**
    * The device's token was revoked or replaced, has expired, or does not match the contacted
    * cluster. Local reads still work.
@@ -590,14 +327,11 @@ export const ErrorCode = {
   FORBIDDEN_RIGHTS: "FORBIDDEN_RIGHTS",
   /** The device's token does not name this database, or the database was dropped. */
   FORBIDDEN_DATABASE: "FORBIDDEN_DATABASE",
-  /** The peer has a different secret. */
-  FORBIDDEN_SECRET: "FORBIDDEN_SECRET",
-  /** The backup store rejected the credentials or denied access. */
-  FORBIDDEN_STORE: "FORBIDDEN_STORE",
-  /** The peer's certificate has the wrong authority or host name. */
-  FORBIDDEN_CERTIFICATE: "FORBIDDEN_CERTIFICATE",
-  /** One side uses TLS, the other does not. */
-  FORBIDDEN_TLS_MISMATCH: "FORBIDDEN_TLS_MISMATCH",
+  /**
+   * Another node has a different secret or certificate authority, only one side uses TLS, or
+   * the backup store rejected the credentials.
+   */
+  FORBIDDEN_CREDENTIALS: "FORBIDDEN_CREDENTIALS",
   /**
    * The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
    * directory while its old cluster still expects it.
@@ -615,45 +349,30 @@ export const ErrorCode = {
    * `none` and `session` still work.
    */
   FORBIDDEN_VERSION: "FORBIDDEN_VERSION",
-  /**
-   * A member's address now belongs to a node of another cluster, or the member lost its
-   * directory and bootstrapped a new cluster.
-   */
-  FORBIDDEN_OTHER_NODE: "FORBIDDEN_OTHER_NODE",
-  /** The peer does not use a version of Quorumlite's protocol that this node supports. */
-  FORBIDDEN_PROTOCOL: "FORBIDDEN_PROTOCOL",
   /** The node was closed. */
   CLOSED: "CLOSED",
-  /** The query string or the body of an HTTP request is malformed. */
-  HTTP_BAD_REQUEST: "HTTP_BAD_REQUEST",
-  /** The HTTP credentials are missing or wrong, or the user lacks a permission. */
-  HTTP_UNAUTHORIZED: "HTTP_UNAUTHORIZED",
-  /** A page of another web site made the HTTP request. */
-  HTTP_ORIGIN: "HTTP_ORIGIN",
-  /** The HTTP server does not know the name in the `Host` header. */
-  HTTP_HOST: "HTTP_HOST",
-  /** The HTTP server has no such path or resource. */
-  HTTP_NOT_FOUND: "HTTP_NOT_FOUND",
-  /** The body of an HTTP request arrived too slowly. */
-  HTTP_TOO_SLOW: "HTTP_TOO_SLOW",
-  /** The body of an HTTP request exceeds its limit. */
-  HTTP_TOO_LARGE: "HTTP_TOO_LARGE",
   /**
-   * Too many wrong passwords for this HTTP user came from the client's address. The request did
-   * not run.
+   * The request is malformed (400), has an unknown path (404), arrived too slowly (408) or is
+   * too large (413).
    */
-  HTTP_TOO_MANY_GUESSES: "HTTP_TOO_MANY_GUESSES",
-  /** The HTTP server has reached a limit, and did not run the request. */
+  HTTP_BAD_REQUEST: "HTTP_BAD_REQUEST",
+  /**
+   * The credentials are missing or wrong, or the user lacks a permission (401); or the origin
+   * or the host name is not allowed (403).
+   */
+  HTTP_UNAUTHORIZED: "HTTP_UNAUTHORIZED",
+  /**
+   * The server has reached a limit (503), or the client has sent too many wrong passwords
+   * (429). The request did not run.
+   */
   HTTP_OVERLOADED: "HTTP_OVERLOADED",
   /** The process was forked after `open`. */
   FORKED: "FORKED",
   /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
   NO_EVENT_LOOP: "NO_EVENT_LOOP",
   /**
-   * Other code in the process closed all file descriptors (`os.closerange()`); a write in
-   * progress may be applied.
+   * A bug in Quorumlite ended the call, or other code in the process closed all file
+   * descriptors. A write may have been applied.
    */
-  INTERNAL_DESCRIPTORS: "INTERNAL_DESCRIPTORS",
-  /** A bug in Quorumlite ended the call; a write may have been applied. */
   INTERNAL_PANIC: "INTERNAL_PANIC",
 } as const;

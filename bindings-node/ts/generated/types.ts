@@ -214,7 +214,7 @@ export interface NodeOptions {
    * The SQLite file that an application has used so far. The node that creates the cluster
    * imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
    * the file may be missing or empty. If it holds other data than was imported, opening fails
-   * with `CONFIG_IMPORT_DIFFERS`.
+   * with `CONFIG_LOAD`.
    */
   importFile?: string | URL | undefined;
   /**

@@ -8,17 +8,12 @@ from typing import Final
 class ErrorCode:
     """The values of an error's ``code``. SQLite's own ``SQLITE_...`` codes occur as well."""
 
-    SQL_DUPLICATE_COLUMNS: Final = "SQL_DUPLICATE_COLUMNS"
-    """Two columns of an associative HTTP result have the same name."""
+    SQL_INVALID: Final = "SQL_INVALID"
+    """The text has several statements or a NUL character, a script misplaces BEGIN or COMMIT,
+    an associative HTTP result has two columns of one name, or a statement from the network
+    needs more than 256 MiB."""
     SQL_EMPTY: Final = "SQL_EMPTY"
     """The text, or every item of the batch, has no statement."""
-    SQL_MULTIPLE_STATEMENTS: Final = "SQL_MULTIPLE_STATEMENTS"
-    """The text has more than one statement."""
-    SQL_SCRIPT: Final = "SQL_SCRIPT"
-    """A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends
-    inside a transaction."""
-    SQL_NUL: Final = "SQL_NUL"
-    """The statement contains a NUL character, at which SQLite would stop reading."""
     SQL_PARAMETERS: Final = "SQL_PARAMETERS"
     """The number or names of the parameters do not match the statement."""
     SQL_INVALID_UTF8: Final = "SQL_INVALID_UTF8"
@@ -27,9 +22,6 @@ class ErrorCode:
     """The write was not applied: the disks are full, ``max_database_bytes`` is reached, or a
     table has no AUTOINCREMENT rowids left. The kind is ``Unavailable`` if this node lacks space
     to open or for a temporary file, or the leader is waiting for space."""
-    SQL_TOO_MUCH_MEMORY: Final = "SQL_TOO_MUCH_MEMORY"
-    """A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
-    deeply nested views."""
     MEMBER_REPLACED: Final = "MEMBER_REPLACED"
     """Two data directories with one ``node_id`` are joining at the same time."""
     CONFLICT: Final = "CONFLICT"
@@ -56,9 +48,6 @@ class ErrorCode:
     """The database was deleted or replaced after this connection had opened it."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
-    IMAGE_TOO_OLD: Final = "IMAGE_TOO_OLD"
-    """A snapshot was offered to a node that is already ahead of it; only other nodes see this
-    error."""
     NO_LEADER: Final = "NO_LEADER"
     """No leader was elected before the deadline; a majority of the voters must be running and
     connected."""
@@ -66,29 +55,27 @@ class ErrorCode:
     """This dial-out replica cannot reach a member. Nothing was sent."""
     LEADER_CHANGED: Final = "LEADER_CHANGED"
     """The leader changed during the call, and the new leader was not reached in time."""
-    NOT_LEADER: Final = "NOT_LEADER"
-    """The leader changed during the call, and the new leader was not reached in time."""
     NO_QUORUM: Final = "NO_QUORUM"
-    """The leader cannot reach a majority of the voters."""
-    MEMBERSHIP_CHANGING: Final = "MEMBERSHIP_CHANGING"
-    """Another membership change is in progress."""
+    """The leader cannot reach a majority of the voters, or ``quorumlite health --can-stop``
+    found that it could not without this node."""
+    NOT_READY: Final = "NOT_READY"
+    """A node is starting, closing or catching up, or the cluster is in the middle of another
+    change. Health checks report this too."""
     DATABASE_UNAVAILABLE: Final = "DATABASE_UNAVAILABLE"
     """A file is locked by another program, cannot be opened, or is being copied."""
     NODE_UNREACHABLE: Final = "NODE_UNREACHABLE"
     """The process that holds the node is gone."""
     NODE_STOPPED: Final = "NODE_STOPPED"
-    """This node stopped after a local error."""
+    """This node stopped after a local error, to protect its data."""
     REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"
     """This node's system database is damaged, and the node is quarantined until it has repaired
     itself."""
     STOPPED_MAYBE_APPLIED: Final = "STOPPED_MAYBE_APPLIED"
     """This node stopped during the write, which may still be applied; the message says why."""
-    OUTBOX_STORAGE: Final = "OUTBOX_STORAGE"
-    """The files of the outbox cannot be read or written."""
     STORAGE_FAILED: Final = "STORAGE_FAILED"
-    """A disk operation failed and this node has stopped, or the disk is too full to open it."""
+    """A disk operation failed, and this node has stopped."""
     DISK_ERROR: Final = "DISK_ERROR"
-    """A disk operation failed and this node has stopped, or the disk is too full to open it."""
+    """The system database, the outbox or a script cannot be read or written."""
     STORAGE_REPLACED: Final = "STORAGE_REPLACED"
     """The data directory or one of its files was removed, moved or replaced while the node was
     open, or other code closed one of the node's file descriptors; files that still exist have
@@ -99,83 +86,34 @@ class ErrorCode:
     SUSPENDED: Final = "SUSPENDED"
     """The call needs another node, and this node is suspended."""
     JOIN_FAILED: Final = "JOIN_FAILED"
-    """No address in ``join`` reached a member in time."""
-    PEERS_MISSING: Final = "PEERS_MISSING"
-    """The cluster could not be bootstrapped because some nodes in ``peers`` did not connect in
-    time or have a different list; the message names them."""
-    SAME_NODE_ID: Final = "SAME_NODE_ID"
-    """An address in ``join`` belongs to this node, or to another with the same ``node_id``."""
+    """No address in ``join`` reached a member in time, some nodes in ``peers`` did not connect
+    or have a different list, or two nodes have the same ``node_id``."""
     STALE: Final = "STALE"
     """This node's data is older than ``max_staleness``, because it has not heard from a leader
     or has entries left to apply."""
-    TRANSFER_FAILED: Final = "TRANSFER_FAILED"
-    """The target of a leadership transfer did not take over in time."""
-    STARTING: Final = "STARTING"
-    """The contacted node is starting or stopping, or too far behind to check a token."""
-    START_FAILED: Final = "START_FAILED"
-    """The node cannot start."""
-    SHUTTING_DOWN: Final = "SHUTTING_DOWN"
-    """The contacted node is closing."""
     PEER_UNREACHABLE: Final = "PEER_UNREACHABLE"
-    """This node cannot connect to another node."""
-    NO_FAILOVER: Final = "NO_FAILOVER"
-    """``quorumlite health --can-stop`` found that no majority of the voters works without this
-    node."""
-    UNHEALTHY: Final = "UNHEALTHY"
-    """``quorumlite health`` or ``move`` found no running node, or one that cannot serve writes
-    or start the application."""
+    """The connection to another node cannot be made, has broken, or is overloaded."""
     ATTACH_FAILED: Final = "ATTACH_FAILED"
     """The command line tool cannot connect to the node or lost its connection: the process has
     ended or is suspended, or cannot create a socket in its directory."""
     BACKUP_FAILED: Final = "BACKUP_FAILED"
-    """A backup could not be written because the disk is full or has failed; any existing file
-    is unchanged."""
-    STORE_FAILED: Final = "STORE_FAILED"
-    """The backup store is unreachable, timed out, is full or has no such bucket; the message
-    includes its response."""
-    SCRIPT_READ: Final = "SCRIPT_READ"
-    """A script cannot be read; the message gives the operating system's reason."""
-    PEER_LOST: Final = "PEER_LOST"
-    """The connection to another node broke or is overloaded."""
-    PEER_SLOW: Final = "PEER_SLOW"
-    """The connection to another node broke or is overloaded."""
-    PEER_OTHER_NODE: Final = "PEER_OTHER_NODE"
-    """An unexpected node responds at a member's address."""
-    SNAPSHOT_NOT_READY: Final = "SNAPSHOT_NOT_READY"
-    """A snapshot transfer between nodes was delayed or interrupted."""
-    SNAPSHOT_DAMAGED: Final = "SNAPSHOT_DAMAGED"
-    """A snapshot transfer between nodes was delayed or interrupted."""
+    """A backup could not be written, because its disk or its store is full, has failed or is
+    unreachable. Any existing backup is unchanged."""
     SNAPSHOT_REPLACED: Final = "SNAPSHOT_REPLACED"
-    """A snapshot transfer between nodes was delayed or interrupted."""
-    SNAPSHOT_INSTALLING: Final = "SNAPSHOT_INSTALLING"
-    """A snapshot transfer between nodes was delayed or interrupted."""
-    TOO_MANY_OPEN_FILES: Final = "TOO_MANY_OPEN_FILES"
-    """The process has reached its limit on open files and connections; a node whose log or
-    database was affected has stopped."""
-    INTERNAL_THREADS: Final = "INTERNAL_THREADS"
-    """The operating system refused to start a thread."""
-    NO_RANDOMNESS: Final = "NO_RANDOMNESS"
-    """The operating system's random number generator failed."""
-    APPLY_OUT_OF_ORDER: Final = "APPLY_OUT_OF_ORDER"
-    """This node detected a bug in Quorumlite and stopped to protect its data."""
+    """A snapshot transfer between nodes was interrupted."""
+    OUT_OF_RESOURCES: Final = "OUT_OF_RESOURCES"
+    """The process cannot open another file or start another thread. A node whose log was
+    affected has stopped."""
     INTERNAL: Final = "INTERNAL"
-    """The contacted node failed unexpectedly."""
-    HTTP_NOT_READY: Final = "HTTP_NOT_READY"
-    """``/readyz`` found that the node does not serve writes."""
+    """A node failed unexpectedly, or could not start."""
     TIMEOUT: Final = "TIMEOUT"
-    """A read or a stream's next batch timed out, or a write timed out before it was proposed
-    and has no effect."""
+    """A read, a lock or ``flush`` timed out, or a write timed out before it was sent and has no
+    effect."""
     CANCELLED: Final = "CANCELLED"
     """The caller has cancelled the read, or closed the stream."""
     TIMEOUT_MAYBE_APPLIED: Final = "TIMEOUT_MAYBE_APPLIED"
-    """A write timed out and may still be applied."""
-    TIMEOUT_LOCK: Final = "TIMEOUT_LOCK"
-    """A lock was not acquired in time, because it is held or the cluster did not respond."""
-    TIMEOUT_QUEUE: Final = "TIMEOUT_QUEUE"
-    """``flush`` timed out; the remaining queued writes continue."""
-    QUEUE_NOT_WRITTEN: Final = "QUEUE_NOT_WRITTEN"
-    """The node closed, but some queued writes did not finish within 5 seconds; the message
-    counts those not sent and those that may be applied."""
+    """A write timed out, or was still queued when the node closed. It may have been applied, or
+    may be applied later."""
     PEER_TIMEOUT: Final = "PEER_TIMEOUT"
     """Another node did not answer in time; a write may still be applied."""
     EXPIRED_IDENTITY: Final = "EXPIRED_IDENTITY"
@@ -188,76 +126,36 @@ class ErrorCode:
     """A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing was
     written."""
     BUSY_COMMAND_TOO_LARGE: Final = "BUSY_COMMAND_TOO_LARGE"
-    """A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements."""
-    BUSY_READ_QUEUE: Final = "BUSY_READ_QUEUE"
-    """A read timed out waiting to start; a process runs four reads per core, and at least
-    16."""
-    BUSY_ATTACHED: Final = "BUSY_ATTACHED"
-    """The process that owns the node has 512 clients, or one client has 10,000 locks, or
-    100,000 running calls or event streams."""
-    BUSY_STREAM_IDLE: Final = "BUSY_STREAM_IDLE"
-    """A stream was not read within its ``idle_timeout`` (5 minutes by default); rows already
-    returned are correct but incomplete."""
-    BUSY_TRANSACTIONS: Final = "BUSY_TRANSACTIONS"
-    """A transaction or stream timed out waiting to start; a process runs 256 at once."""
+    """A single write or a device's transaction exceeds 16 MiB or 100,000 statements, or a
+    message exceeds the maximum size."""
+    BUSY_LIMIT: Final = "BUSY_LIMIT"
+    """The call has met one of the limits on concurrent work. Nothing was applied."""
     BUSY_TRANSACTION_TIME: Final = "BUSY_TRANSACTION_TIME"
-    """A transaction exceeded its ``idle_timeout`` (5 s) or ``total_timeout`` (60 s) and lost
-    its snapshot."""
+    """A transaction exceeded its ``idle_timeout`` (5 s) or ``total_timeout`` (60 s), or a
+    stream its ``idle_timeout`` (5 minutes), and lost its snapshot."""
     SQLITE_BUSY: Final = "SQLITE_BUSY"
     """"database is locked": the write lock did not become free in time, and nothing was
     applied. ``status().write_lock_holder`` names the node that holds it."""
     BUSY_WRITE_LOCK_LOST: Final = "BUSY_WRITE_LOCK_LOST"
     """A transaction lost the write lock: it exceeded its ``total_timeout``, or its
     ``idle_timeout`` while others waited. Nothing was applied."""
-    BUSY_QUEUE: Final = "BUSY_QUEUE"
-    """The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
-    not queued."""
-    BUSY_WRITE_LIMIT: Final = "BUSY_WRITE_LIMIT"
-    """A token has used up its share of the write lock, a quarter of the time; or the leader
-    refuses writes from devices and HTTP, because three earlier writes have not stopped at their
-    timeout. Nothing was applied."""
-    BUSY_KEYS: Final = "BUSY_KEYS"
-    """The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
-    10 minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes. Nothing
-    was written."""
-    BUSY_IMAGE: Final = "BUSY_IMAGE"
-    """The system database changed while a snapshot transfer or a backup was copying it."""
-    MESSAGE_TOO_LARGE: Final = "MESSAGE_TOO_LARGE"
-    """A write or a forwarded result exceeds the maximum message size."""
-    TOO_MANY_CONNECTIONS: Final = "TOO_MANY_CONNECTIONS"
-    """A node has reached its connection limit, or too many processes write with one token."""
-    CONFIG_DIRECTORY: Final = "CONFIG_DIRECTORY"
-    """The data directory or one of its parents is a file, its path is too long for SQLite, or
-    it is otherwise unusable."""
+    CONFIG_INVALID: Final = "CONFIG_INVALID"
+    """An option or an argument is invalid, or cannot be combined with another."""
     CONFIG_FEED: Final = "CONFIG_FEED"
     """A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
     for a feed with a webhook."""
-    CONFIG_FEED_EXISTS: Final = "CONFIG_FEED_EXISTS"
-    """A feed with this name exists and has other options."""
+    CONFIG_EXISTS: Final = "CONFIG_EXISTS"
+    """The database or the backup file already exists, or a feed with this name has other
+    options."""
     CONFIG_FEED_UNKNOWN: Final = "CONFIG_FEED_UNKNOWN"
     """The feed does not exist, or was dropped while it was open."""
     CONFIG_FEED_LOST: Final = "CONFIG_FEED_LOST"
     """The feed exceeded its size limit, and its changes were discarded."""
-    CONFIG_FEATURE: Final = "CONFIG_FEATURE"
-    """This build lacks a cargo feature that the call needs."""
-    CONFIG_LOCK: Final = "CONFIG_LOCK"
-    """A lock's name is not 1 to 255 bytes long, or its ``ttl`` is not between 0.1 s and one
-    day."""
     CONFIG_MIGRATION: Final = "CONFIG_MIGRATION"
-    """The migrations are missing or unreadable, a version is missing or duplicated, or a
-    migration ends its own transaction."""
-    CONFIG_MIGRATION_CHANGED: Final = "CONFIG_MIGRATION_CHANGED"
-    """The text or name of an applied migration has changed."""
-    CONFIG_MIGRATION_MISSING: Final = "CONFIG_MIGRATION_MISSING"
-    """The program lacks an applied migration, although it has later ones."""
-    CONFIG_MIGRATION_ORDER: Final = "CONFIG_MIGRATION_ORDER"
-    """A migration is not applied, but a later one is."""
+    """The migrations are unreadable, have a missing or duplicated version, or differ from those
+    that were applied."""
     CONFIG_PERMISSION: Final = "CONFIG_PERMISSION"
-    """This user may not read and write the data directory, or attach to another user's node."""
-    DATA_DIRECTORY: Final = "DATA_DIRECTORY"
-    """This user may not read and write the data directory, or attach to another user's node."""
-    CONFIG_READ_ONLY: Final = "CONFIG_READ_ONLY"
-    """The data directory is on a file system that is mounted read-only."""
+    """This user may not read and write the data directory, or its file system is read-only."""
     CONFIG_DATABASE_IN_USE: Final = "CONFIG_DATABASE_IN_USE"
     """Another SQLite library, in this process or another one, has the system database open."""
     CONFIG_ATTACH: Final = "CONFIG_ATTACH"
@@ -267,70 +165,11 @@ class ErrorCode:
     """The command line tool or its shell was used incorrectly, or a variable of ``run`` is
     invalid."""
     CONFIG_IN_USE: Final = "CONFIG_IN_USE"
-    """The data directory is already open and cannot be shared. This call is ``exclusive``; one
-    side has no ``socket``, or is a check or a recovery; the ``token`` differs; or, within one
-    process, ``node_id``, ``listen``, ``rqlite_defaults`` or an HTTP option differs."""
-    CONFIG_FORKED: Final = "CONFIG_FORKED"
-    """This process was forked from the directory's owner, so it can only be a client, and no
-    owner is running; or it was forked during an operation that the fork could not wait for."""
-    CONFIG_LOGGING: Final = "CONFIG_LOGGING"
-    """The log level is unknown, or the Rust program that loads the library already has a
-    ``tracing`` subscriber."""
-    CONFIG_DRIVER: Final = "CONFIG_DRIVER"
-    """A driver named an administrative command that the core does not have."""
-    CONFIG_URL: Final = "CONFIG_URL"
-    """A ``quorumlite:`` URL has a host, a fragment or an invalid option."""
-    CONFIG_NEEDS_JOIN: Final = "CONFIG_NEEDS_JOIN"
-    """The node did not finish joining a cluster."""
-    CONFIG_NODE_ID: Final = "CONFIG_NODE_ID"
-    """``node_id`` is not 1 to 64 characters from ``a-z A-Z 0-9 . _ -``, or belongs to another
-    node."""
-    CONFIG_ADDRESS: Final = "CONFIG_ADDRESS"
-    """An address is not ``host:port``, or cannot be bound."""
+    """The data directory is already open and cannot be shared: the call is ``exclusive``, or
+    its options differ from the owner's. Or this process was forked from the owner, which is
+    gone."""
     CONFIG_ADDRESS_IN_USE: Final = "CONFIG_ADDRESS_IN_USE"
     """Another program listens at this address."""
-    CONFIG_PEERS: Final = "CONFIG_PEERS"
-    """``peers`` lists only this node, contains a service name, or is combined with ``join`` or
-    the learner role."""
-    CONFIG_JOIN: Final = "CONFIG_JOIN"
-    """``join`` names only this node itself."""
-    CONFIG_ADVERTISE: Final = "CONFIG_ADVERTISE"
-    """``advertise`` is a wildcard address, or ``listen`` is one and ``advertise`` is not
-    set."""
-    CONFIG_MEMORY: Final = "CONFIG_MEMORY"
-    """``listen``, ``join`` or ``peers`` is set for an in-memory node, which is always
-    standalone."""
-    CONFIG_NEEDS_LISTEN: Final = "CONFIG_NEEDS_LISTEN"
-    """A cluster option is set without ``listen``."""
-    CONFIG_HTTP: Final = "CONFIG_HTTP"
-    """An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
-    used."""
-    CONFIG_INSECURE: Final = "CONFIG_INSECURE"
-    """The node is reachable from other machines, but has no secret or certificates; or its HTTP
-    server is, but has no users."""
-    CONFIG_TOKEN: Final = "CONFIG_TOKEN"
-    """A device token is missing, is malformed or does not fit the other options; or it cannot
-    be issued with these arguments, or without TLS."""
-    CONFIG_TOKEN_UNKNOWN: Final = "CONFIG_TOKEN_UNKNOWN"
-    """There is no token with this name."""
-    CONFIG_SECRET: Final = "CONFIG_SECRET"
-    """The secret is empty, or a webhook credential is malformed."""
-    CONFIG_CERTIFICATE: Final = "CONFIG_CERTIFICATE"
-    """A certificate or key cannot be read or used."""
-    CONFIG_CERTIFICATES: Final = "CONFIG_CERTIFICATES"
-    """``ca``, ``cert`` and ``key`` are incomplete, or are combined with ``secret``."""
-    CONFIG_TIMEOUT: Final = "CONFIG_TIMEOUT"
-    """A timeout is not positive, or exceeds one day."""
-    CONFIG_CONSISTENCY: Final = "CONFIG_CONSISTENCY"
-    """The consistency level is unknown."""
-    CONFIG_ROLE: Final = "CONFIG_ROLE"
-    """The role is unknown, or the first node of a cluster is a learner."""
-    CONFIG_OUTBOX: Final = "CONFIG_OUTBOX"
-    """An empty batch was added to the outbox, a pending write was dismissed, or the active
-    instance of ``quorumlite run`` used the outbox."""
-    CONFIG_KEY: Final = "CONFIG_KEY"
-    """An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use
-    it."""
     CONFIG_KEY_REUSED: Final = "CONFIG_KEY_REUSED"
     """The idempotency key belongs to an applied write with different SQL or parameters; this
     write was not applied."""
@@ -339,40 +178,12 @@ class ErrorCode:
     message."""
     CONFIG_TRANSACTION_OVER: Final = "CONFIG_TRANSACTION_OVER"
     """A transaction or one of its streams was used after the commit or rollback."""
-    CONFIG_TRANSACTION_MODE: Final = "CONFIG_TRANSACTION_MODE"
-    """The transaction mode is unknown."""
-    CONFIG_SAVEPOINT: Final = "CONFIG_SAVEPOINT"
-    """The savepoint does not exist, or a later one is still open."""
-    CONFIG_LIMIT: Final = "CONFIG_LIMIT"
-    """An option is outside its allowed range."""
-    CONFIG_BACKUP_EXISTS: Final = "CONFIG_BACKUP_EXISTS"
-    """The backup's target file already exists."""
-    CONFIG_BACKUP_PATH: Final = "CONFIG_BACKUP_PATH"
-    """The backup's path is a directory, is inside a data directory, has no parent, is not
-    writable, is in use by another backup, or collides with another database's files."""
-    CONFIG_BACKUP_FORMAT: Final = "CONFIG_BACKUP_FORMAT"
-    """The backup format is unknown, or tables were selected for the ``sqlite`` format."""
-    CONFIG_STORE: Final = "CONFIG_STORE"
-    """The URL, a store option, the key or a number in ``backups`` or ``restore`` is invalid."""
-    CONFIG_BACKUP_CLASH: Final = "CONFIG_BACKUP_CLASH"
-    """In ``backup_error``: a copy, a predecessor or a replacement of this database backs up to
-    the same prefix."""
-    CONFIG_BACKUP_LEADER: Final = "CONFIG_BACKUP_LEADER"
-    """In ``backup_error``: other members have the option ``backups``, but the leader does not,
-    so nothing is backed up."""
     CONFIG_RESTORE: Final = "CONFIG_RESTORE"
     """The store has no backup, none for that index or time, or backups of several clusters or
     of a drill; or ``restore`` is combined with ``boot``, ``join`` or the learner role."""
-    CONFIG_BACKUP_KEY: Final = "CONFIG_BACKUP_KEY"
-    """A backup was encrypted with another key, or with none."""
     CONFIG_LOAD: Final = "CONFIG_LOAD"
-    """The SQLite file given to ``load`` or ``boot`` is unreadable, is damaged, or has another
-    text encoding than the database."""
-    CONFIG_IMPORT: Final = "CONFIG_IMPORT"
-    """``import_file`` is not a readable SQLite database, or was written during the import."""
-    CONFIG_IMPORT_DIFFERS: Final = "CONFIG_IMPORT_DIFFERS"
-    """``import_file`` changed after the import, or differs from the file that the cluster
-    started from."""
+    """The SQLite file given to ``load``, ``boot`` or ``import_file`` is unreadable or damaged,
+    or has changed since its import."""
     CONFIG_DATABASES: Final = "CONFIG_DATABASES"
     """A ``--database`` of ``run`` is invalid or differs from the running node's, the extension
     is missing, the application's SQLite cannot use it or encrypts the file, or its user is not
@@ -380,89 +191,50 @@ class ErrorCode:
     CONFIG_DATABASE_UNKNOWN: Final = "CONFIG_DATABASE_UNKNOWN"
     """The node has no database of this name, or none was named and it has only others than
     ``main``."""
-    CONFIG_DATABASE_EXISTS: Final = "CONFIG_DATABASE_EXISTS"
-    """``create_database`` was given the name of an existing database."""
-    CONFIG_DATABASE_NAME: Final = "CONFIG_DATABASE_NAME"
-    """The name for a new database is invalid, or ``main`` was to be dropped."""
-    CONFIG_BOOT: Final = "CONFIG_BOOT"
-    """``boot`` or ``restore`` was interrupted or found other files in the directory; or
-    ``boot`` is combined with ``join``, ``peers`` or the learner role."""
     CONFIG_RECOVERY: Final = "CONFIG_RECOVERY"
     """``recover_lost_quorum`` was interrupted in this directory, there is nothing in it to
     recover, or a database is ahead of its log."""
-    CONFIG_CLOCK: Final = "CONFIG_CLOCK"
-    """``reset_clock`` was called, but the last command's time is not ahead of the leader's
-    clock."""
-    CONFIG_LAST_VOTER: Final = "CONFIG_LAST_VOTER"
-    """The last voter cannot be removed or demoted."""
     CONFIG_MEMBER: Final = "CONFIG_MEMBER"
     """No member has this ID."""
     CONFIG_QUORUM: Final = "CONFIG_QUORUM"
-    """The change would leave too few reachable voters for a quorum, or the learner to promote
-    is unreachable; the message names the nodes."""
-    CONFIG_TRANSFER: Final = "CONFIG_TRANSFER"
-    """The member cannot become leader: it is a learner, unreachable or behind."""
-    CONFIG_VOTERS: Final = "CONFIG_VOTERS"
-    """The voter policy is invalid (the count must be 3, 5, 7 or 9), or a promotion would exceed
-    the count that the cluster maintains."""
+    """The change would leave too few reachable voters, or more than the cluster maintains; or
+    the member cannot become a voter or the leader yet."""
     FORMAT_TOO_NEW: Final = "FORMAT_TOO_NEW"
     """A newer release wrote the database or the log, or the cluster uses a feature version that
     this release does not support."""
     FORMAT_TOO_OLD: Final = "FORMAT_TOO_OLD"
     """The directory or backup is from version 0.2, or uses a feature version that this release
     no longer supports."""
-    LOG_VERSION: Final = "LOG_VERSION"
-    """Another version wrote the log, in a format that this one does not read."""
-    CORRUPTION_OUTBOX: Final = "CORRUPTION_OUTBOX"
-    """The file of one write in the outbox is damaged; it is listed as rejected, without
-    statements. It may have been applied before."""
+    CORRUPTION_DIRECTORY: Final = "CORRUPTION_DIRECTORY"
+    """The directory's identity file or a write in its outbox is damaged, or its files were
+    copied or restored without each other."""
     CORRUPTION_LOG: Final = "CORRUPTION_LOG"
     """The log on disk is damaged before its last synced record, or is missing."""
     CORRUPTION_DATABASE: Final = "CORRUPTION_DATABASE"
     """``check`` or ``backup`` found damaged database pages, or the WAL has lost synced
     frames."""
     CORRUPTION_BACKUP: Final = "CORRUPTION_BACKUP"
-    """An object in the backup store was modified, truncated or renamed; nothing was
-    restored."""
-    CORRUPTION_BACKUP_INCOMPLETE: Final = "CORRUPTION_BACKUP_INCOMPLETE"
-    """``quorumlite verify`` found that the cluster had writes that the backups lack, because
-    its leader had no ``backups`` option."""
-    CORRUPTION_STARTUP_CHECK: Final = "CORRUPTION_STARTUP_CHECK"
-    """The startup consistency check failed: the log, the database or the file ``node`` was
-    copied or restored without the others."""
+    """An object in the backup store was modified, truncated or renamed, or ``quorumlite
+    verify`` found that the backups lack some writes."""
     CORRUPTION_HISTORY: Final = "CORRUPTION_HISTORY"
     """This node has applied writes that its cluster lacks, usually because members were
     restored from older copies."""
-    CORRUPTION_IDENTITY: Final = "CORRUPTION_IDENTITY"
-    """The directory's identity file is damaged, missing or from a newer release."""
     CORRUPTION_PAGES: Final = "CORRUPTION_PAGES"
     """A file is damaged, missing, or was changed by another program. The other databases
     continue."""
-    CORRUPTION_SNAPSHOT: Final = "CORRUPTION_SNAPSHOT"
-    """A received snapshot is damaged; the node keeps its old state."""
-    BAD_IMAGE: Final = "BAD_IMAGE"
-    """A received snapshot is damaged; the node keeps its old state."""
     MALFORMED_MESSAGE: Final = "MALFORMED_MESSAGE"
-    """A stored record or another node's message cannot be decoded."""
+    """A stored record, a snapshot or another node's message cannot be decoded."""
     FORBIDDEN_WRITE_IN_QUERY: Final = "FORBIDDEN_WRITE_IN_QUERY"
     """A statement that writes was passed to ``query`` or ``watch``."""
-    FORBIDDEN_TRANSACTION_CONTROL: Final = "FORBIDDEN_TRANSACTION_CONTROL"
-    """BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call."""
-    FORBIDDEN_ATTACH: Final = "FORBIDDEN_ATTACH"
-    """ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
-    INTO."""
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
     """The PRAGMA would change a shared connection, or is not allowed from the network."""
-    FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
-    """The statement uses a temporary object outside a session, or a device with a token
-    combines one with replicated tables in a transaction that writes."""
-    FORBIDDEN_FUNCTION: Final = "FORBIDDEN_FUNCTION"
-    """SQL called ``load_extension()``."""
     FORBIDDEN_STATEMENT: Final = "FORBIDDEN_STATEMENT"
-    """SQL from the network used ``sqlite_dbpage``, a lock's guard or a feed's
-    acknowledgement."""
-    UNKNOWN_METHOD: Final = "UNKNOWN_METHOD"
-    """The contacted node runs an older version, which does not know the request."""
+    """The statement is not allowed in this call. BEGIN, ATTACH and temporary tables need a
+    session, ``load_extension()`` needs a driver, and SQL from the network may not use them,
+    VACUUM INTO or ``sqlite_dbpage``."""
+    FORBIDDEN_PEER: Final = "FORBIDDEN_PEER"
+    """The program at a member's address belongs to another cluster, or does not support this
+    node's protocol or request."""
     FORBIDDEN_TOKEN: Final = "FORBIDDEN_TOKEN"
     """The device's token was revoked or replaced, has expired, or does not match the contacted
     cluster. Local reads still work."""
@@ -470,14 +242,9 @@ class ErrorCode:
     """The device's token does not allow this call or statement."""
     FORBIDDEN_DATABASE: Final = "FORBIDDEN_DATABASE"
     """The device's token does not name this database, or the database was dropped."""
-    FORBIDDEN_SECRET: Final = "FORBIDDEN_SECRET"
-    """The peer has a different secret."""
-    FORBIDDEN_STORE: Final = "FORBIDDEN_STORE"
-    """The backup store rejected the credentials or denied access."""
-    FORBIDDEN_CERTIFICATE: Final = "FORBIDDEN_CERTIFICATE"
-    """The peer's certificate has the wrong authority or host name."""
-    FORBIDDEN_TLS_MISMATCH: Final = "FORBIDDEN_TLS_MISMATCH"
-    """One side uses TLS, the other does not."""
+    FORBIDDEN_CREDENTIALS: Final = "FORBIDDEN_CREDENTIALS"
+    """Another node has a different secret or certificate authority, only one side uses TLS, or
+    the backup store rejected the credentials."""
     FORBIDDEN_CLUSTER: Final = "FORBIDDEN_CLUSTER"
     """The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
     directory while its old cluster still expects it."""
@@ -489,38 +256,21 @@ class ErrorCode:
     FORBIDDEN_VERSION: Final = "FORBIDDEN_VERSION"
     """A node does not support the cluster's feature version, so it does not replicate; reads at
     ``none`` and ``session`` still work."""
-    FORBIDDEN_OTHER_NODE: Final = "FORBIDDEN_OTHER_NODE"
-    """A member's address now belongs to a node of another cluster, or the member lost its
-    directory and bootstrapped a new cluster."""
-    FORBIDDEN_PROTOCOL: Final = "FORBIDDEN_PROTOCOL"
-    """The peer does not use a version of Quorumlite's protocol that this node supports."""
     CLOSED: Final = "CLOSED"
     """The node was closed."""
     HTTP_BAD_REQUEST: Final = "HTTP_BAD_REQUEST"
-    """The query string or the body of an HTTP request is malformed."""
+    """The request is malformed (400), has an unknown path (404), arrived too slowly (408) or is
+    too large (413)."""
     HTTP_UNAUTHORIZED: Final = "HTTP_UNAUTHORIZED"
-    """The HTTP credentials are missing or wrong, or the user lacks a permission."""
-    HTTP_ORIGIN: Final = "HTTP_ORIGIN"
-    """A page of another web site made the HTTP request."""
-    HTTP_HOST: Final = "HTTP_HOST"
-    """The HTTP server does not know the name in the ``Host`` header."""
-    HTTP_NOT_FOUND: Final = "HTTP_NOT_FOUND"
-    """The HTTP server has no such path or resource."""
-    HTTP_TOO_SLOW: Final = "HTTP_TOO_SLOW"
-    """The body of an HTTP request arrived too slowly."""
-    HTTP_TOO_LARGE: Final = "HTTP_TOO_LARGE"
-    """The body of an HTTP request exceeds its limit."""
-    HTTP_TOO_MANY_GUESSES: Final = "HTTP_TOO_MANY_GUESSES"
-    """Too many wrong passwords for this HTTP user came from the client's address. The request
-    did not run."""
+    """The credentials are missing or wrong, or the user lacks a permission (401); or the origin
+    or the host name is not allowed (403)."""
     HTTP_OVERLOADED: Final = "HTTP_OVERLOADED"
-    """The HTTP server has reached a limit, and did not run the request."""
+    """The server has reached a limit (503), or the client has sent too many wrong passwords
+    (429). The request did not run."""
     FORKED: Final = "FORKED"
     """The process was forked after ``open``."""
     NO_EVENT_LOOP: Final = "NO_EVENT_LOOP"
     """``quorumlite.aio`` was called outside asyncio and trio; nothing was done."""
-    INTERNAL_DESCRIPTORS: Final = "INTERNAL_DESCRIPTORS"
-    """Other code in the process closed all file descriptors (``os.closerange()``); a write in
-    progress may be applied."""
     INTERNAL_PANIC: Final = "INTERNAL_PANIC"
-    """A bug in Quorumlite ended the call; a write may have been applied."""
+    """A bug in Quorumlite ended the call, or other code in the process closed all file
+    descriptors. A write may have been applied."""

@@ -167,7 +167,7 @@ class Options(TypedDict, total=False):
     """The SQLite file that an application has used so far. The node that creates the cluster
     imports it once and leaves it unchanged. Unlike ``boot``, it may be set on every node, and
     the file may be missing or empty. If it holds other data than was imported, opening fails
-    with ``CONFIG_IMPORT_DIFFERS``."""
+    with ``CONFIG_LOAD``."""
     token: str | None
     """A device's token from ``Node.issue_token``, in place of ``secret`` or certificates. It
     needs ``join`` and the learner role, and excludes ``listen``."""
@@ -285,7 +285,7 @@ _ARGUMENTS = """
         import_file: The SQLite file that an application has used so far. The node that creates
             the cluster imports it once and leaves it unchanged. Unlike ``boot``, it may be set
             on every node, and the file may be missing or empty. If it holds other data than was
-            imported, opening fails with ``CONFIG_IMPORT_DIFFERS``.
+            imported, opening fails with ``CONFIG_LOAD``.
         token: A device's token from ``Node.issue_token``, in place of ``secret`` or
             certificates. It needs ``join`` and the learner role, and excludes ``listen``.
         read_leases: Lets this member take a read lease while it reads at ``acknowledged``, so

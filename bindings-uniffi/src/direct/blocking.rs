@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use quorumlite::driver::split_at_parameters;
 use quorumlite::{Cancel, RowStream, Session, Statement, Value};
 
-use crate::operation::Result;
+use crate::operation::{ErrorCode, Result};
 use crate::rows::Rows;
 use crate::runtime::runtime;
 
@@ -44,7 +44,7 @@ pub(super) fn execute(
     let statement = Statement::new(by_index(statement.sql), statement.params);
     let (mut result, rest) = match session.try_query_blocking(&statement, closed.clone()) {
         Ok(Some(result)) => (result, None),
-        Err(error) if error.code() != "BUSY_RESULT_TOO_LARGE" => return Err(error.into()),
+        Err(error) if error.code() != ErrorCode::BusyResultTooLarge => return Err(error.into()),
         _ => runtime()?.block_on(session.execute_streaming(statement.sql, statement.params))?,
     };
     let rows = result.take_rows();

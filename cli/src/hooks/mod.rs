@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use quorumlite::{Error, Result};
+use quorumlite::{Error, ErrorCode, Result};
 
 use crate::failure::unusable;
 
@@ -51,7 +51,7 @@ pub fn find_extension() -> Result<PathBuf> {
              --release -p quorumlite-extension` and set {EXTENSION} to its path",
             candidates[0].display()
         );
-        Error::config("CONFIG_DATABASES", message)
+        Error::new(ErrorCode::ConfigDatabases, message)
     })
 }
 

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::pages::MAIN;
 use quorumlite::{
-    Consistency, Error, ErrorKind, Node, Rows, Session, SessionOptions, complete_statements,
+    Consistency, Error, ErrorCode, Node, Rows, Session, SessionOptions, complete_statements,
 };
 
 use self::editor::{Editor, Next};
@@ -220,7 +220,7 @@ impl Shell {
             if text.len() > MAX_INPUT_BYTES {
                 let message =
                     "a statement is longer than 64 MB: `quorumlite load` takes large scripts";
-                return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message).into());
+                return Err(Error::new(ErrorCode::BusyCommandTooLarge, message).into());
             }
             // Only such lines can complete a statement. This avoids rescanning a long one on every
             // line.
@@ -290,7 +290,7 @@ impl Shell {
     /// Failures that end the shell.
     fn recover_from(&mut self, failure: Failure, input: &mut Input) -> Result<Failure, Failure> {
         match failure {
-            Failure::Node(ref error) if error.code() == "ATTACH_FAILED" => Err(failure),
+            Failure::Node(ref error) if error.code() == ErrorCode::AttachFailed => Err(failure),
             Failure::Node(_) => Ok(failure),
             Failure::Interrupted if input.is_terminal() => {
                 input.discard_pending();
@@ -380,5 +380,5 @@ fn check_text(is_text: bool) -> Result<(), Failure> {
     if is_text {
         return Ok(());
     }
-    Err(Error::new(ErrorKind::Sql, "SQL_SCRIPT", "this is not UTF-8 text, and was not run").into())
+    Err(Error::new(ErrorCode::SqlInvalid, "this is not UTF-8 text, and was not run").into())
 }

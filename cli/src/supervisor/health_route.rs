@@ -9,7 +9,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
-use quorumlite::{Error, Node, Result};
+use quorumlite::{Error, ErrorCode, Node, Result};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
@@ -30,7 +30,7 @@ pub async fn bind(address: Option<&str>) -> Result<Option<TcpListener>> {
     TcpListener::bind(address).await.map(Some).map_err(|e| {
         let message =
             format!("cannot listen on {address}: {e}. Choose another address for --health");
-        Error::config("CONFIG_ADDRESS_IN_USE", message)
+        Error::new(ErrorCode::ConfigAddressInUse, message)
     })
 }
 

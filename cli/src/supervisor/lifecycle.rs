@@ -4,7 +4,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use quorumlite::supervision::{self, ACTIVE_LOCK, BEFORE_LOCK};
-use quorumlite::{Error, ErrorKind, Lock};
+use quorumlite::{Error, ErrorCode, ErrorKind, Lock};
 use tokio::time::{sleep, timeout};
 
 use super::args::{Instances, RunArgs};
@@ -54,7 +54,7 @@ impl Supervisor<'_> {
                 End::Exited(status) => Ok(Some(status)),
                 End::Stopped(None) => Err(Failure::Interrupted),
                 End::Stopped(status) => Ok(status),
-                End::Yielded(reason) => Err(unavailable("INSTANCE_REPLACED", reason)),
+                End::Yielded(reason) => Err(unavailable(ErrorCode::InstanceReplaced, reason)),
             };
         };
         let mut backoff = Backoff { until: Instant::now(), failures: 0, has_hinted: false };
@@ -146,7 +146,7 @@ impl Supervisor<'_> {
                 now = self.monitor.next() => now,
             };
             if let Some(reason) = now.stopped {
-                return Err(unavailable("NODE_STOPPED", reason));
+                return Err(unavailable(ErrorCode::NodeStopped, reason));
             }
             let is_target = now.move_target.as_ref().map(|target| *target == now.node_id);
             let is_due = Instant::now() >= not_before;
@@ -237,6 +237,6 @@ async fn run_hook(flag: &str, line: &Option<String>) -> Result<(), String> {
     Err(failed(&format_args!("it took longer than {} s", HOOK_TIMEOUT.as_secs())))
 }
 
-fn unavailable(code: &'static str, reason: String) -> Failure {
-    Error::new(ErrorKind::Unavailable, code, reason).into()
+fn unavailable(code: ErrorCode, reason: String) -> Failure {
+    Error::new(code, reason).into()
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Error, ErrorKind, Node, supervision};
+use quorumlite::{Config, Error, ErrorCode, Node, supervision};
 use serde_json::json;
 
 use super::monitor::is_standby;
@@ -30,7 +30,7 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
             if began.elapsed() > TIMEOUT {
                 let message =
                     format!("{target} did not take over in time: see the output of its `run`");
-                return Err(Error::new(ErrorKind::Timeout, "TIMEOUT", message).into());
+                return Err(Error::new(ErrorCode::Timeout, message).into());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -40,7 +40,7 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
         if node.status()?.active_node.as_ref() != Some(&target) {
             let message =
                 format!("the application did not start on {target}: see the output of its `run`");
-            return Err(Error::new(ErrorKind::Unavailable, "UNHEALTHY", message).into());
+            return Err(Error::new(ErrorCode::NotReady, message).into());
         }
         Ok(target)
     })?;
@@ -54,7 +54,7 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
 async fn choose_target(node: &Node, wanted: Option<String>) -> Result<String, Failure> {
     let (members, status) = (node.members().await?, node.status()?);
     if let Some(reason) = status.not_serving {
-        return Err(Error::new(ErrorKind::Unavailable, "UNHEALTHY", reason).into());
+        return Err(Error::new(ErrorCode::NotReady, reason).into());
     }
     let Some(active) = status.active_node else {
         let message = "there is no single active instance: the application must run under `quorumlite run` in a \

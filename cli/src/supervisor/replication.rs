@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorumlite::host::create_data_directory;
 use quorumlite::pages::{Mount, Options, Places, Supervision, check_format, set_places};
 use quorumlite::supervision::{Fence, Instance};
-use quorumlite::{Error, Result};
+use quorumlite::{Error, ErrorCode, Result};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -41,7 +41,7 @@ impl Replication {
         let Some(first) = all.first().cloned() else {
             let message =
                 "no database was specified: pass a file, a folder or a pattern with --database";
-            return Err(Error::config("CONFIG_DATABASES", message));
+            return Err(Error::new(ErrorCode::ConfigDatabases, message));
         };
         // These checks come first, so that a refusal leaves nothing behind.
         let (places, extension) = (Places::parse(&all)?, hooks::find_extension()?);

@@ -9,6 +9,7 @@
 //!
 //! The last two come from inotify, and so cover programs that end at once.
 
+use quorumlite::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs;
@@ -107,7 +108,7 @@ impl Watcher {
     /// `None` if the node cannot be asked now.
     fn hold(&self, name: &str) -> Result<Option<impl Sized + use<>>, String> {
         match self.mount.hold(name, self.options.timeout) {
-            Err(error) if error.code() == "SQLITE_NOTADB" => {
+            Err(error) if error.code() == ErrorCode::SQLITE_NOTADB => {
                 let path = self.mount.places().paths(name).database;
                 Err(format!(
                     "{} is not replicated, because it is encrypted or damaged: remove the key, leave the file \

@@ -137,7 +137,7 @@ fn a_directory_reports_its_state() {
         let rest = if command == "backup" { &*file } else { "" };
         let (status, _, err) = outcome(&run(on(command, &data, rest), ""));
         assert_eq!(status, Some(2), "{command}: {err}");
-        assert!(err.contains("CONFIG_DIRECTORY") && !data.exists(), "{command}: {err}");
+        assert!(err.contains("CONFIG_INVALID") && !data.exists(), "{command}: {err}");
     }
     ask(&data, "CREATE TABLE t(a)");
     let status = json(on("status --json", &data, ""));
@@ -182,7 +182,7 @@ fn a_locked_directory_without_a_socket_is_refused() {
     let message = error["error"]["message"].as_str().expect("a message");
     assert!(message.contains(&holder.id().to_string()), "{message}");
     drop(input);
-    assert_eq!(holder.wait().expect("it ends").code(), Some(0));
+    assert_eq!(holder.wait().expect("it ends").code().as_str(), Some(0));
 }
 
 #[test]

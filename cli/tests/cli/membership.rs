@@ -159,7 +159,7 @@ fn a_dead_voter_is_reported_and_keeps_the_others_from_stopping() {
     all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
     for name in ["n1", "n2", "n4"] {
         let (status, _, err) = health(&all, name, "--can-stop");
-        assert!(status == Some(3) && err.contains("NO_FAILOVER") && err.contains("n3"), "{err}");
+        assert!(status == Some(3) && err.contains("NO_QUORUM") && err.contains("n3"), "{err}");
         let (status, out, _) = health(&all, name, "");
         assert!(status == Some(0) && out.contains("failures tolerated: 0\nwarning"), "{out}");
     }

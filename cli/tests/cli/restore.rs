@@ -166,7 +166,7 @@ fn every_member_reports_that_the_leader_makes_no_backups() {
         status_when(&dirs[0], |_| verify().2.contains("lack the writes since"));
         let at_least = Some(written.elapsed().as_micros() as u64);
         all_report(&|status| {
-            has(status, "backup_error", "CONFIG_BACKUP_LEADER")
+            has(status, "backup_error", "CONFIG_INVALID")
                 && status["backup_index"].as_u64() >= stored
                 && status["backup_lag_us"].as_u64() >= at_least
                 && status["backup_age_us"].as_u64() > status["backup_lag_us"].as_u64()

@@ -106,7 +106,7 @@ fn an_endless_result_is_streamed() {
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.nth(9_999).expect("a row").expect("text"), "10000");
     drop(lines);
-    assert_eq!(child.wait().expect("it ends").code(), Some(141));
+    assert_eq!(child.wait().expect("it ends").code().as_str(), Some(141));
     let mut err = String::new();
     child.stderr.take().expect("a pipe").read_to_string(&mut err).expect("text");
     assert_eq!(err, "");
@@ -128,7 +128,7 @@ fn the_shell_reads_and_writes_files() {
     command.arg(&data);
     let (status, shown, err) = outcome(&run(command, script));
     assert_eq!((status, &*shown), (Some(1), "4\n"), "{err}");
-    assert!(err.contains("1 rows") && err.contains("CONFIG_BACKUP_EXISTS"), "{err}");
+    assert!(err.contains("1 rows") && err.contains("CONFIG_EXISTS"), "{err}");
     let rows: Value =
         serde_json::from_str(&std::fs::read_to_string(&out).expect("a file")).expect("JSON");
     assert_eq!(rows[1]["name"], "b, ob");

@@ -1,6 +1,6 @@
 //! The syntax of node IDs and network addresses.
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 
 /// Checks the form of a node id.
 pub fn validate_node_id(id: &str) -> Result<()> {
@@ -10,8 +10,8 @@ pub fn validate_node_id(id: &str) -> Result<()> {
     if ok {
         return Ok(());
     }
-    Err(Error::config(
-        "CONFIG_NODE_ID",
+    Err(Error::new(
+        ErrorCode::ConfigInvalid,
         format!("node_id {id:?} is invalid: use 1 to 64 characters from a-z A-Z 0-9 . _ -"),
     ))
 }

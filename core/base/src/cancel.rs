@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Notify;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::sync::Mutex;
 
 /// Cancels the reads that were given this token (`ReadOptions::cancel`), whether queued or running,
@@ -112,8 +112,7 @@ impl Cancel {
             CLOSED => Some(Error::closed()),
             FAILED => self.0.cause.get().cloned(),
             _ => Some(Error::new(
-                ErrorKind::Timeout,
-                "CANCELLED",
+                ErrorCode::Cancelled,
                 "the read was cancelled by its caller; nothing was changed",
             )),
         }
@@ -245,10 +244,10 @@ mod tests {
         });
         own.cancel();
         assert_eq!(calls.load(Ordering::SeqCst), 1);
-        assert_eq!(read.reason().unwrap().code(), "CANCELLED");
+        assert_eq!(read.reason().unwrap().code().as_str(), "CANCELLED");
         assert!(!other.is_cancelled() && !handle.is_cancelled());
         handle.close();
-        assert_eq!(other.reason().unwrap().code(), "CLOSED");
+        assert_eq!(other.reason().unwrap().code().as_str(), "CLOSED");
         assert_eq!(calls.load(Ordering::SeqCst), 2);
         drop(listening);
         assert_eq!((read.listeners(), own.listeners(), handle.listeners()), (0, 0, 0));
@@ -285,8 +284,8 @@ mod tests {
         let cancel = Cancel::new();
         let waits = cancel.unless(std::future::pending::<Result<()>>());
         let (error, ()) = tokio::join!(waits, async { cancel.cancel() });
-        assert_eq!(error.unwrap_err().code(), "CANCELLED");
+        assert_eq!(error.unwrap_err().code().as_str(), "CANCELLED");
         let error = cancel.unless(async { Ok(()) }).await.unwrap_err();
-        assert_eq!(error.code(), "CANCELLED");
+        assert_eq!(error.code().as_str(), "CANCELLED");
     }
 }

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::value::Value;
 
 /// The definition of a feed.
@@ -59,8 +59,8 @@ impl FromStr for WebhookFormat {
         match name {
             "rqlite" => Ok(WebhookFormat::Rqlite),
             "debezium" => Ok(WebhookFormat::Debezium),
-            other => Err(Error::config(
-                "CONFIG_FEED",
+            other => Err(Error::new(
+                ErrorCode::ConfigFeed,
                 format!("unknown webhook format {other:?}; use \"rqlite\" or \"debezium\""),
             )),
         }

@@ -1,6 +1,6 @@
 //! [`Consistency`]: the read consistency levels.
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 
 /// How fresh the result of a read must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -50,8 +50,8 @@ impl std::str::FromStr for Consistency {
             "linearizable" => Consistency::Linearizable,
             "strong" => Consistency::Strong,
             other => {
-                return Err(Error::config(
-                    "CONFIG_CONSISTENCY",
+                return Err(Error::new(
+                    ErrorCode::ConfigInvalid,
                     format!(
                         "unknown consistency {other:?}; use one of \"none\", \"session\", \
                          \"weak\", \"acknowledged\", \"linearizable\", \"strong\""

@@ -1,5 +1,6 @@
 //! Converts rows to the application's types with serde (<https://serde.rs/impl-deserializer.html>).
 
+use crate::error::ErrorCode;
 use serde::de::value::{BorrowedStrDeserializer, Error as Invalid, SeqDeserializer};
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, Error as _, Visitor};
 use serde::forward_to_deserialize_any;
@@ -31,7 +32,7 @@ impl<'a> Row<'a> {
         T::deserialize(Columns { row: self, next: 0 }).map_err(|reason| {
             let message =
                 format!("cannot convert the row to {}: {reason}", std::any::type_name::<T>());
-            Error::new(ErrorKind::Sql, "SQLITE_MISMATCH", message)
+            Error::of_kind(ErrorKind::Sql, ErrorCode::SQLITE_MISMATCH, message)
         })
     }
 }

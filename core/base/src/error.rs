@@ -1,9 +1,10 @@
 //! [`Error`]: one opaque error type whose kind says what the caller should do.
 
-use std::borrow::Cow;
 use std::error::Error as StdError;
 use std::fmt;
 use std::sync::Arc;
+
+pub use crate::error_code::ErrorCode;
 
 /// The result type of every fallible call in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -77,6 +78,12 @@ impl fmt::Display for ErrorKind {
     }
 }
 
+impl fmt::Display for ErrorCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// The effect of a write that returned an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Effect {
@@ -95,7 +102,7 @@ pub struct Error(Box<Inner>);
 #[derive(Clone)]
 struct Inner {
     kind: ErrorKind,
-    code: Cow<'static, str>,
+    code: ErrorCode,
     message: String,
     retryable: bool,
     leader: Option<String>,
@@ -106,20 +113,21 @@ struct Inner {
 }
 
 impl Error {
-    /// An error of `kind` with a stable `code` (upper case, words joined by `_`) and a message that
-    /// says what happened and how to fix it.
+    /// An error with a message that says what happened and how to fix it. Its kind is that of `code`.
     ///
     /// `Unavailable`, `Conflict` and `Busy` start out retryable, all other kinds do not.
-    pub fn new(
-        kind: ErrorKind,
-        code: impl Into<Cow<'static, str>>,
-        message: impl Into<String>,
-    ) -> Self {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Error::of_kind(code.kind(), code, message)
+    }
+
+    /// As [`Error::new`], for SQLite's codes, whose kind depends on the cause, and for another node's errors.
+    #[doc(hidden)]
+    pub fn of_kind(kind: ErrorKind, code: ErrorCode, message: impl Into<String>) -> Self {
         let retryable =
             matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Busy);
         Error(Box::new(Inner {
             kind,
-            code: code.into(),
+            code,
             message: message.into(),
             retryable,
             leader: None,
@@ -130,18 +138,9 @@ impl Error {
         }))
     }
 
-    /// Shorthand for a [`ErrorKind::Config`] error.
-    pub fn config(code: &'static str, message: impl Into<String>) -> Self {
-        Error::new(ErrorKind::Config, code, message)
-    }
-
     /// The error of every call on a closed node.
     pub fn closed() -> Self {
-        Error::new(
-            ErrorKind::Closed,
-            "CLOSED",
-            "the node is closed; open the directory again to use it",
-        )
+        Error::new(ErrorCode::Closed, "the node is closed; open the directory again to use it")
     }
 
     /// Sets whether the same call may succeed later.
@@ -207,8 +206,8 @@ impl Error {
     }
 
     /// The stable code, such as `SQLITE_CONSTRAINT_UNIQUE` or `NO_LEADER`.
-    pub fn code(&self) -> &str {
-        &self.0.code
+    pub fn code(&self) -> ErrorCode {
+        self.0.code
     }
 
     /// A human-readable description of what happened and how to fix it.
@@ -232,7 +231,10 @@ impl Error {
         self.0.effect == Effect::Unknown
             || matches!(
                 self.code(),
-                "RESULT_DROPPED" | "EXPIRED_IDENTITY" | "PEER_TIMEOUT" | "OUTBOX_MAYBE_APPLIED"
+                ErrorCode::ResultDropped
+                    | ErrorCode::ExpiredIdentity
+                    | ErrorCode::PeerTimeout
+                    | ErrorCode::OutboxMaybeApplied
             )
     }
 
@@ -263,7 +265,9 @@ impl fmt::Display for Error {
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut s = f.debug_struct("Error");
-        s.field("kind", &self.0.kind).field("code", &self.0.code).field("message", &self.0.message);
+        s.field("kind", &self.0.kind)
+            .field("code", &self.0.code.as_str())
+            .field("message", &self.0.message);
         if let Some(source) = &self.0.source {
             s.field("source", source);
         }

@@ -18,7 +18,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_core::span::Current;
 
 use crate::env::threads;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::host::fork;
 use crate::host::fork::ForkGuard;
 use crate::sync::Mutex;
@@ -76,7 +76,7 @@ static LEVEL: AtomicU8 = AtomicU8::new(0);
 /// before opening nodes, or their records may lack a node ID.
 ///
 /// # Errors
-/// `Config` (`CONFIG_LOGGING`) for an unknown level or if the process already has a `tracing`
+/// `Config` (`CONFIG_INVALID`) for an unknown level or if the process already has a `tracing`
 /// subscriber; `Unavailable` if the thread cannot be started.
 pub fn start_logging(
     level: &str,
@@ -88,7 +88,7 @@ pub fn start_logging(
         None => {
             let text =
                 "the log level must be \"error\", \"warning\", \"info\", \"debug\" or \"off\"";
-            return Err(Error::config("CONFIG_LOGGING", text));
+            return Err(Error::new(ErrorCode::ConfigInvalid, text));
         }
     };
     install()?;
@@ -115,8 +115,8 @@ fn install() -> Result<()> {
     static INSTALLED: OnceLock<bool> = OnceLock::new();
     match fork::once(&INSTALLED, || set_global_default(Hook).is_ok()) {
         true => Ok(()),
-        false => Err(Error::config(
-            "CONFIG_LOGGING",
+        false => Err(Error::new(
+            ErrorCode::ConfigInvalid,
             "this process already has a subscriber for the Rust crate tracing, which receives these logs",
         )),
     }

@@ -1,6 +1,6 @@
 //! [`Role`]: voter or learner.
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 
 /// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -29,8 +29,8 @@ impl std::str::FromStr for Role {
         match s {
             "voter" => Ok(Role::Voter),
             "learner" => Ok(Role::Learner),
-            other => Err(Error::config(
-                "CONFIG_ROLE",
+            other => Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("unknown role {other:?}; use \"voter\" or \"learner\""),
             )),
         }

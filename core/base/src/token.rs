@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 
 /// What a device may do with its token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,8 +37,8 @@ impl FromStr for Rights {
         match name {
             "read" => Ok(Rights::Read),
             "write" => Ok(Rights::Write),
-            _ => Err(Error::config(
-                "CONFIG_TOKEN",
+            _ => Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("rights must be \"read\" or \"write\", not {name:?}"),
             )),
         }

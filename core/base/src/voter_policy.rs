@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 
 /// The maximum number of voters. Each write waits for a majority of them.
 const MAX_VOTERS: u32 = 9;
@@ -44,7 +44,7 @@ impl VoterPolicy {
     }
 
     /// # Errors
-    /// `Config` (`CONFIG_VOTERS`).
+    /// `Config` (`CONFIG_QUORUM`).
     #[doc(hidden)]
     pub fn validate(&self) -> Result<()> {
         if self.voters.is_multiple_of(2) || !(3..=MAX_VOTERS).contains(&self.voters) {
@@ -73,7 +73,7 @@ impl VoterPolicy {
 }
 
 fn invalid(message: impl Into<String>) -> Error {
-    Error::config("CONFIG_VOTERS", message)
+    Error::new(ErrorCode::ConfigQuorum, message)
 }
 
 #[cfg(test)]
@@ -98,7 +98,11 @@ mod tests {
             good.remove_after(seconds(30)),
             good.remove_after(Duration::MAX),
         ] {
-            assert_eq!(policy.validate().unwrap_err().code(), "CONFIG_VOTERS", "{policy:?}");
+            assert_eq!(
+                policy.validate().unwrap_err().code().as_str(),
+                "CONFIG_QUORUM",
+                "{policy:?}"
+            );
         }
     }
 }

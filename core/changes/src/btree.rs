@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::Pages;
 
 /// The size of the database header, which precedes the b-tree in page 1.
@@ -12,7 +12,7 @@ const MAX_DEPTH: usize = 20;
 
 pub(crate) fn damaged(page: u32) -> Error {
     let message = format!("the database is malformed at page {page}");
-    Error::new(ErrorKind::Corruption, "CORRUPTION_PAGES", message)
+    Error::new(ErrorCode::CorruptionPages, message)
 }
 
 /// Takes a variable-length integer from the front of `bytes`.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::status::Member;
 use quorumlite_log::Log;
 use quorumlite_pages::Places;
@@ -83,7 +83,7 @@ impl CheckReport {
     }
 
     fn error(&mut self, e: &Error) {
-        self.add(Severity::Error, e.code(), e.message());
+        self.add(Severity::Error, e.code().as_str(), e.message());
     }
 }
 
@@ -168,7 +168,7 @@ fn add_identity(
     applied: &Applied,
 ) {
     let Some(identity) = identity else {
-        if report.findings.iter().any(|f| f.code == "CORRUPTION_IDENTITY") {
+        if report.findings.iter().any(|f| f.code == ErrorCode::CorruptionDirectory.as_str()) {
             return;
         }
         if report.term == 0 && applied.position.is_none() {
@@ -185,7 +185,7 @@ fn add_identity(
     report.cluster_id = identity.cluster_id.as_ref().map(crate::hex).unwrap_or_default();
     if identity.recovering {
         let text = "recover_lost_quorum was interrupted: call it again";
-        report.add(Severity::Error, "CONFIG_RECOVERY", text);
+        report.add(Severity::Error, ErrorCode::ConfigRecovery.as_str(), text);
     }
     let member = report.members.iter().any(|m| m.node_id == identity.node_id);
     let is_dial_out = directory.path().join(crate::directory::DIAL_OUT_MARKER).exists();

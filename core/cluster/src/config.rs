@@ -402,7 +402,7 @@ impl Config {
     /// The SQLite file that an application has used so far. The node that creates the cluster
     /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and the
     /// file may be missing or empty. If it holds other data than was imported, opening fails with
-    /// `CONFIG_IMPORT_DIFFERS`.
+    /// `CONFIG_LOAD`.
     pub fn import_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.import_file = Some(host::absolute(file.into()));
         self

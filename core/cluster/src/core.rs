@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::OptionFuture;
 use quorumlite_base::address::split_address;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::metrics::Counters;
 use quorumlite_base::sync::Mutex;
@@ -134,7 +134,9 @@ impl ClusterCore {
             match Self::start(config, shared, url, store, None, extended(), abandoned.as_mut())
                 .await
             {
-                Err(e) if e.code() == "CONFIG_RESTORE" => clear_first_peer(&directory).await?,
+                Err(e) if e.code() == ErrorCode::ConfigRestore => {
+                    clear_first_peer(&directory).await?
+                }
                 started => return started,
             }
         }
@@ -494,8 +496,8 @@ impl ClusterCore {
         if same_node && (same_options || self.is_takeover || config.takeover.is_some()) {
             return Ok(());
         }
-        Err(Error::config(
-            "CONFIG_IN_USE",
+        Err(Error::new(
+            ErrorCode::ConfigInUse,
             format!(
                 "{} is already open in this process with a different node_id, listen or \
                  HTTP option; close it first, or open it with the same options",

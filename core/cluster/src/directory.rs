@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorumlite_base::address::validate_node_id;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{self, Cause};
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::host::fork::{self, CloseOnFork, OpenDirectory};
@@ -93,11 +93,11 @@ impl DataDirectory {
     /// Locks a directory that holds a node.
     ///
     /// # Errors
-    /// Like [`DataDirectory::open`], and `Config` (`CONFIG_DIRECTORY`) if there is none.
+    /// Like [`DataDirectory::open`], and `Config` (`CONFIG_INVALID`) if there is none.
     pub(crate) fn open_existing(path: &Path) -> Result<DataDirectory> {
         if !path.join(LOCK_FILE).is_file() && !path.join(IDENTITY_FILE).is_file() {
-            return Err(Error::config(
-                "CONFIG_DIRECTORY",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("{} is not the data directory of a node", path.display()),
             ));
         }
@@ -107,7 +107,7 @@ impl DataDirectory {
     /// Locks an existing directory for a process that accepts no clients.
     ///
     /// # Errors
-    /// `Config` with one of the codes `CONFIG_DIRECTORY`, `CONFIG_PERMISSION`, `CONFIG_IN_USE`.
+    /// `Config` with one of the codes `CONFIG_INVALID`, `CONFIG_PERMISSION`, `CONFIG_IN_USE`.
     pub fn open(path: &Path) -> Result<DataDirectory> {
         Self::try_lock(path, false)?.ok_or_else(|| LockFile::of(path).in_use())
     }
@@ -127,7 +127,7 @@ impl DataDirectory {
              a new directory, or pass it as boot",
             path.display()
         );
-        Err(Error::config("FORMAT_TOO_OLD", message))
+        Err(Error::new(ErrorCode::FormatTooOld, message))
     }
 
     /// Locks an existing directory, or returns `None` if it is locked already.
@@ -174,8 +174,7 @@ impl DataDirectory {
         }
         parse_identity(&text).map(Some).ok_or_else(|| {
             Error::new(
-                ErrorKind::Corruption,
-                "CORRUPTION_IDENTITY",
+                ErrorCode::CorruptionDirectory,
                 format!(
                     "{} is damaged or was written by a newer version; restore this node: move \
                      its directory away and join the cluster again",
@@ -188,8 +187,7 @@ impl DataDirectory {
     /// The error for a directory that has data but no identity file.
     pub(crate) fn lost_identity(&self) -> Error {
         Error::new(
-            ErrorKind::Corruption,
-            "CORRUPTION_IDENTITY",
+            ErrorCode::CorruptionDirectory,
             format!(
                 "the file {}, which names the node and its cluster, is missing: restore it from a \
                  copy of this directory, or move the directory away and let the node join again",
@@ -201,8 +199,7 @@ impl DataDirectory {
     /// The error for a member whose log is missing.
     pub(crate) fn lost_log(&self) -> Error {
         Error::new(
-            ErrorKind::Corruption,
-            "CORRUPTION_LOG",
+            ErrorCode::CorruptionLog,
             format!(
                 "the log of this node is missing ({} holds no segment of it): move the \
                  directory {} away and let the node join again. If no other node has the data, restore \
@@ -272,7 +269,7 @@ fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::i
 pub fn canonical(path: &Path) -> Result<PathBuf> {
     DataDirectory::create(path)?;
     system::canonicalize(path)
-        .map_err(|e| Error::config("CONFIG_DIRECTORY", format!("{}: {e}", path.display())))
+        .map_err(|e| Error::new(ErrorCode::ConfigInvalid, format!("{}: {e}", path.display())))
 }
 
 fn parse_identity(text: &str) -> Option<StoredIdentity> {
@@ -304,21 +301,21 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
     let path = path.display();
     let (code, message) = match Cause::of(&e) {
         Cause::Permission => (
-            "CONFIG_PERMISSION",
+            ErrorCode::ConfigPermission,
             format!(
                 "no permission to use the data directory {path}; run as the user who owns its files, \
                  or choose one that this user may write to"
             ),
         ),
         Cause::ReadOnly => (
-            "CONFIG_READ_ONLY",
+            ErrorCode::ConfigPermission,
             format!(
                 "the data directory {path} is on a file system that is mounted read-only: mount it \
                  writable, or choose another directory"
             ),
         ),
         Cause::NoDirectory => (
-            "CONFIG_DIRECTORY",
+            ErrorCode::ConfigInvalid,
             format!(
                 "{path} is a file, or one of its parents is; pass the path of a directory, which \
                  is created if missing"
@@ -328,9 +325,7 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
             return disk::too_many_files(format!("the data directory {path}: {e}")).with_source(e);
         }
         Cause::Full => {
-            return Error::new(
-                ErrorKind::Unavailable,
-                "STORAGE_FAILED",
+            return Error::new(ErrorCode::StorageFailed,
                 format!(
                     "the data directory {path} cannot be written: {e}; {}, then open the node again",
                     Cause::Full.advice()
@@ -340,10 +335,10 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
             .with_source(e);
         }
         Cause::Other => {
-            ("CONFIG_DIRECTORY", format!("the data directory {path} cannot be used: {e}"))
+            (ErrorCode::ConfigInvalid, format!("the data directory {path} cannot be used: {e}"))
         }
     };
-    Error::config(code, message).with_source(e)
+    Error::new(code, message).with_source(e)
 }
 
 #[cfg(test)]
@@ -378,7 +373,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = DataDirectory::open(dir.path()).unwrap();
         let second = DataDirectory::open(dir.path()).err().unwrap();
-        assert_eq!(second.code(), "CONFIG_IN_USE");
+        assert_eq!(second.code().as_str(), "CONFIG_IN_USE");
         assert!(second.message().contains(&std::process::id().to_string()));
         drop(first);
         DataDirectory::open(dir.path()).unwrap();
@@ -393,7 +388,7 @@ mod tests {
         gone.wait().unwrap();
         fs::write(dir.path().join(LOCK_FILE), gone.id().to_string()).unwrap();
         let refused = DataDirectory::open(dir.path()).err().unwrap();
-        assert_eq!(refused.code(), "CONFIG_IN_USE");
+        assert_eq!(refused.code().as_str(), "CONFIG_IN_USE");
         assert!(!refused.message().contains(&gone.id().to_string()), "{refused}");
     }
 
@@ -403,7 +398,7 @@ mod tests {
         let file = dir.path().join("file");
         fs::write(&file, "x").unwrap();
         for path in [file.clone(), file.join("below")] {
-            assert_eq!(canonical(&path).unwrap_err().code(), "CONFIG_DIRECTORY");
+            assert_eq!(canonical(&path).unwrap_err().code().as_str(), "CONFIG_INVALID");
         }
         assert_eq!(fs::read(&file).unwrap(), b"x");
     }

@@ -8,7 +8,7 @@ use futures_util::stream::{FuturesUnordered, select_all};
 use futures_util::{FutureExt, Stream};
 use quorumlite_base::address::split_address;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::{CallError, Peer, machines, resolve_service};
 
@@ -73,14 +73,15 @@ impl Peers {
         let left = deadline.saturating_duration_since(env::now());
         let hello = self.replica.client.hello(&address, left.min(HELLO_TIMEOUT)).await;
         let hello = hello.map_err(CallError::into_error).map_err(|e| match e.kind() {
-            ErrorKind::Forbidden if is_mdns && e.code() != "FORBIDDEN_VERSION" => Error::new(
-                ErrorKind::Unavailable,
-                "PEER_OTHER_NODE",
-                format!(
-                    "the node announced there does not belong to this cluster: {}",
-                    e.message()
-                ),
-            ),
+            ErrorKind::Forbidden if is_mdns && e.code() != ErrorCode::ForbiddenVersion => {
+                Error::new(
+                    ErrorCode::PeerUnreachable,
+                    format!(
+                        "the node announced there does not belong to this cluster: {}",
+                        e.message()
+                    ),
+                )
+            }
             _ => e,
         });
         (address, hello)

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compatible};
 
@@ -115,8 +115,7 @@ async fn answer(
     let (services, method) = accept(services, admitted, method)?;
     if !same_cluster && method != Method::JoinVia {
         return Err(Error::new(
-            ErrorKind::Forbidden,
-            "FORBIDDEN_CLUSTER",
+            ErrorCode::ForbiddenCluster,
             "a node that belongs to no cluster may only ask to join",
         ));
     }
@@ -152,8 +151,7 @@ fn accept(
     admitted?;
     let method = Method::try_from(method.cast_signed()).map_err(|_| {
         Error::new(
-            ErrorKind::Forbidden,
-            "UNKNOWN_METHOD",
+            ErrorCode::ForbiddenPeer,
             "the node runs an older version that does not support this request; upgrade it",
         )
     })?;
@@ -189,8 +187,7 @@ async fn answer_replica(
         Method::ReadIndex => Box::pin(services.reads.relay_read_index(body)).await,
         Method::Acknowledge => Box::pin(services.acknowledger.relay(body)).await,
         _ if !is_relayed(method) => Err(Error::new(
-            ErrorKind::Forbidden,
-            "FORBIDDEN_PROTOCOL",
+            ErrorCode::ForbiddenPeer,
             "only a member may send this request: make the call on a member",
         )),
         _ if services.consensus.leadership.is_leader() => {
@@ -260,11 +257,9 @@ impl Services {
                 Ok(codec::encode(&within(request.timeout_ms, change).await?))
             }
             // Two nodes joining through each other would both wait until their deadlines.
-            Method::JoinVia if self.consensus.membership.members().is_empty() => Err(Error::new(
-                ErrorKind::Unavailable,
-                "NOT_A_MEMBER",
-                "this node has not joined the cluster yet",
-            )),
+            Method::JoinVia if self.consensus.membership.members().is_empty() => {
+                Err(Error::new(ErrorCode::NotAMember, "this node has not joined the cluster yet"))
+            }
             Method::JoinVia => {
                 let request = join_request(body)?;
                 let deadline = deadline(request.timeout_ms);
@@ -303,7 +298,7 @@ impl Services {
 }
 
 fn starting() -> Error {
-    Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
+    Error::new(ErrorCode::NotReady, "the node is starting or stopping")
 }
 
 fn join_request(body: Bytes) -> Result<proto::JoinRequest> {

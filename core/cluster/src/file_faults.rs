@@ -1,5 +1,6 @@
 //! [`FileFaults`]: what is wrong with this node's copies of the application's databases, for reports.
 
+use quorumlite_base::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl FileFaults {
     /// Describes a database whose commits wait for disk space, if there is one.
     pub(crate) fn lack_of_space(&self) -> Option<String> {
         let mut problems = self.store.problems().into_iter();
-        let (name, _) = problems.find(|(_, error)| error.code() == "SQLITE_FULL")?;
+        let (name, _) = problems.find(|(_, error)| error.code() == ErrorCode::SQLITE_FULL)?;
         Some(format!("the disk is full, so the database {name:?} is paused: free disk space"))
     }
 

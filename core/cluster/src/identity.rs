@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
@@ -228,8 +228,7 @@ fn unexpired(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
 
 fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
     Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_CLUSTER",
+        ErrorCode::ForbiddenCluster,
         format!(
             "this node was opened without join in an empty directory and so created a new \
              cluster, but node {:?} of cluster {} expects its member {me:?} at this address. Its \
@@ -246,8 +245,7 @@ fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
 /// Not `FORBIDDEN_CLUSTER`: the peer's own cluster is intact and continues without this node.
 fn wrong_node(expected: &str) -> Error {
     Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_OTHER_NODE",
+        ErrorCode::ForbiddenPeer,
         format!(
             "the member {expected:?} is no longer at this address: the node there belongs to \
              another cluster, or has lost its directory and created a new cluster"
@@ -257,8 +255,7 @@ fn wrong_node(expected: &str) -> Error {
 
 fn other_cluster(mine: &ClusterId, theirs: &ClusterId) -> Error {
     Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_CLUSTER",
+        ErrorCode::ForbiddenCluster,
         format!(
             "the nodes belong to different clusters, {} and {}; check the addresses in join, or \
              save the writes of the node that should move with `quorumlite backup DIR FILE`, and \
@@ -362,8 +359,8 @@ pub(crate) fn load_identity(
             return Err(directory.lost_identity());
         }
         (Some(stored), _) if stored.booting => {
-            return Err(Error::config(
-                "CONFIG_BOOT",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "loading a file into {} was interrupted: open it with boot or restore again, or remove it",
                     directory.path().display()
@@ -375,8 +372,8 @@ pub(crate) fn load_identity(
             return Err(directory.lost_log());
         }
         (Some(stored), Some(wanted)) if stored.node_id != *wanted => {
-            return Err(Error::config(
-                "CONFIG_NODE_ID",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out \
                      or choose another directory",
@@ -386,8 +383,8 @@ pub(crate) fn load_identity(
             ));
         }
         (Some(stored), _) if stored.recovering => {
-            return Err(Error::config(
-                "CONFIG_RECOVERY",
+            return Err(Error::new(
+                ErrorCode::ConfigRecovery,
                 format!(
                     "recover_lost_quorum was interrupted in {}: call it again, then open the node",
                     directory.path().display()
@@ -415,7 +412,7 @@ pub(crate) fn load_identity(
         && std::fs::read(config.dir().join(DIAL_OUT_MARKER)).is_ok_and(|text| text == b"token")
     {
         let message = "this directory belongs to a device: pass its token, even an expired one";
-        return Err(Error::config("CONFIG_TOKEN", message));
+        return Err(Error::new(ErrorCode::ConfigInvalid, message));
     }
     Ok(identity)
 }

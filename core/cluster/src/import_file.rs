@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::consensus::blocking;
 use crate::plain_file::{content_hash, file_stamp};
@@ -31,14 +31,14 @@ impl ImportFile {
     /// Returns `None` if the option is not set, or the file is missing or empty.
     ///
     /// # Errors
-    /// `CONFIG_IMPORT` if the file cannot be read as a database.
+    /// `CONFIG_LOAD` if the file cannot be read as a database.
     pub(crate) async fn inspect(path: Option<PathBuf>, dir: &Path) -> Result<Option<ImportFile>> {
         let Some(path) = path else { return Ok(None) };
         let record = dir.join(ACCEPTED);
         let inspect = move || {
             let unreadable = |reason: &str| {
                 let message = format!("{} cannot be imported: {reason}", path.display());
-                Error::config("CONFIG_IMPORT", message)
+                Error::new(ErrorCode::ConfigLoad, message)
             };
             let exists = path.try_exists().map_err(|e| unreadable(&e.to_string()))?;
             let stamp = file_stamp(&path);
@@ -71,7 +71,7 @@ impl ImportFile {
             "{} changed during the import: stop the programs that write to it, and try again",
             self.path.display()
         );
-        Err(Error::config("CONFIG_IMPORT", message))
+        Err(Error::new(ErrorCode::ConfigLoad, message))
     }
 }
 
@@ -81,5 +81,5 @@ pub(crate) fn differs(file: impl std::fmt::Display) -> Error {
          not start from it. Move it and its -wal file away to use the cluster's data; \
          `quorumlite load --replace` can then replace that data with the file's"
     );
-    Error::config("CONFIG_IMPORT_DIFFERS", message)
+    Error::new(ErrorCode::ConfigLoad, message)
 }

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, Seek, Write};
 use std::path::{Path, PathBuf};
 
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::host::folder::{FileId, Folder};
 use quorumlite_base::host::system;
 
@@ -81,6 +81,6 @@ impl LockFile {
         let message = format!(
             "the data directory {dir} is in use by {holder}, {reason}; close it there first"
         );
-        Error::config("CONFIG_IN_USE", message)
+        Error::new(ErrorCode::ConfigInUse, message)
     }
 }

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_pages::MAIN;
@@ -119,5 +119,5 @@ fn beside(file: &Path, suffix: &str) -> PathBuf {
 }
 
 fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Error {
-    Error::config("CONFIG_LOAD", format!("{} cannot be loaded: {reason}", file.display()))
+    Error::new(ErrorCode::ConfigLoad, format!("{} cannot be loaded: {reason}", file.display()))
 }

@@ -1,7 +1,7 @@
 //! Random identifiers.
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// A random ID for a short-lived object.
 pub fn random_u64() -> Result<u64> {
@@ -16,11 +16,7 @@ pub fn random_id() -> Result<[u8; 16]> {
 }
 
 fn no_randomness(e: env::random::Error) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "NO_RANDOMNESS",
-        format!("cannot get random bytes from the system: {e}"),
-    )
+    Error::new(ErrorCode::Internal, format!("cannot get random bytes from the system: {e}"))
 }
 
 /// A name for a node that was opened without `node_id`.

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_pages::Places;
 use quorumlite_pages::store::file_index;
@@ -69,7 +69,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
              another directory, or load that file into a new cluster",
             places.paths(name).database.display()
         );
-        return Err(refuse(Error::config("CONFIG_RECOVERY", message)));
+        return Err(refuse(Error::new(ErrorCode::ConfigRecovery, message)));
     }
     let listed = summary.members.iter().find(|m| m.node_id == *me);
     let info = MemberInfo {
@@ -109,8 +109,8 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
 }
 
 fn nothing_to_recover(path: &Path) -> Error {
-    Error::config(
-        "CONFIG_RECOVERY",
+    Error::new(
+        ErrorCode::ConfigRecovery,
         format!(
             "{} does not belong to a cluster member: its node never finished starting or joining, \
              so there is nothing to recover",

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{Client, Server};
@@ -247,12 +247,11 @@ impl Replica {
         if self.consensus.disk_hangs() {
             let message = "this node cannot follow a leader, because its disk is full or does not answer: \
                            free disk space, or use another node";
-            return Error::new(ErrorKind::Unavailable, "NO_LEADER", message);
+            return Error::new(ErrorCode::NoLeader, message);
         }
         let voters: Vec<_> = self.consensus.membership.voter_ids();
         Error::new(
-            ErrorKind::Unavailable,
-            "NO_LEADER",
+            ErrorCode::NoLeader,
             format!(
                 "the cluster has no leader: a majority of the voters ({}) must be running and \
                  reach each other; retry later",
@@ -362,8 +361,7 @@ impl Replica {
             Ok(Err(_)) => Err(self.stopped().unwrap_or_else(Error::closed)),
             Err(_) => Err(self.stopped().or_else(cause).unwrap_or_else(|| {
                 Error::new(
-                    ErrorKind::Timeout,
-                    "TIMEOUT",
+                    ErrorCode::Timeout,
                     format!(
                         "this node has applied index {} and did not reach {index} before the \
                          deadline; {}",
@@ -381,8 +379,7 @@ impl Replica {
 
 pub(crate) fn not_a_member() -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "NOT_A_MEMBER",
+        ErrorCode::NotAMember,
         "this node was removed from its cluster: close it. To let it join again with its data, \
          open it with join=[the address of a member]; reads at \"none\" still work",
     )

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_transport::{CallError, Link, Traffic};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -58,7 +58,7 @@ pub(crate) fn offline(reason: &str) -> Error {
         "this replica is not connected to its cluster ({reason}): retry when it is connected, or \
          add writes to the outbox"
     );
-    Error::new(ErrorKind::Unavailable, "OFFLINE", message)
+    Error::new(ErrorCode::Offline, message)
 }
 
 /// A [`Link`] that is probed while calls wait. An idle one sends too little to notice soon that a

@@ -2,6 +2,7 @@
 //!
 //! The routes `/console/`, `/console/{file}` and `/api/session` require the `ui` permission.
 
+use quorumlite::ErrorCode;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Read;
 use std::sync::LazyLock;
@@ -105,7 +106,7 @@ pub async fn session(
 ) -> Result<Response, ApiError> {
     let needs_credentials = flags.has("login") || state.options.token.is_some();
     if needs_credentials && user.is_none() && permissions != ALL {
-        return Err(ApiError::new(StatusCode::UNAUTHORIZED, "HTTP_UNAUTHORIZED", ""));
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, ErrorCode::HttpUnauthorized, ""));
     }
     let mut names =
         vec!["all", "status", "query", "execute", "backup", "load", "remove", "leader-ops"];

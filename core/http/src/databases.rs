@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use quorumlite::pages::{MAIN, names};
-use quorumlite::{Error, Node};
+use quorumlite::{Error, ErrorCode, Node};
 use serde_json::json;
 
 use crate::error::ApiError;
@@ -59,7 +59,7 @@ pub async fn choose(state: &AppState, flags: &Flags) -> Result<Node, ApiError> {
         } else if !names.is_empty() {
             let message = "this node has no database called main: add db=NAME to the query string, \
                            with a name from /api/databases or with main to create that";
-            return Err(Error::config("CONFIG_DATABASE_UNKNOWN", message).into());
+            return Err(Error::new(ErrorCode::ConfigDatabaseUnknown, message).into());
         }
     }
     Ok(state.node.clone())

@@ -1,11 +1,9 @@
 //! [`ApiError`]: the failure of a whole request.
 
-use std::borrow::Cow;
-
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use quorumlite::{Error, ErrorKind};
+use quorumlite::{Error, ErrorCode, ErrorKind};
 
 const CODE: HeaderName = HeaderName::from_static("x-quorumlite-code");
 
@@ -16,31 +14,27 @@ const CODE: HeaderName = HeaderName::from_static("x-quorumlite-code");
 #[derive(Debug, Clone)]
 pub struct ApiError {
     pub status: StatusCode,
-    pub code: Cow<'static, str>,
+    pub code: ErrorCode,
     pub message: String,
 }
 
 impl ApiError {
-    pub fn new(
-        status: StatusCode,
-        code: impl Into<Cow<'static, str>>,
-        message: impl Into<String>,
-    ) -> ApiError {
-        ApiError { status, code: code.into(), message: message.into() }
+    pub fn new(status: StatusCode, code: ErrorCode, message: impl Into<String>) -> ApiError {
+        ApiError { status, code, message: message.into() }
     }
 
     /// 400: the request is malformed.
     pub fn bad_request(message: impl Into<String>) -> ApiError {
-        ApiError::new(StatusCode::BAD_REQUEST, "HTTP_BAD_REQUEST", message)
+        ApiError::new(StatusCode::BAD_REQUEST, ErrorCode::HttpBadRequest, message)
     }
 
     /// 404: there is no such path or resource.
     pub fn not_found(message: impl Into<String>) -> ApiError {
-        ApiError::new(StatusCode::NOT_FOUND, "HTTP_NOT_FOUND", message)
+        ApiError::new(StatusCode::NOT_FOUND, ErrorCode::HttpBadRequest, message)
     }
 
     /// 503: nothing was applied, and the client may resend the request.
-    pub fn unavailable(code: &'static str, message: impl Into<String>) -> ApiError {
+    pub fn unavailable(code: ErrorCode, message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, message)
     }
 }
@@ -55,7 +49,7 @@ impl From<Error> for ApiError {
             ErrorKind::Corruption => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        ApiError::new(status, error.code().to_owned(), error.message())
+        ApiError::new(status, error.code(), error.message())
     }
 }
 
@@ -63,9 +57,7 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let newline = if self.message.is_empty() { "" } else { "\n" };
         let mut response = (self.status, self.message + newline).into_response();
-        if let Ok(code) = HeaderValue::from_str(&self.code) {
-            response.headers_mut().insert(CODE, code);
-        }
+        response.headers_mut().insert(CODE, HeaderValue::from_static(self.code.as_str()));
         if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
@@ -79,10 +71,9 @@ mod tests {
 
     #[test]
     fn only_a_timeout_without_an_effect_is_a_server_error() {
-        let status =
-            |code: &'static str| ApiError::from(Error::new(ErrorKind::Timeout, code, "")).status;
-        assert_eq!(status("TIMEOUT"), 503);
-        assert_eq!(status("PEER_TIMEOUT"), 409);
-        assert_eq!(status("RESULT_DROPPED"), 409);
+        let status = |code: ErrorCode| ApiError::from(Error::new(code, "")).status;
+        assert_eq!(status(ErrorCode::Timeout), 503);
+        assert_eq!(status(ErrorCode::PeerTimeout), 409);
+        assert_eq!(status(ErrorCode::ResultDropped), 409);
     }
 }

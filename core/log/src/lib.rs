@@ -52,7 +52,7 @@ use cache::Cache;
 
 use quorumlite_base::env;
 use quorumlite_base::env::threads;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind};
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::{disk, files, folder};
 use quorumlite_base::metrics::Buckets;
@@ -139,7 +139,7 @@ impl Log {
     /// Opens or creates the log in `dir`, discards any torn tail, and starts the writer. Blocks.
     ///
     /// # Errors
-    /// `CORRUPTION_LOG` if a record that had been synced is damaged or missing; `LOG_VERSION` if a
+    /// `CORRUPTION_LOG` if a record that had been synced is damaged or missing; `FORMAT_TOO_NEW` if a
     /// newer version wrote it; `STORAGE_FAILED` if the disk fails.
     pub fn open(dir: &Path, options: LogOptions) -> quorumlite_base::error::Result<Log> {
         let storage = Directory::open(dir).map_err(|error| storage_failed(dir, &error))?;
@@ -441,8 +441,7 @@ fn storage_failed(path: &Path, error: &io::Error) -> Error {
         return disk::too_many_files(format!("the log in {}: {error}", path.display()));
     }
     Error::new(
-        ErrorKind::Unavailable,
-        "STORAGE_FAILED",
+        ErrorCode::StorageFailed,
         format!(
             "the log in {} cannot be read or written: {error}. Nothing more is written to it; {}, \
              then open the node again",
@@ -456,8 +455,7 @@ fn storage_failed(path: &Path, error: &io::Error) -> Error {
 /// The error for a corrupt log.
 fn corruption(file: &str, offset: u64, what: &str) -> Error {
     Error::new(
-        ErrorKind::Corruption,
-        "CORRUPTION_LOG",
+        ErrorCode::CorruptionLog,
         format!(
             "the log file {file} is damaged at byte {offset}: {what}. If the rest of the cluster \
              is healthy, open the node and it rejoins automatically"

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, ErrorCode};
 
 use crate::format::{HEADER_LEN, Header, HeaderError, Kind};
 use crate::index::Index;
@@ -128,8 +128,8 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
     file.read_at(&mut head, 0).map_err(failed)?;
     let header = Header::decode(&head).map_err(|error| match error {
         HeaderError::Damaged => corruption(&path, 0, "its header is not valid"),
-        HeaderError::Version(version) => Error::config(
-            "LOG_VERSION",
+        HeaderError::Version(version) => Error::new(
+            ErrorCode::FormatTooNew,
             format!(
                 "the log file {path} has format {version}, but this version reads {}: open it \
                  with the version of Quorumlite that wrote it, or a newer one",

@@ -1,7 +1,7 @@
 //! [`ChangeEncoder`]: turns the pages of a transaction into the [`Change`]s for the log.
 
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::delta::DeltaEncoder;
 use crate::page::{EmptyDatabase, Pages, Shape};
@@ -61,7 +61,7 @@ impl ChangeEncoder<'_> {
     fn without_pages(&self, replaces: bool) -> Result<Change> {
         let random = env::random::u64().map_err(|error| {
             let message = format!("the system provides no random numbers: {error}");
-            Error::new(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", message)
+            Error::new(ErrorCode::DatabaseUnavailable, message)
         });
         let version = match InjectedBug::ReuseVersion.is_active() {
             true => self.base.version + 1,

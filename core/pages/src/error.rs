@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use quorumlite_base::error::{self, ErrorKind};
+use quorumlite_base::error::{self, ErrorCode, ErrorKind};
 use quorumlite_base::host::disk::Cause;
 
 /// The result of every fallible call in this crate.
@@ -66,21 +66,23 @@ impl std::error::Error for Error {
 impl From<Error> for error::Error {
     fn from(error: Error) -> error::Error {
         let (kind, code) = match &error {
-            Error::Io(_, e) if Cause::of(e) == Cause::Full => (ErrorKind::Sql, "SQLITE_FULL"),
+            Error::Io(_, e) if Cause::of(e) == Cause::Full => {
+                (ErrorKind::Sql, ErrorCode::SQLITE_FULL)
+            }
             Error::Io(_, e) if Cause::of(e) == Cause::TooManyFiles => {
-                (ErrorKind::Unavailable, "TOO_MANY_OPEN_FILES")
+                (ErrorKind::Unavailable, ErrorCode::OutOfResources)
             }
-            Error::FolderSync(..) => (ErrorKind::Unavailable, "STORAGE_FAILED"),
-            Error::NotADatabase => (ErrorKind::Sql, "SQLITE_NOTADB"),
+            Error::FolderSync(..) => (ErrorKind::Unavailable, ErrorCode::StorageFailed),
+            Error::NotADatabase => (ErrorKind::Sql, ErrorCode::SQLITE_NOTADB),
             Error::Io(..) | Error::Locked | Error::NotOpen => {
-                (ErrorKind::Unavailable, "DATABASE_UNAVAILABLE")
+                (ErrorKind::Unavailable, ErrorCode::DatabaseUnavailable)
             }
-            _ => (ErrorKind::Corruption, "CORRUPTION_PAGES"),
+            _ => (ErrorKind::Corruption, ErrorCode::CorruptionPages),
         };
-        let converted = error::Error::new(kind, code, error.to_string());
+        let converted = error::Error::of_kind(kind, code, error.to_string());
         match error {
             Error::Io(_, cause) => {
-                let is_full = code == "SQLITE_FULL";
+                let is_full = code == ErrorCode::SQLITE_FULL;
                 let converted =
                     if is_full { converted.with_sqlite_code(SQLITE_FULL) } else { converted };
                 converted.with_advice(Cause::of(&cause).advice()).with_source(cause)

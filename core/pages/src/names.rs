@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::places::{MAIN, is_valid_name};
 
@@ -44,7 +44,7 @@ pub fn select<'a, T>(
 /// selects only itself.
 ///
 /// # Errors
-/// `Config` (`CONFIG_DATABASE_NAME`).
+/// `Config` (`CONFIG_INVALID`).
 pub fn check_new(name: &str) -> Result<()> {
     let is_special = |it: char| it.is_control() || r#"*?\:<>|""#.contains(it);
     let is_plain = !name.contains(is_special) && !name.starts_with('.');
@@ -56,7 +56,7 @@ pub fn check_new(name: &str) -> Result<()> {
          valid relative path, such as \"users/ann\", and do not end it with -wal, -shm or -journal",
         shorten(name)
     );
-    Err(Error::config("CONFIG_DATABASE_NAME", message))
+    Err(Error::new(ErrorCode::ConfigInvalid, message))
 }
 
 /// The error for a database that does not exist.
@@ -65,7 +65,7 @@ pub fn unknown(name: &str) -> Error {
         "there is no database {:?}: databases() lists them, and create_database() adds one",
         shorten(name)
     );
-    Error::config("CONFIG_DATABASE_UNKNOWN", message)
+    Error::new(ErrorCode::ConfigDatabaseUnknown, message)
 }
 
 fn shorten(name: &str) -> String {
@@ -103,7 +103,7 @@ mod tests {
         for name in
             ["", "../a", "a/../b", "/a", "a/", "a*", "a:b", "a\n", "a-wal", &"a".repeat(201)]
         {
-            assert_eq!(check_new(name).unwrap_err().code(), "CONFIG_DATABASE_NAME", "{name}");
+            assert_eq!(check_new(name).unwrap_err().code().as_str(), "CONFIG_INVALID", "{name}");
         }
     }
 }

@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 
 use quorumlite_base::host::private::{self, Existing};
@@ -66,7 +66,7 @@ impl Places {
         for argument in arguments {
             let invalid = |reason: &dyn std::fmt::Display| {
                 let message = format!("cannot replicate {}: {reason}", argument.display());
-                Error::config("CONFIG_DATABASES", message)
+                Error::new(ErrorCode::ConfigDatabases, message)
             };
             let text = argument.to_str().filter(|text| !text.is_empty() && !text.contains('\n'));
             let text = text.ok_or_else(|| invalid(&"the path must be one line of UTF-8"))?;
@@ -97,7 +97,7 @@ impl Places {
             patterns.sort();
             patterns.dedup();
         }
-        places.ok_or_else(|| Error::config("CONFIG_DATABASES", "no database was specified"))
+        places.ok_or_else(|| Error::new(ErrorCode::ConfigDatabases, "no database was specified"))
     }
 
     /// The places that were saved in the data directory `dir`. There are none if nobody did.
@@ -115,7 +115,7 @@ impl Places {
         let main = lines.next().filter(|file| !file.is_empty()).map(str::to_owned);
         let patterns = lines.map(Pattern::new).collect::<Result<_, _>>().map_err(|error| {
             let message = format!("{} is damaged ({error}): delete it", path.display());
-            Error::config("CONFIG_DATABASES", message)
+            Error::new(ErrorCode::ConfigDatabases, message)
         })?;
         Ok(Places { dir: dir.to_owned(), root, main, patterns })
     }
@@ -299,7 +299,7 @@ pub fn check_name(name: &str) -> Result<()> {
             "{name:?} is not the name of a database: use {MAIN:?}, or a path relative to the \
          first --database"
         );
-        Error::config("CONFIG_DATABASES", message)
+        Error::new(ErrorCode::ConfigDatabases, message)
     })
 }
 

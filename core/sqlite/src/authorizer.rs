@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ffi::c_int;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_vfs::CONDITIONS_TABLE;
 use rusqlite::ffi;
 
@@ -185,12 +185,12 @@ impl Action<'_> {
         let is_own = |name: &str| name.eq_ignore_ascii_case(REQUEST_SAVEPOINT);
         let (code, message) = match self.code {
             ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (
-                "FORBIDDEN_FUNCTION",
+                ErrorCode::ForbiddenStatement,
                 "load_extension() is not available: register functions with a session instead",
             ),
             _ if !is_shared && is_trusted => return Ok(()),
             _ if origin == Origin::Device && !self.is_allowed_to_devices() => (
-                "FORBIDDEN_RIGHTS",
+                ErrorCode::ForbiddenRights,
                 "a device token only allows changes to the rows of the application's tables: use a member \
                  of the cluster for the schema, settings, locks and feeds",
             ),
@@ -198,7 +198,7 @@ impl Action<'_> {
                 return Ok(());
             }
             ffi::SQLITE_TRANSACTION | ffi::SQLITE_SAVEPOINT if is_shared => (
-                "FORBIDDEN_TRANSACTION_CONTROL",
+                ErrorCode::ForbiddenStatement,
                 "BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed here: every write is a \
                  transaction, execute_batch() applies several statements atomically, and transaction() \
                  starts an interactive transaction",
@@ -208,25 +208,25 @@ impl Action<'_> {
                 return Ok(());
             }
             ffi::SQLITE_ATTACH if !is_trusted => (
-                "FORBIDDEN_ATTACH",
+                ErrorCode::ForbiddenStatement,
                 "SQL from the network cannot use ATTACH or VACUUM INTO, which open files on the server: \
                  download a backup instead",
             ),
             ffi::SQLITE_ATTACH | ffi::SQLITE_DETACH if is_shared => (
-                "FORBIDDEN_ATTACH",
+                ErrorCode::ForbiddenStatement,
                 "ATTACH and DETACH need a connection of their own: use a session",
             ),
             ffi::SQLITE_INSERT
                 if !is_trusted && self.first.eq_ignore_ascii_case(CONDITIONS_TABLE) =>
             {
                 (
-                    "FORBIDDEN_STATEMENT",
+                    ErrorCode::ForbiddenStatement,
                     "SQL from the network cannot guard locks or acknowledge feeds: use /api/feeds instead",
                 )
             }
             ffi::SQLITE_PRAGMA => return self.check_pragma(scope),
             _ if is_shared && self.is_temporary() => (
-                "FORBIDDEN_TEMP",
+                ErrorCode::ForbiddenStatement,
                 "temporary tables, views and triggers need a connection of their own: use a session, or WITH",
             ),
             _ if !is_trusted
@@ -235,13 +235,13 @@ impl Action<'_> {
                     .any(|it| it.eq_ignore_ascii_case("sqlite_dbpage")) =>
             {
                 (
-                    "FORBIDDEN_STATEMENT",
+                    ErrorCode::ForbiddenStatement,
                     "SQL from the network cannot use sqlite_dbpage: download a backup instead",
                 )
             }
             _ => return Ok(()),
         };
-        Err(Error::new(ErrorKind::Forbidden, code, message))
+        Err(Error::new(code, message))
     }
 
     /// Whether the statement succeeds without any effect, instead of being refused.
@@ -265,7 +265,7 @@ impl Action<'_> {
             _ => "it would change a connection that other calls share, so run it in a session",
         };
         let message = format!("PRAGMA {} is not available here: {advice}", self.first);
-        Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_PRAGMA", message))
+        Err(Error::new(ErrorCode::ForbiddenPragma, message))
     }
 
     fn is_allowed_to_devices(&self) -> bool {

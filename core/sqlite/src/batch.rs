@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::ffi;
 
@@ -186,9 +186,12 @@ impl Connection {
 /// Whether the request may succeed on another node, or on another attempt.
 fn is_local(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Closed)
-        && error.code() != "SQLITE_FULL"
+        && error.code() != ErrorCode::SQLITE_FULL
         || matches!(
             error.code(),
-            "COMMIT_CONFLICT" | "SNAPSHOT_LOST" | "DATABASE_REPLACED" | "CORRUPTION_PAGES"
+            ErrorCode::CommitConflict
+                | ErrorCode::SnapshotLost
+                | ErrorCode::DatabaseReplaced
+                | ErrorCode::CorruptionPages
         )
 }

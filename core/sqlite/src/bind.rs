@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Params;
 use quorumlite_base::value::Value;
 
@@ -23,7 +23,7 @@ pub(crate) fn bind(prepared: &mut Prepared, params: &Params) -> Result<()> {
         Params::Positional(values) => by_number(names, values),
         Params::Named(values) => by_name(names, values),
     };
-    let values = values.map_err(|message| Error::new(ErrorKind::Sql, "SQL_PARAMETERS", message))?;
+    let values = values.map_err(|message| Error::new(ErrorCode::SqlParameters, message))?;
     values.into_iter().enumerate().try_for_each(|(index, value)| prepared.bind(index, value))
 }
 

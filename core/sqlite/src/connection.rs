@@ -11,7 +11,7 @@ use foldhash::fast::FixedState;
 use hashlink::LruCache;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::host::fork;
 use quorumlite_base::settings::ConnectionSettings;
@@ -160,8 +160,8 @@ impl Connection {
         })?;
         // SAFETY: the result is dropped before the connection.
         let mut native = unsafe { Native::new(sqlite.handle(), options) }.ok_or_else(|| {
-            Error::config(
-                "CONFIG_DATABASES",
+            Error::new(
+                ErrorCode::ConfigDatabases,
                 format!(
                     "{} is not replicated: check for symbolic links in its path",
                     path.display()
@@ -476,7 +476,7 @@ impl Connection {
         match compiled {
             // SQLite looks for a newer schema only after some errors, such as a missing table. The caller of a
             // shared connection cannot know which schema that has last seen.
-            Err(error) if error.code() == "SQLITE_ERROR" && policy.0.is_shared() => {
+            Err(error) if error.code() == ErrorCode::SQLITE_ERROR && policy.0.is_shared() => {
                 self.check_schema()?;
                 Ok((None, self.compile(sql)?))
             }
@@ -582,9 +582,7 @@ fn read_rows(
                 "the result is larger than {} MiB: select fewer rows or columns, or read it in batches, with query_stream()",
                 limits.max_bytes as f64 / f64::from(1 << 20)
             );
-            return Err(
-                Error::new(ErrorKind::Busy, "BUSY_RESULT_TOO_LARGE", message).with_retryable(false)
-            );
+            return Err(Error::new(ErrorCode::BusyResultTooLarge, message).with_retryable(false));
         }
         values.push(row);
     }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
 use quorumlite_base::params;
@@ -56,7 +56,10 @@ impl Connection {
         match open(&format!("readonly_shm={}", has("-shm"))) {
             // In WAL mode, SQLite must be able to create files in the folder.
             Err(error)
-                if error.code().contains("CANTOPEN") || error.code().contains("READONLY") =>
+                if matches!(
+                    error.code().primary(),
+                    ErrorCode::SQLITE_CANTOPEN | ErrorCode::SQLITE_READONLY
+                ) =>
             {
                 match has("-wal") {
                     true => Err(error.with_advice("copy it and its WAL to a writable folder")),
@@ -74,7 +77,7 @@ impl Connection {
         if self.run(sql, &Limits::none()).is_ok_and(|rows| !rows.is_empty()) {
             let message = "it is from a data directory of Quorumlite 0.2: write a plain backup \
                            with 0.2, and load that";
-            return Err(Error::config("FORMAT_TOO_OLD", message));
+            return Err(Error::new(ErrorCode::FormatTooOld, message));
         }
         Ok(())
     }
@@ -141,7 +144,7 @@ impl Connection {
     /// Fills a private file from the SQL text `file`, with SQLite's own default settings.
     ///
     /// # Errors
-    /// That of the first failed statement, with its line; `SQL_SCRIPT`; `SCRIPT_READ`.
+    /// That of the first failed statement, with its line; `SQL_INVALID`; `DISK_ERROR`.
     pub fn run_file(&mut self, file: &Path, limits: &Limits) -> Result<()> {
         let text = File::open(file).map_err(crate::sql::unreadable_script)?;
         self.configure(sqlite_defaults())?;
@@ -170,11 +173,11 @@ impl Connection {
     /// Parses the schema again, after statements may have written it directly.
     ///
     /// # Errors
-    /// `SQL_SCRIPT` if it is invalid.
+    /// `SQL_INVALID` if it is invalid.
     pub fn reload_schema(&mut self, limits: &Limits) -> Result<()> {
         self.run("PRAGMA writable_schema = RESET", limits)?;
         self.call(limits, |this| this.check_schema()).map_err(|error| match error.code() {
-            "SQLITE_CORRUPT" => invalid_script(error.message()),
+            ErrorCode::SQLITE_CORRUPT => invalid_script(error.message()),
             _ => error,
         })
     }
@@ -221,11 +224,14 @@ fn copy_pages(
 
 /// Tells a failure to write `path` from other errors.
 fn unwritable(error: Error, path: &Path) -> Error {
-    if !matches!(error.code(), "SQLITE_FULL" | "SQLITE_IOERR_WRITE" | "SQLITE_CANTOPEN") {
+    if !matches!(
+        error.code(),
+        ErrorCode::SQLITE_FULL | ErrorCode::SQLITE_IOERR_WRITE | ErrorCode::SQLITE_CANTOPEN
+    ) {
         return error;
     }
     let message = format!("cannot write {}: {}; free some space", path.display(), error.message());
-    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message).with_source(error)
+    Error::new(ErrorCode::BackupFailed, message).with_source(error)
 }
 
 /// <https://www.sqlite.org/uri.html>. `path` must be absolute.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::authorizer::{Access, Action, Origin, Scope};
@@ -102,7 +102,7 @@ impl Hooks {
 /// The error of a statement that has missed its deadline.
 pub fn timed_out() -> Error {
     let message = "the statement timed out, and has no effect: make it cheaper, or allow more time";
-    Error::new(ErrorKind::Timeout, "TIMEOUT", message)
+    Error::new(ErrorCode::Timeout, message)
 }
 
 /// # Safety

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::error::{ErrorCode, ErrorKind, Result};
 use quorumlite_base::params;
 use quorumlite_base::statement::Statement;
 use rusqlite::ffi;
@@ -131,7 +131,7 @@ fn check(connection: &mut Connection, pragmas: &[&str], cancel: &Cancel) -> Resu
             .and_then(|row| row[0].as_str())
             .filter(|it| *it != "ok")
             .map(String::from)),
-        Err(error) if error.code().starts_with("SQLITE_CORRUPT") => {
+        Err(error) if error.code().primary() == ErrorCode::SQLITE_CORRUPT => {
             Ok(Some(error.message().to_owned()))
         }
         Err(error) if error.kind() == ErrorKind::Sql => check(connection, others, cancel),

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use rusqlite::{Connection, ErrorCode, OpenFlags};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use rusqlite::{Connection, OpenFlags};
 
 /// How long to wait for another program that has locked the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -16,14 +16,16 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 /// `SQLITE_NOTADB`, `CORRUPTION_PAGES`, or `DATABASE_UNAVAILABLE` if the file is locked or unreadable.
 pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     let failed = |kind, code, reason: &dyn std::fmt::Display| {
-        Error::new(kind, code, format!("cannot adopt {}: {reason}", path.display()))
+        Error::of_kind(kind, code, format!("cannot adopt {}: {reason}", path.display()))
     };
     let convert = |error: rusqlite::Error| match error.sqlite_error_code() {
-        Some(ErrorCode::NotADatabase) => failed(ErrorKind::Sql, "SQLITE_NOTADB", &error),
-        Some(ErrorCode::DatabaseCorrupt) => {
-            failed(ErrorKind::Corruption, "CORRUPTION_PAGES", &error)
+        Some(rusqlite::ErrorCode::NotADatabase) => {
+            failed(ErrorKind::Sql, ErrorCode::SQLITE_NOTADB, &error)
         }
-        _ => failed(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", &error),
+        Some(rusqlite::ErrorCode::DatabaseCorrupt) => {
+            failed(ErrorKind::Corruption, ErrorCode::CorruptionPages, &error)
+        }
+        _ => failed(ErrorKind::Unavailable, ErrorCode::DatabaseUnavailable, &error),
     };
     crate::connection::initialize()?;
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -35,7 +37,7 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     // The application's SQLite may have collations and functions that this one lacks.
     match checks.then(|| pragma("PRAGMA quick_check(1)")) {
         Some(Ok(found)) if found != "ok" => {
-            return Err(failed(ErrorKind::Corruption, "CORRUPTION_PAGES", &found));
+            return Err(failed(ErrorKind::Corruption, ErrorCode::CorruptionPages, &found));
         }
         Some(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
         _ => {}

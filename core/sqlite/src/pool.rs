@@ -10,7 +10,7 @@ use foldhash::fast::FixedState;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
@@ -119,11 +119,11 @@ impl Pool {
     /// lock of one database do not delay the users of another.
     ///
     /// # Errors
-    /// `BUSY_TRANSACTIONS`.
+    /// `BUSY_LIMIT`.
     pub async fn admit_holder(&self, database: &str, deadline: Instant) -> Result<HolderPermit> {
         let advice = "transactions and streams at once: end them sooner, and close unused ones";
         let (own, busy) =
-            (self.holders_of(database), |max| move || busy("BUSY_TRANSACTIONS", max, advice));
+            (self.holders_of(database), |max| move || busy(ErrorCode::BusyLimit, max, advice));
         Ok([
             admit(&own, deadline, busy(MAX_HOLDERS)).await?,
             admit(&self.all_holders, deadline, busy(MAX_ALL_HOLDERS)).await?,
@@ -147,7 +147,7 @@ impl Pool {
             let kibibytes = if is_alone { 16_384 } else { 2000 };
             // This also opens the files. The caller's statement meets any other error again.
             match connection.run(&format!("PRAGMA cache_size = -{kibibytes}"), &Limits::none()) {
-                Err(error) if error.code() == "TOO_MANY_OPEN_FILES" => Err(error),
+                Err(error) if error.code() == ErrorCode::OutOfResources => Err(error),
                 _ => Ok(connection),
             }
         };
@@ -159,7 +159,7 @@ impl Pool {
     /// Runs `statement` on another thread. Dropping the future cancels it.
     ///
     /// # Errors
-    /// Those of [`Connection::execute`], and `BUSY_READ_QUEUE`.
+    /// Those of [`Connection::execute`], and `BUSY_LIMIT`.
     pub async fn query(
         self: &Arc<Self>,
         database: &str,
@@ -182,7 +182,7 @@ impl Pool {
         work: impl Fn(&mut Connection, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let advice = "reads at once: send fewer, cancel unneeded ones, or allow more time";
-        let busy = || busy("BUSY_READ_QUEUE", self.max_queries, advice);
+        let busy = || busy(ErrorCode::BusyLimit, self.max_queries, advice);
         let own = self.queries_by_database.get(database, || Semaphore::new(self.max_queries));
         let permit = (
             admit(&own, read.deadline, busy).await?,
@@ -200,7 +200,7 @@ impl Pool {
                 match work(&mut pooled, &limits).inspect_err(|error| pooled.discard_after(error)) {
                     // Another query may release some, unless it fails in the same way.
                     Err(error)
-                        if error.code() == "TOO_MANY_OPEN_FILES"
+                        if error.code() == ErrorCode::OutOfResources
                             && pool.running() > 1
                             && attempts <= MAX_DESCRIPTOR_WAITS
                             && env::now() < limits.deadline =>
@@ -212,7 +212,9 @@ impl Pool {
                     Err(error)
                         if matches!(
                             error.code(),
-                            "DATABASE_REPLACED" | "SNAPSHOT_LOST" | "TOO_MANY_OPEN_FILES"
+                            ErrorCode::DatabaseReplaced
+                                | ErrorCode::SnapshotLost
+                                | ErrorCode::OutOfResources
                         ) && attempts < MAX_ATTEMPTS
                             && env::now() < limits.deadline => {}
                     result => return result,
@@ -304,7 +306,7 @@ impl Pool {
             waits_alone += u32::from(self.running() <= 1);
             let may_wait = waits_alone <= MAX_DESCRIPTOR_WAITS && env::now() < limits.deadline;
             match self.take(database, Scope::Query, origin) {
-                Err(error) if may_wait && error.code() == "TOO_MANY_OPEN_FILES" => {
+                Err(error) if may_wait && error.code() == ErrorCode::OutOfResources => {
                     self.lacks_files.store(true, Relaxed);
                     limits.cancel.reason().map_or(Ok(()), Err)?;
                     env::block_for(DESCRIPTOR_WAIT);
@@ -338,8 +340,9 @@ impl Read {
 impl Pooled {
     /// Keeps the connection out of the pool if `error` may be its fault.
     pub fn discard_after(&mut self, error: &Error) {
-        self.is_broken |= matches!(error.code(), "DATABASE_REPLACED" | "CONFIG_DATABASE_UNKNOWN")
-            || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Corruption);
+        self.is_broken |=
+            matches!(error.code(), ErrorCode::DatabaseReplaced | ErrorCode::ConfigDatabaseUnknown)
+                || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Corruption);
     }
 }
 
@@ -387,9 +390,8 @@ async fn admit(
     }
 }
 
-fn busy(code: &'static str, limit: usize, advice: &str) -> Error {
+fn busy(code: ErrorCode, limit: usize, advice: &str) -> Error {
     Error::new(
-        ErrorKind::Busy,
         code,
         format!("the call timed out, because this process is at its limit of {limit} {advice}"),
     )

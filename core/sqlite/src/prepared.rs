@@ -7,7 +7,7 @@ use std::ffi::{CStr, c_char, c_int};
 use std::ptr::null_mut;
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{DeclaredTypes, Rows};
 use quorumlite_base::value::Value;
 use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
@@ -215,5 +215,5 @@ fn invalid_text(column: c_int) -> Error {
         "the TEXT in column {} of the result is not valid UTF-8: read it with CAST(... AS BLOB)",
         column + 1
     );
-    Error::new(ErrorKind::Sql, "SQL_INVALID_UTF8", message)
+    Error::new(ErrorCode::SqlInvalidUtf8, message)
 }

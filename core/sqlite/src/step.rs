@@ -1,7 +1,7 @@
 //! [`Step`]: a statement of an optimistic transaction, and what its caller has seen. The commit runs it
 //! again, and fails if that would be different now.
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_vfs::with_recorded;
@@ -75,7 +75,7 @@ impl Digest {
 /// A hash of an error's code, and of its message if that names a constraint.
 pub fn digest_error(error: &Error) -> [u8; 16] {
     let message = if error.kind() == ErrorKind::Constraint { error.message() } else { "" };
-    xxh3_128([error.code(), message].concat().as_bytes()).to_le_bytes()
+    xxh3_128([error.code().as_str(), message].concat().as_bytes()).to_le_bytes()
 }
 
 impl Step {
@@ -135,6 +135,6 @@ impl Step {
             "a concurrent write conflicts: statement {number} of the transaction{tables} would now \
              {difference}. Nothing was applied: run the transaction again"
         );
-        Err(Error::new(ErrorKind::Conflict, "CONFLICT", message))
+        Err(Error::new(ErrorCode::Conflict, message))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_cluster::{Caller, RequestId, Write, log_index};
 use quorumlite_sqlite::{Step, first_keyword};
@@ -86,7 +86,7 @@ impl Backend {
     }
 
     /// # Errors
-    /// `Config` (`CONFIG_KEY`) for an invalid idempotency key.
+    /// `Config` (`CONFIG_INVALID`) for an invalid idempotency key.
     pub(crate) fn single_write(&self, statement: Statement, key: Option<&str>) -> Result<Write> {
         let key =
             key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
@@ -150,7 +150,7 @@ impl Backend {
         };
         let index = log_index(&outcome);
         match outcome {
-            Err(error) if error.code() == "NOT_APPLIED" => Ok(None),
+            Err(error) if error.code() == ErrorCode::NotApplied => Ok(None),
             outcome => outcome.map(|_| Some(index)),
         }
     }

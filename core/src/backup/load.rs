@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::{absolute, files};
 use quorumlite_cluster::backup_file::gzip::with_decompressed;
 use quorumlite_cluster::load_receipt;
@@ -64,7 +64,7 @@ fn replace(
     let mut copy = with_decompressed(file, folder.path(), &limits.cancel, |file| {
         checked_copy(file, &folder.path().join("copy"), &limits).map_err(|error| {
             match error.code() {
-                "BACKUP_FAILED" | "CONFIG_LOAD" => error,
+                ErrorCode::BackupFailed | ErrorCode::ConfigLoad => error,
                 _ => limits
                     .cancel
                     .reason()
@@ -104,7 +104,7 @@ fn replace(
 fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<Connection> {
     files::len(file).map_err(|error| unusable(file, &error.to_string()))?;
     match Connection::open_foreign(file, limits) {
-        Err(error) if error.code() == "SQLITE_NOTADB" => {
+        Err(error) if error.code() == ErrorCode::SQLITE_NOTADB => {
             let filled = Connection::open_private(copy)?.run_file(file, limits);
             filled.map_err(|error| error.context("file is not a database, and fails as SQL"))?;
         }
@@ -119,5 +119,5 @@ fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<Connection>
 }
 
 fn unusable(file: &Path, reason: &str) -> Error {
-    Error::config("CONFIG_LOAD", format!("{} cannot be loaded: {reason}", file.display()))
+    Error::new(ErrorCode::ConfigLoad, format!("{} cannot be loaded: {reason}", file.display()))
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 use quorumlite_cluster::backup_file::gzip::compress_file;
@@ -35,8 +35,8 @@ impl FromStr for BackupFormat {
         match s {
             "sqlite" => Ok(BackupFormat::Sqlite),
             "sql" => Ok(BackupFormat::Sql),
-            other => Err(Error::config(
-                "CONFIG_BACKUP_FORMAT",
+            other => Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("unknown backup format {other:?}; use \"sqlite\" or \"sql\""),
             )),
         }
@@ -127,7 +127,7 @@ impl Job {
         if !options.tables.is_empty() && options.format != BackupFormat::Sql {
             let message =
                 "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
-            return Err(Error::config("CONFIG_BACKUP_FORMAT", message));
+            return Err(Error::new(ErrorCode::ConfigInvalid, message));
         }
         let (cancel, in_flight) = (node.cancel_with(&options.cancel), node.writes().token());
         let read =
@@ -221,5 +221,5 @@ fn check(copy: &Path, cancel: &Cancel) -> Result<()> {
     let message = format!(
         "the copy of the database is damaged: {problem}. If this recurs, back up another node"
     );
-    Err(Error::new(ErrorKind::Corruption, "CORRUPTION_DATABASE", message))
+    Err(Error::new(ErrorCode::CorruptionDatabase, message))
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 use quorumlite_cluster::backup_file::AutoDecompress;
@@ -77,7 +77,10 @@ impl Upload {
         let received = self.take(&mut *self.state.lock().await, Vec::new()).await?;
         // A pipe whose writer failed yields nothing or a newline. SQLite accepts both as a database.
         if files::len(&received.path).is_ok_and(|bytes| bytes <= 1) {
-            return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
+            return Err(Error::new(
+                ErrorCode::ConfigLoad,
+                "the stream cannot be loaded: it is empty",
+            ));
         }
         let loaded = load(&self.node, received.path.clone(), options).await;
         loaded.map_err(|error| with_file_name(error, &received.path, "the stream"))
@@ -146,7 +149,8 @@ impl Received {
 }
 
 fn unreadable(error: std::io::Error) -> Error {
-    Error::config("CONFIG_LOAD", format!("the stream cannot be read: {error}")).with_source(error)
+    Error::new(ErrorCode::ConfigLoad, format!("the stream cannot be read: {error}"))
+        .with_source(error)
 }
 
 impl fmt::Debug for Upload {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::params;
 use quorumlite_cluster::transaction_receipt;
 use quorumlite_sqlite::{Limits, deferred_violation};
@@ -24,7 +24,7 @@ impl State {
             _ = self.roll_back();
             let message = "the leader runs the transactions of a device with a token, so one that writes cannot \
                            combine temporary and replicated tables. Nothing was applied: use WITH or parameters";
-            return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TEMP", message));
+            return Err(Error::new(ErrorCode::ForbiddenStatement, message));
         } else if record.is_some_and(|it| it.has_writes && (it.needs_connection || has_extensions))
         {
             self.lock(limits)?;
@@ -77,7 +77,7 @@ impl State {
                     (self.node.clone(), self.node.deadline(self.options.timeout));
                 self.wait(async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
                     let message = "the process that owned the node has stopped during the commit, and nothing was applied: run the transaction again";
-                    Error::new(ErrorKind::Conflict, "CONFLICT", message)
+                    Error::new(ErrorCode::Conflict, message)
                 })
             }
             (committed, _) => committed,

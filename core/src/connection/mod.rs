@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::Limits;
 
@@ -87,11 +87,7 @@ impl SharedConnection {
         let mut state = inner.state.clone().lock_owned().await;
         if inner.closed.ended() {
             inner.node.check_open()?;
-            return Err(Error::new(
-                ErrorKind::Closed,
-                "CLOSED",
-                "the session is closed: open another one",
-            ));
+            return Err(Error::new(ErrorCode::Closed, "the session is closed: open another one"));
         }
         // The holder of the write lock must not wait for those who wait for it.
         let mut permit = None;
@@ -155,9 +151,7 @@ impl Inner {
 impl Drop for Abandon {
     fn drop(&mut self) {
         let message = "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one";
-        self.0
-            .iter()
-            .for_each(|cancel| cancel.fail(Error::new(ErrorKind::Timeout, "CANCELLED", message)));
+        self.0.iter().for_each(|cancel| cancel.fail(Error::new(ErrorCode::Cancelled, message)));
     }
 }
 

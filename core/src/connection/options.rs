@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// How a transaction treats concurrent writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -29,8 +29,8 @@ impl FromStr for TransactionMode {
             "optimistic" => Ok(TransactionMode::Optimistic),
             "deferred" => Ok(TransactionMode::Deferred),
             "immediate" => Ok(TransactionMode::Immediate),
-            other => Err(Error::config(
-                "CONFIG_TRANSACTION_MODE",
+            other => Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "unknown transaction mode {other:?}; use \"optimistic\", \"deferred\" or \"immediate\""
                 ),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use futures_util::stream::{self, StreamExt};
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::check_free_space;
 use quorumlite_base::statement::Rows;
 use quorumlite_cluster::consensus::codec::{rows_from_proto, rows_to_proto};
@@ -80,5 +80,5 @@ fn failed(error: io::Error) -> Error {
     let message = format!(
         "cannot keep a large result in a temporary file ({error}): free space in the data directory"
     );
-    Error::new(ErrorKind::Unavailable, "DISK_ERROR", message).with_source(error)
+    Error::new(ErrorCode::DiskError, message).with_source(error)
 }

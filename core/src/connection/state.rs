@@ -6,7 +6,7 @@ use std::time::Instant;
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::params;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
@@ -396,7 +396,9 @@ impl State {
         }
         let has_transaction = self.connection()?.in_transaction();
         match (&result, &mut self.open) {
-            (Err(error), Some(_)) if !has_transaction || error.code() == "COMMIT_CONFLICT" => {
+            (Err(error), Some(_))
+                if !has_transaction || error.code() == ErrorCode::CommitConflict =>
+            {
                 self.abort(rolled_back(error))
             }
             (_, Some(_)) => {}
@@ -492,10 +494,10 @@ impl State {
         });
         let locked = locked.map_err(|error| match error.code() {
             // After that code a driver repeats the statement, which would then run on its own.
-            "SQLITE_BUSY" if self.is_session() => {
+            ErrorCode::SQLITE_BUSY if self.is_session() => {
                 let message = "the transaction needed the write lock, which was not free in time. \
                                Nothing was applied: run the transaction again";
-                Error::new(ErrorKind::Conflict, "CONFLICT", message)
+                Error::new(ErrorCode::Conflict, message)
             }
             _ => error,
         });
@@ -545,7 +547,7 @@ impl State {
             let run = |(position, statement): (usize, &Statement)| {
                 let result = match this.connection()?.access(&statement.sql, limits) {
                     Ok(access) if access.control.is_some() => Err(control_in_batch()),
-                    Err(error) if error.code() == "SQL_EMPTY" && has_sql => {
+                    Err(error) if error.code() == ErrorCode::SqlEmpty && has_sql => {
                         Ok(TransactionResult::default())
                     }
                     _ if env::now() >= limits.deadline => Err(timed_out()),
@@ -635,5 +637,5 @@ fn rolled_back(cause: &Error) -> Error {
 
 fn control_in_batch() -> Error {
     let message = "a batch is atomic, and cannot control transactions: run that statement alone";
-    Error::new(ErrorKind::Forbidden, "FORBIDDEN_TRANSACTION_CONTROL", message)
+    Error::new(ErrorCode::ForbiddenStatement, message)
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use tokio::sync::Mutex;
 
 use super::state::{Purpose, State};
@@ -60,25 +60,25 @@ impl State {
         }
         let (code, message) = match self.purpose {
             _ if has_lock => (
-                "BUSY_WRITE_LOCK_LOST",
+                ErrorCode::BusyWriteLockLost,
                 format!(
                     "the transaction lost the write lock, and nothing was applied: it {what}. Roll it back and run it again"
                 ),
             ),
             Purpose::Stream => (
-                "BUSY_STREAM_IDLE",
+                ErrorCode::BusyTransactionTime,
                 format!(
                     "the stream {what}, so its snapshot was released: read it without long pauses"
                 ),
             ),
             _ => (
-                "BUSY_TRANSACTION_TIME",
+                ErrorCode::BusyTransactionTime,
                 format!(
                     "the transaction {what}, so its snapshot was released to allow WAL checkpoints: commit the work so far, or run it again and keep it short"
                 ),
             ),
         };
-        let error = Error::new(ErrorKind::Busy, code, message);
+        let error = Error::new(code, message);
         // A later COMMIT must not report success for writes to an attached database that are gone.
         let loses_writes = self.open.as_ref()?.record.is_none() && self.opened()?.has_written();
         if has_lock || loses_writes || self.status.has_temporary {

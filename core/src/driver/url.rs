@@ -20,7 +20,7 @@ const CONNECTION_OPTIONS: &[(&str, &str)] = &[
 /// Splits a `quorumlite:` URL into its data directory and its options.
 ///
 /// # Errors
-/// `Config` (`CONFIG_URL`) for a host, a fragment, or an unknown, repeated or malformed option.
+/// `Config` (`CONFIG_INVALID`) for a host, a fragment, or an unknown, repeated or malformed option.
 /// Messages never contain option values, which may be secret.
 pub fn parse_url(url: &str) -> Result<(String, BTreeMap<String, UrlValue>)> {
     parse(url, &[])

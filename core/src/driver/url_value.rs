@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// The value of an option in a URL, typed like the [`Config`](crate::Config) option of that name.
 // No `Debug`: it may be a secret.
@@ -40,5 +40,5 @@ pub(super) fn count(name: &str, value: u64) -> Result<u32> {
 }
 
 pub(super) fn invalid(message: &str) -> Error {
-    Error::config("CONFIG_URL", message)
+    Error::new(ErrorCode::ConfigInvalid, message)
 }

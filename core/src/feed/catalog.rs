@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumlite_base::changes::FeedOptions;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::status::FeedInfo;
 use quorumlite_cluster::webhook;
 use quorumlite_system::feeds;
@@ -88,7 +88,7 @@ pub(crate) async fn find_without_webhook(backend: &Backend, name: &str) -> Resul
     let feed = find(backend, node, name).await?;
     if feed.webhook.is_some() {
         let message = format!("the feed {name:?} is consumed by its webhook: create another feed");
-        return Err(Error::config("CONFIG_FEED", message));
+        return Err(Error::new(ErrorCode::ConfigFeed, message));
     }
     Ok(FeedId { name: feed.name, start: feed.start })
 }

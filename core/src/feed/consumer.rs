@@ -12,7 +12,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::proto::Condition;
@@ -216,7 +216,7 @@ impl Feed {
     pub fn close(&self) -> impl Future<Output = ()> + Send + use<> {
         self.0.closed.store(true, Ordering::Release);
         let message = "this consumer is closed; open the feed again to use it";
-        self.0.stop.fail(Error::new(ErrorKind::Closed, "CLOSED", message));
+        self.0.stop.fail(Error::new(ErrorCode::Closed, message));
         self.0.released.clone().cancelled_owned()
     }
 
@@ -248,5 +248,5 @@ impl fmt::Debug for Feed {
 }
 
 fn conflict(message: String) -> Error {
-    Error::new(ErrorKind::Conflict, "CONFLICT_FEED", message).with_retryable(false)
+    Error::new(ErrorCode::ConflictFeed, message).with_retryable(false)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::env::{FOREVER, blocking};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_system::feeds;
 use quorumlite_system::feeds::FeedState;
 use tokio::sync::watch;
@@ -40,7 +40,7 @@ impl FeedReader {
         match states.iter().find(|feed| feed.name == self.id.name && feed.start == self.id.start) {
             None => {
                 let message = format!("the feed {:?} was dropped while it was open", self.id.name);
-                Err(Error::config("CONFIG_FEED_UNKNOWN", message))
+                Err(Error::new(ErrorCode::ConfigFeedUnknown, message))
             }
             Some(feed) if feed.lost => Err(feeds::lost(&self.id.name)),
             Some(feed) => Ok((feed.acknowledged, feed.position)),
@@ -118,7 +118,7 @@ pub(crate) async fn read(
                 "the feed {name:?} cannot be read after position {after}: it is acknowledged up to \
                  {acknowledged}, and its newest position is {newest}"
             );
-            return Err(Error::config("CONFIG_FEED", message));
+            return Err(Error::new(ErrorCode::ConfigFeed, message));
         }
         let commits = if newest > after { feed.read(after).await? } else { Vec::new() };
         if commits.first().is_some_and(|first| first.position == after + 1) {

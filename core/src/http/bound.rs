@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::env::{blocking, socket};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{Cause, too_many_files};
 use quorumlite_cluster::ClusterCore;
 use quorumlite_sqlite::Origin;
@@ -42,7 +42,7 @@ impl BoundServer {
                 "http={address:?} is reachable from other machines and has no users: add \
                  http_users, or set http_allow_anonymous to let anyone read and write"
             );
-            return Err(Error::config("CONFIG_INSECURE", message));
+            return Err(Error::new(ErrorCode::ConfigInvalid, message));
         }
         let url = advertised_url(&options, local, member_address);
         let prepared = blocking::run(move || prepare(options, local)).await;
@@ -100,15 +100,15 @@ fn not_installed() -> Error {
     let message = "the node's process has no HTTP server. A Rust application must call \
                    quorumlite_http::install() first; other builds need the cargo feature `http`, \
                    which Android and iOS do not have";
-    Error::config("CONFIG_FEATURE", message)
+    Error::new(ErrorCode::ConfigInvalid, message)
 }
 
 fn cannot_listen(address: &str, error: io::Error) -> Error {
     let message = format!("cannot serve HTTP at {address}: {error}");
     match error.kind() {
-        io::ErrorKind::AddrInUse => Error::config("CONFIG_ADDRESS_IN_USE", message),
+        io::ErrorKind::AddrInUse => Error::new(ErrorCode::ConfigAddressInUse, message),
         _ if Cause::of(&error) == Cause::TooManyFiles => too_many_files(message),
-        _ => Error::config("CONFIG_ADDRESS", message),
+        _ => Error::new(ErrorCode::ConfigInvalid, message),
     }
 }
 

@@ -24,7 +24,7 @@ pub use tokio_util::sync::CancellationToken;
 use crate::node::Node;
 
 /// Creates the server for a bound address. It runs on a thread that may block, to read the users
-/// file and the certificates. An error, usually `CONFIG_HTTP`, makes [`Node::open`] fail.
+/// file and the certificates. An error, usually `CONFIG_INVALID`, makes [`Node::open`] fail.
 pub type Prepare = fn(HttpOptions, SocketAddr) -> Result<Server>;
 
 /// Serves requests until the token is cancelled, and completes when the requests in progress have

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::Claim;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, DataDirectory, Registry, Slot};
@@ -79,8 +79,7 @@ impl LocalNode {
 
 fn still_opening(dir: &Path) -> Error {
     Error::new(
-        ErrorKind::Timeout,
-        "TIMEOUT",
+        ErrorCode::Timeout,
         format!(
             "timed out: another call in this process is still opening or closing {}",
             dir.display()

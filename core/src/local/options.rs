@@ -19,7 +19,7 @@ pub struct ReadOptions {
     /// Cancels the read. Dropping the future does the same.
     pub cancel: Option<Cancel>,
     /// How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and fails
-    /// with `Busy` (`BUSY_STREAM_IDLE`).
+    /// with `Busy` (`BUSY_TRANSACTION_TIME`).
     pub idle_timeout: Option<Duration>,
     /// Fails with `Busy` (`BUSY_RESULT_TOO_LARGE`) as soon as the result needs more bytes of memory
     /// than this. The default and the maximum are 64 MiB. Streams ignore it.

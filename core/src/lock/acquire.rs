@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::random::random_u64;
 use quorumlite_system::leases::Claim;
@@ -131,7 +131,7 @@ fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
     let ttl = options.ttl.unwrap_or(DEFAULT_TTL);
     if !(MIN_TTL..=MAX_TTL).contains(&ttl) {
         let message = format!("the ttl of a lock must be between 0.1 s and one day, not {ttl:?}");
-        return Err(Error::config("CONFIG_LOCK", message));
+        return Err(Error::new(ErrorCode::ConfigInvalid, message));
     }
     let incarnation = match node.route() {
         Route::Local(node) => node.core()?.replica.incarnation,
@@ -180,5 +180,5 @@ const HELD: &str = "another caller holds it or is waiting for it; increase the t
 
 fn lock_timeout(name: &str, reason: &str) -> Error {
     let message = format!("the lock {name:?} was not acquired in time: {reason}");
-    Error::new(ErrorKind::Timeout, "TIMEOUT_LOCK", message).with_retryable(true)
+    Error::new(ErrorCode::Timeout, message).with_retryable(true)
 }

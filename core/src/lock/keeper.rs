@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_cluster::Caller;
 use quorumlite_system::Action;
 use quorumlite_system::leases::{Claim, ClaimResult};
@@ -71,7 +71,7 @@ impl RenewalTask {
                     }
                     let message =
                         "the cluster takes more than half of the ttl to respond: increase the ttl";
-                    Error::new(ErrorKind::Timeout, "TIMEOUT", message)
+                    Error::new(ErrorCode::Timeout, message)
                 }
                 Err(error) => error,
             };
@@ -150,11 +150,7 @@ impl RenewalTask {
             };
             let answer = results.last().and_then(|result| ClaimResult::of(&result.rows));
             answer.ok_or_else(|| {
-                Error::new(
-                    ErrorKind::Corruption,
-                    "MALFORMED_MESSAGE",
-                    "the lock request returned no result",
-                )
+                Error::new(ErrorCode::MalformedMessage, "the lock request returned no result")
             })
         })
     }

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::status::MigrationProgress;
 use quorumlite_pages::{MAIN, names};
 
@@ -45,7 +45,7 @@ async fn create(node: &Node, migrations: Option<Migrations>) -> Result<()> {
 
 fn already_exists(name: &str) -> Error {
     let message = format!("the database {name:?} exists already: use database(), or another name");
-    Error::config("CONFIG_DATABASE_EXISTS", message)
+    Error::new(ErrorCode::ConfigExists, message)
 }
 
 async fn apply(node: &Node, transaction: &Transaction, migration: &Migration) -> Result<()> {
@@ -67,7 +67,7 @@ impl Node {
     /// A name has 1 to 200 bytes, and must be valid as a relative path, such as `users/ann`.
     ///
     /// # Errors
-    /// `Config` if it exists (`CONFIG_DATABASE_EXISTS`) or the name is invalid (`CONFIG_DATABASE_NAME`);
+    /// `Config` if it exists (`CONFIG_EXISTS`) or the name is invalid (`CONFIG_INVALID`);
     /// that of a migration; otherwise as [`Node::execute`]. Nothing is created then, unless the error says
     /// that it [may be applied](Error::maybe_applied).
     pub fn create_database(
@@ -81,7 +81,7 @@ impl Node {
             if self.backend.sql().has_token {
                 let message =
                     "a device with a token cannot create a database: call that on a member";
-                return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+                return Err(Error::new(ErrorCode::ForbiddenRights, message));
             } else if name == MAIN {
                 return Err(already_exists(MAIN));
             }
@@ -191,7 +191,7 @@ impl Run {
         match result.map_err(|error| error.context(format_args!("database {name:?}"))) {
             Ok(report) => progress.migrated += u32::from(!report.applied.is_empty()),
             // It was dropped meanwhile.
-            Err(error) if error.code() == "CONFIG_DATABASE_UNKNOWN" => {}
+            Err(error) if error.code() == ErrorCode::ConfigDatabaseUnknown => {}
             // Every other database would fail too, each after its timeout.
             Err(error) if error.kind() == ErrorKind::Closed || self.unavailable >= CONCURRENCY => {
                 return Err(error);

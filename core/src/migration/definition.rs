@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use sha2::{Digest, Sha256};
 
 use crate::transaction::Transaction;
@@ -133,7 +133,7 @@ impl From<&Path> for Migrations {
 }
 
 pub(super) fn invalid_migration(message: impl Into<String>) -> Error {
-    Error::config("CONFIG_MIGRATION", message)
+    Error::new(ErrorCode::ConfigMigration, message)
 }
 
 /// Reads all `.sql` files except hidden ones and other tools' down migrations. Blocks.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
@@ -92,19 +92,19 @@ fn changed(migration: &Migration, name: &str) -> Error {
     let message = format!(
         "{title} has changed since it was applied ({how}): restore it, and put the change into a new migration"
     );
-    Error::config("CONFIG_MIGRATION_CHANGED", message)
+    Error::new(ErrorCode::ConfigMigration, message)
 }
 
 fn missing(version: u64, name: &str) -> Error {
     let message = format!(
         "migration {version} ({name}) was applied but is missing from this program: restore it"
     );
-    Error::config("CONFIG_MIGRATION_MISSING", message)
+    Error::new(ErrorCode::ConfigMigration, message)
 }
 
 fn out_of_order(migration: &Migration, last: u64) -> Error {
     let title = migration.title();
     let message =
         format!("{title} is not applied, but the later {last} is: give it a higher version");
-    Error::config("CONFIG_MIGRATION_ORDER", message)
+    Error::new(ErrorCode::ConfigMigration, message)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_sqlite::deferred_violation;
 
@@ -63,8 +63,8 @@ impl Node {
     ///
     /// # Errors
     /// The error of the first failed migration; earlier ones stay applied. `Config`, before
-    /// anything is applied, if the history does not match (`CONFIG_MIGRATION_CHANGED`, `_MISSING`,
-    /// `_ORDER`) or the migrations are unreadable (`CONFIG_MIGRATION`). `Timeout` (`TIMEOUT_LOCK`)
+    /// anything is applied, if the history does not match (`CONFIG_MIGRATION`, `_MISSING`,
+    /// `_ORDER`) or the migrations are unreadable (`CONFIG_MIGRATION`). `Timeout` (`TIMEOUT`)
     /// if another migrator takes too long. Retrying is always safe.
     pub fn migrate(
         &self,
@@ -341,7 +341,7 @@ impl Run {
                     (self.transaction, self.attempts, self.losses) = (None, None, 0);
                 }
             }
-            Err(error) if error.code() == "LOCK_LOST" && self.losses < MAX_LOCK_LOSSES => {
+            Err(error) if error.code() == ErrorCode::LockLost && self.losses < MAX_LOCK_LOSSES => {
                 self.roll_back().await;
                 (self.lock, self.losses) = (None, self.losses + 1);
             }
@@ -392,7 +392,7 @@ pub(super) async fn run_statements(
             .await
         {
             // It would tune only the connection, as `journal_mode` or `cache_size` do.
-            Err(error) if error.code() == "FORBIDDEN_PRAGMA" => {}
+            Err(error) if error.code() == ErrorCode::ForbiddenPragma => {}
             result => _ = result.map_err(|e| origin.of(e))?,
         }
     }

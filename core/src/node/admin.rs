@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_cluster::proto::Method;
 use quorumlite_system::Fence;
 
@@ -39,7 +39,7 @@ impl Node {
     /// they need no conversion code for each method. Rust applications call the methods directly.
     ///
     /// # Errors
-    /// Those of the method; `Config` (`CONFIG_DRIVER`) for an unknown name. If another process owns
+    /// Those of the method; `Config` (`CONFIG_INVALID`) for an unknown name. If another process owns
     /// the node and exits during the call, each method fails with `Unavailable` (`ATTACH_FAILED`)
     /// and may have taken effect.
     pub fn admin(
@@ -92,8 +92,8 @@ async fn run(
             position
         }
         _ => {
-            return Err(Error::config(
-                "CONFIG_DRIVER",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("unknown administrative command {name}"),
             ));
         }

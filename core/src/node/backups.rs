@@ -39,8 +39,8 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// `Config` if the file exists and `overwrite` is off (`CONFIG_BACKUP_EXISTS`) or cannot be
-    /// created (`CONFIG_BACKUP_PATH`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
+    /// `Config` if the file exists and `overwrite` is off (`CONFIG_EXISTS`) or cannot be
+    /// created (`CONFIG_INVALID`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
     /// fails. `Corruption` if the local database is damaged. An existing file is left unchanged.
     pub async fn backup(
         &self,
@@ -90,7 +90,7 @@ impl Node {
     /// oldest first. Returns `None` if this node lacks that option.
     ///
     /// # Errors
-    /// `Forbidden` (`FORBIDDEN_STORE`) or `Unavailable` (`STORE_FAILED`) if the store cannot be
+    /// `Forbidden` (`FORBIDDEN_CREDENTIALS`) or `Unavailable` (`BACKUP_FAILED`) if the store cannot be
     /// listed; `Closed`.
     pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
         boxed(async move {

@@ -2,7 +2,7 @@
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_pages::{MAIN, names};
 
 use super::{AdminCommand, Node};
@@ -97,7 +97,7 @@ impl Node {
         // Another node may have created it a moment ago.
         match self.backend.catch_up_at(Some(Consistency::Acknowledged)).await {
             Err(error)
-                if matches!(error.code(), "OFFLINE" | "SUSPENDED")
+                if matches!(error.code(), ErrorCode::Offline | ErrorCode::Suspended)
                     && self.backend.is_dial_out() => {}
             caught_up => caught_up?,
         }
@@ -118,7 +118,7 @@ impl Node {
     ///
     /// # Errors
     /// `Config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for `main`
-    /// (`CONFIG_DATABASE_NAME`); otherwise as [`Node::execute`].
+    /// (`CONFIG_INVALID`); otherwise as [`Node::execute`].
     pub fn drop_database(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         self.admin(AdminCommand::on_member("drop_database", name), None)
     }

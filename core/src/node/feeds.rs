@@ -16,7 +16,7 @@ impl Node {
     /// nothing if the feed exists with the same definition, so every instance may call it at start.
     ///
     /// # Errors
-    /// `Config`: `CONFIG_FEED` for an invalid name, table, size limit or URL; `CONFIG_FEED_EXISTS`
+    /// `Config`: `CONFIG_FEED` for an invalid name, table, size limit or URL; `CONFIG_EXISTS`
     /// if the feed has another definition.
     /// Otherwise as [`Node::execute`].
     pub fn create_feed(

@@ -26,7 +26,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// `Timeout` (`TIMEOUT_LOCK`) if the lock was not acquired in time; `Config` (`CONFIG_LOCK`) if
+    /// `Timeout` (`TIMEOUT`) if the lock was not acquired in time; `Config` (`CONFIG_INVALID`) if
     /// the name is not 1 to 255 bytes or `ttl` is out of range; `Unavailable`; `Closed`.
     pub fn lock(
         &self,
@@ -55,7 +55,7 @@ impl Node {
     /// renewal for `ttl`. The answer is as fresh as this handle's reads and may already be outdated.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOCK`) for the name; as [`Node::query`].
+    /// `Config` (`CONFIG_INVALID`) for the name; as [`Node::query`].
     pub fn lock_holder(
         &self,
         name: &str,
@@ -68,7 +68,7 @@ impl Node {
     /// (`None`: no holder), and returns the new holder. Short-lived holders may be missed.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOCK`) for the name; `Closed`; `Unavailable` if this node has stopped.
+    /// `Config` (`CONFIG_INVALID`) for the name; `Closed`; `Unavailable` if this node has stopped.
     pub fn next_lock_holder(
         &self,
         name: &str,

@@ -42,7 +42,7 @@ impl Node {
     ///
     /// # Errors
     /// `Config` if `node_id` is not a member (`CONFIG_MEMBER`) or is a learner, unreachable or
-    /// behind (`CONFIG_TRANSFER`); `Unavailable` (`TRANSFER_FAILED`) if it did not take over.
+    /// behind (`CONFIG_QUORUM`); `Unavailable` (`NOT_READY`) if it did not take over.
     pub fn transfer_leadership<'a>(
         &'a self,
         node_id: &'a str,
@@ -55,7 +55,7 @@ impl Node {
     ///
     /// # Errors
     /// `Config` if it is not a member (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would
-    /// exceed the voter policy (`CONFIG_VOTERS`); `Unavailable` or `Timeout` without a quorum.
+    /// exceed the voter policy (`CONFIG_QUORUM`); `Unavailable` or `Timeout` without a quorum.
     pub async fn promote(&self, node_id: &str, timeout: Option<Duration>) -> Result<()> {
         self.admin(AdminCommand::on_member("promote", node_id), timeout).await
     }
@@ -82,7 +82,7 @@ impl Node {
     /// until they do.
     ///
     /// # Errors
-    /// `Config` for a non-member (`CONFIG_MEMBER`), the last voter (`CONFIG_LAST_VOTER`) or too few
+    /// `Config` for a non-member (`CONFIG_MEMBER`), the last voter (`CONFIG_QUORUM`) or too few
     /// reachable voters (`CONFIG_QUORUM`); `Unavailable` or `Timeout` without a quorum.
     pub async fn remove_member(
         &self,
@@ -116,7 +116,7 @@ impl Node {
     /// learners or demoted explicitly are never promoted.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_VOTERS`) if it is invalid; `Unavailable` or `Timeout` without a quorum.
+    /// `Config` (`CONFIG_QUORUM`) if it is invalid; `Unavailable` or `Timeout` without a quorum.
     pub fn keep_voters(
         &self,
         policy: Option<VoterPolicy>,

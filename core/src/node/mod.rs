@@ -83,7 +83,7 @@ impl Node {
     /// answer the requests in progress. Closing a handle from [`Node::database`] does nothing.
     ///
     /// # Errors
-    /// `Timeout` (`QUEUE_NOT_WRITTEN`), once, if queued writes did not finish. The handle is
+    /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`), once, if queued writes did not finish. The handle is
     /// closed.
     pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         let closing = (!self.is_borrowed).then(|| self.backend.close());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_cluster::consensus::codec::{
     statement_from_proto, statement_to_proto, statements_from_proto,
@@ -31,7 +31,7 @@ impl Node {
 /// or is listed as [rejected](Outbox::rejected). Reads do not show pending writes. Each change
 /// causes an [`OutboxChanged`](crate::EventKind::OutboxChanged) event.
 ///
-/// Every call may fail with `Closed`, or with `Unavailable` (`OUTBOX_STORAGE`) if the disk fails.
+/// Every call may fail with `Closed`, or with `Unavailable` (`DISK_ERROR`) if the disk fails.
 #[derive(Debug, Clone)]
 pub struct Outbox {
     node: Node,
@@ -75,7 +75,7 @@ impl Outbox {
     /// cancel it.
     ///
     /// # Errors
-    /// As [`Outbox::add`], and `Config` (`CONFIG_OUTBOX`) if there is no statement.
+    /// As [`Outbox::add`], and `Config` (`CONFIG_INVALID`) if there is no statement.
     pub fn add_batch<I: IntoIterator<Item: Into<Statement>>>(
         &self,
         statements: I,
@@ -112,7 +112,7 @@ impl Outbox {
     /// local reads show it.
     ///
     /// # Errors
-    /// `Unavailable` (`OUTBOX_STORAGE`) if the outbox cannot be read.
+    /// `Unavailable` (`DISK_ERROR`) if the outbox cannot be read.
     pub async fn pending(&self) -> Result<Vec<OutboxWrite>> {
         self.list(Call::Pending(Empty {})).await
     }
@@ -120,7 +120,7 @@ impl Outbox {
     /// The rejected writes, oldest first. They stay on disk until they are dismissed.
     ///
     /// # Errors
-    /// `Unavailable` (`OUTBOX_STORAGE`) if the outbox cannot be read.
+    /// `Unavailable` (`DISK_ERROR`) if the outbox cannot be read.
     pub async fn rejected(&self) -> Result<Vec<OutboxWrite>> {
         self.list(Call::Rejected(Empty {})).await
     }
@@ -128,7 +128,7 @@ impl Outbox {
     /// Deletes the rejected write `id`, if it exists.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_OUTBOX`) if the write is pending.
+    /// `Config` (`CONFIG_INVALID`) if the write is pending.
     pub async fn dismiss(&self, id: u64) -> Result<()> {
         self.call(Call::Dismiss(id), None).await.map(drop)
     }
@@ -136,7 +136,7 @@ impl Outbox {
     /// Waits until every write that is pending now has been applied or rejected.
     ///
     /// # Errors
-    /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them.
+    /// `Timeout` (`TIMEOUT`) if some are still pending, which does not cancel them.
     pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
         self.call(Call::Flush(Empty {}), timeout).await.map(drop)
     }
@@ -164,7 +164,7 @@ impl Outbox {
             (_, Call::Add(_)) if self.node.backend.sql().fence.is_some() => boxed(async {
                 let message = "the one active instance of `quorumlite run` cannot use the outbox, which would \
                                send its writes after it has been replaced: write directly, or use --instances all";
-                Err(Error::config("CONFIG_OUTBOX", message))
+                Err(Error::new(ErrorCode::ConfigInvalid, message))
             }),
             (Route::Local(node), call) => boxed(run(node, call, timeout)),
             (Route::Remote(node), add @ Call::Add(_)) => boxed(node.call_once(body(add), timeout)),

@@ -82,7 +82,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::query`], and `Busy` (`BUSY_TRANSACTIONS`) if this process keeps 256 streams and
+    /// As [`Node::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps 256 streams and
     /// transactions open until the deadline.
     pub fn query_stream(
         &self,

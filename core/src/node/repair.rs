@@ -18,7 +18,7 @@ impl Node {
     /// This can be called on any node, and returns when that node has applied the reset.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_CLOCK`) if log time is not ahead of the leader's clock; `Unavailable` or
+    /// `Config` (`CONFIG_INVALID`) if log time is not ahead of the leader's clock; `Unavailable` or
     /// `Timeout` without a quorum.
     pub fn reset_clock(
         &self,

@@ -22,7 +22,7 @@ impl Node {
     /// the device keeps its outbox. `expires` is the lifetime from now; `None` means no limit.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_TOKEN`) for an invalid name, lifetime or list, or a node without a secret or
+    /// `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node without a secret or
     /// certificates. Otherwise as [`Node::execute`]; after an unknown outcome, call it again.
     pub fn issue_token(
         &self,
@@ -57,7 +57,7 @@ impl Node {
     /// connections when it applies the revocation. The device keeps the data that it has.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_TOKEN_UNKNOWN`) if there is no such token. Otherwise as [`Node::execute`].
+    /// `Config` (`CONFIG_INVALID`) if there is no such token. Otherwise as [`Node::execute`].
     pub fn revoke_token(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
         boxed(async move {

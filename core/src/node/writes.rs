@@ -71,7 +71,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::execute`], and `Config` if the key is invalid (`CONFIG_KEY`) or belongs to
+    /// As [`Node::execute`], and `Config` if the key is invalid (`CONFIG_INVALID`) or belongs to
     /// another write (`CONFIG_KEY_REUSED`).
     pub async fn execute_with(
         &self,
@@ -165,7 +165,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// `Busy` (`BUSY_QUEUE`) if the queue stayed full, so the write was not queued; `Closed`.
+    /// `Busy` (`BUSY_LIMIT`) if the queue stayed full, so the write was not queued; `Closed`.
     pub async fn enqueue(
         &self,
         sql: impl Into<String>,
@@ -179,7 +179,7 @@ impl Node {
     /// full. Dropping the future while it waits discards the write.
     ///
     /// # Errors
-    /// As [`Node::enqueue`], and `Config` (`CONFIG_KEY`) if the key is invalid.
+    /// As [`Node::enqueue`], and `Config` (`CONFIG_INVALID`) if the key is invalid.
     pub fn enqueue_with(
         &self,
         statement: Statement,
@@ -193,7 +193,7 @@ impl Node {
     /// Waits until every write queued so far for this database has succeeded or failed.
     ///
     /// # Errors
-    /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them; `Closed`.
+    /// `Timeout` (`TIMEOUT`) if some are still pending, which does not cancel them; `Closed`.
     pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
         self.backend.check_open()?;
         self.backend
@@ -221,7 +221,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// The error of the first failed statement, with its line. `Sql` (`SQL_SCRIPT`) if the script
+    /// The error of the first failed statement, with its line. `Sql` (`SQL_INVALID`) if the script
     /// ends inside a transaction, or `options` has a key.
     pub async fn execute_script(
         &self,
@@ -251,7 +251,7 @@ impl Node {
     /// 8 MiB it is read while its transaction is open, so it must not pause for a minute.
     ///
     /// # Errors
-    /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) if reading fails.
+    /// As [`Node::execute_script`], and `Unavailable` (`DISK_ERROR`) if reading fails.
     pub async fn execute_script_from<R: Read + Send + 'static>(
         &self,
         script: R,

@@ -12,7 +12,7 @@ use std::time::Instant;
 use instance::Instance;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::temporary_folder::{Claim, TemporaryFolder};
 use quorumlite_base::host::{descriptors, fork};
@@ -66,7 +66,7 @@ impl Node {
             let _waiting = abandoned.clone().drop_guard();
             env::spawn(open_database(config, abandoned)).await.unwrap_or_else(|e| {
                 let message = format!("opening the node did not complete: {e}");
-                Err(Error::new(ErrorKind::Unavailable, "START_FAILED", message))
+                Err(Error::new(ErrorCode::Internal, message))
             })
         })
     }
@@ -189,7 +189,7 @@ fn is_test_client(config: &Config) -> bool {
 
 fn not_running(config: &Config) -> Error {
     let message = format!("no node is running in {}", config.dir().display());
-    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+    Error::new(ErrorCode::AttachFailed, message)
 }
 
 fn not_supervised(config: &Config) -> Error {
@@ -198,13 +198,13 @@ fn not_supervised(config: &Config) -> Error {
          process",
         config.dir().display()
     );
-    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+    Error::new(ErrorCode::AttachFailed, message)
 }
 
 fn other_user() -> Error {
     let message = "this process cannot take over the node from a different user, who would lose access to \
          its socket and files: run it as that user";
-    Error::config("CONFIG_PERMISSION", message)
+    Error::new(ErrorCode::ConfigPermission, message)
 }
 
 fn not_accepting(config: &Config) -> Error {
@@ -215,5 +215,5 @@ fn not_accepting(config: &Config) -> Error {
         LockFile::of(config.dir()).holder(),
         config.dir().display()
     );
-    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+    Error::new(ErrorCode::AttachFailed, message)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_cluster::config::{Config, Ports};
 use quorumlite_cluster::{StoredIdentity, hex};
@@ -103,7 +103,7 @@ impl Takeover {
                     Err(e) if is_still_held(&e) && env::now() < retry_until => {}
                     Err(error) => {
                         // Another program may have the port that was chosen for port 0.
-                        if error.code() == "CONFIG_ADDRESS_IN_USE" {
+                        if error.code() == ErrorCode::ConfigAddressInUse {
                             ports = Ports::default();
                         }
                         self.report(&error.context("this process cannot take over the node"));
@@ -164,5 +164,5 @@ impl Takeover {
 /// Whether a killed owner may have caused `error`. The system can release its directory lock before
 /// its ports and its database lock.
 pub(super) fn is_still_held(error: &Error) -> bool {
-    matches!(error.code(), "CONFIG_ADDRESS_IN_USE" | "CONFIG_DATABASE_IN_USE")
+    matches!(error.code(), ErrorCode::ConfigAddressInUse | ErrorCode::ConfigDatabaseInUse)
 }

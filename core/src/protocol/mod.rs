@@ -22,7 +22,7 @@ pub use messages::SupervisorView;
 pub(crate) use messages::*;
 pub(crate) use outbox::Outbox;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::malformed;
 pub(crate) use writes::{ClaimSet, claim_of};
@@ -72,5 +72,5 @@ pub(crate) fn unsupported() -> Error {
         "the process that owns the node runs Quorumlite {VERSION}, which does not support this \
          call: use the same version in all processes"
     );
-    Error::config("CONFIG_ATTACH", message)
+    Error::new(ErrorCode::ConfigAttach, message)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_system::leases::{Claim, ClaimResult};
 use quorumlite_system::{Action, CommandResult};
@@ -64,7 +64,7 @@ impl ClaimSet {
         let mut claims = self.0.lock();
         if claims.len() >= MAX_CLAIMS && !claims.contains_key(&claim.holder) {
             let message = format!("a client can hold at most {MAX_CLAIMS} locks: release some");
-            return Err(Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message));
+            return Err(Error::new(ErrorCode::BusyLimit, message));
         }
         Ok(claims.insert(claim.holder, claim).is_some())
     }
@@ -80,13 +80,13 @@ mod tests {
         let claims = ClaimSet::new((0..=MAX_CLAIMS as i64).map(claim).collect());
         assert_eq!(claims.to_vec().len(), MAX_CLAIMS);
         for (action, code) in [
-            (claim(-1).take(), "BUSY_ATTACHED"),
+            (claim(-1).take(), "BUSY_LIMIT"),
             (claim(0).renew(), "CLOSED"),
             (claim(0).release(), "CLOSED"),
             (claim(-1).take(), "CLOSED"),
         ] {
             let result = claims.track(&action, async { Err(Error::closed()) }).await;
-            assert_eq!(result.unwrap_err().code(), code);
+            assert_eq!(result.unwrap_err().code().as_str(), code);
         }
     }
 }

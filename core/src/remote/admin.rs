@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 
 use super::{CallError, Link, RemoteNode, RemoteObject};
 use crate::protocol::{AdminCall, admin_call, reply, request};
@@ -73,6 +73,6 @@ impl Link {
     /// The error for work that ended with this link's owner.
     pub(crate) fn disconnected(&self) -> Error {
         let message = format!("process {} has closed the node or exited", self.owner().pid);
-        Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message).with_retryable(false)
+        Error::new(ErrorCode::AttachFailed, message).with_retryable(false)
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{LockFile, RequestIds};
@@ -159,7 +159,7 @@ impl Attachment {
         if let Some(obstacle) = &*self.obstacle.lock() {
             message = format!("{message}; {}", obstacle.message());
         }
-        Error::new(ErrorKind::Timeout, "TIMEOUT", message)
+        Error::new(ErrorCode::Timeout, message)
     }
 
     /// Stops the takeover task and disconnects. No promotion happens afterwards.

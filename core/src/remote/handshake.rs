@@ -7,7 +7,7 @@ use std::time::Instant;
 use quorumlite_base::env;
 use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
 use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::protocol::{
     FrameReader, Hello, MAX_REPLY_BYTES, PREAMBLE, SOCKET, VERSIONS, Welcome, frame, unsupported,
@@ -63,7 +63,7 @@ async fn connect(dir: &Path) -> Result<Option<Stream>> {
                     "only the user who runs the node in {} may connect to it",
                     dir.display()
                 );
-                return Err(Error::config("CONFIG_PERMISSION", message));
+                return Err(Error::new(ErrorCode::ConfigPermission, message));
             }
             Err(error) if was_woken || error.kind() == io::ErrorKind::WouldBlock => {}
             Err(_) => break,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::env;
 use quorumlite_base::env::local_socket::Stream;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -171,8 +171,7 @@ impl Shared {
         let envelope = Request { id: self.new_id(), timeout_us, body: None };
         if envelope.encoded_len() + body.encoded_len() > MAX_REQUEST_BYTES {
             let message = "a request is limited to 64 MB: send it in parts";
-            return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message)
-                .with_retryable(false));
+            return Err(Error::new(ErrorCode::BusyCommandTooLarge, message).with_retryable(false));
         }
         Ok((envelope.id, request_frame(&envelope, body)))
     }
@@ -227,7 +226,7 @@ impl Shared {
              resume it or end it",
             self.owner.pid
         );
-        Error::new(ErrorKind::Timeout, "TIMEOUT", message)
+        Error::new(ErrorCode::Timeout, message)
     }
 
     /// Asks the owner to end the link. If this side ended it, the owner would release the client's

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::consensus::codec::{statement_to_proto, step_to_proto};
 use quorumlite_cluster::consensus::stopped_maybe_applied;
@@ -147,7 +147,7 @@ fn unconfirmed(cause: Error) -> Error {
     }
     let message =
         format!("the node's owner did not confirm the write, which may be applied: {cause}");
-    Error::new(ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED", message)
+    Error::new(ErrorCode::TimeoutMaybeApplied, message)
         .with_effect(Effect::Unknown)
         .with_source(cause)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::events::EventStream;
 use quorumlite_cluster::consensus::codec::{malformed, policy_from_proto};
 
@@ -91,7 +91,8 @@ impl Drop for FeedGuard {
         let (node, feed) = (Node::new(self.node.clone()), std::mem::take(&mut self.name));
         self.node.runtime().spawn(async move {
             let dropped = crate::feed::catalog::remove(&node.backend, &feed).await;
-            if let Some(error) = dropped.err().filter(|e| e.code() != "CONFIG_FEED_UNKNOWN") {
+            if let Some(error) = dropped.err().filter(|e| e.code() != ErrorCode::ConfigFeedUnknown)
+            {
                 tracing::warn!(%feed, %error, "cannot drop a temporary feed");
             }
         });

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::Caller;
 use tokio::sync::Semaphore;
@@ -152,5 +152,5 @@ pub(super) fn too_many(limit: usize, what: &str) -> Error {
         "the process that owns the node serves at most {limit} {what}: close some, or wait for \
          them to finish"
     );
-    Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message)
+    Error::new(ErrorCode::BusyLimit, message)
 }

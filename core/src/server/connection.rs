@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::local_socket::Stream;
 use quorumlite_base::env::{self, FOREVER};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
@@ -86,7 +86,7 @@ impl Server {
     async fn handshake(&self, stream: Stream) -> Option<Registration> {
         if !stream.is_trusted() {
             let message = "only the user who runs the node may connect to it";
-            return refuse(&stream, Error::config("CONFIG_PERMISSION", message)).await;
+            return refuse(&stream, Error::new(ErrorCode::ConfigPermission, message)).await;
         }
         let mut reader = FrameReader::new(MAX_REQUEST_BYTES);
         reader.skip_prefix(PREAMBLE, &stream).await.ok()?;
@@ -120,9 +120,7 @@ impl Server {
         if !hello.directory_id.is_empty() && hello.directory_id != self.owner.directory_id {
             let message =
                 "the data directory was replaced while this handle had it open: open it again";
-            return Err(
-                Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message).with_retryable(false)
-            );
+            return Err(Error::new(ErrorCode::AttachFailed, message).with_retryable(false));
         }
         let timeout = from_micros(hello.timeout_us).min(FOREVER);
         let consistency = hello.consistency.parse()?;

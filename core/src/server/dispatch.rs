@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 
 use super::client::Client;
 use super::{admin, reads, subscriptions, writes};
@@ -45,7 +45,7 @@ pub(super) async fn answer(client: &Arc<Client>, Request { id, timeout_us, body 
     let handler = AssertUnwindSafe(route(client, body, timeout));
     let work = async move { handler.catch_unwind().await.unwrap_or_else(|_| Err(panicked())) };
     finish(match client.run(id, is_long_poll, &Cancel::child([&client.ended]), work).await {
-        Err(error) if was_resent && error.code() == "BUSY_ATTACHED" => {
+        Err(error) if was_resent && error.code() == ErrorCode::BusyLimit => {
             Err(error.with_retryable(false).with_effect(Effect::Unknown))
         }
         result => result,
@@ -87,14 +87,12 @@ fn encode(result: Result<Reply>, id: u64) -> Bytes {
         return encoded;
     }
     let message = "the results of one call exceed 2 GiB: run fewer statements at once";
-    let error = Error::new(ErrorKind::Busy, "BUSY_RESULT_TOO_LARGE", message);
+    let error = Error::new(ErrorCode::BusyResultTooLarge, message);
     encode(Err(error.with_retryable(false).with_effect(Effect::Unknown)), id)
 }
 
 fn panicked() -> Error {
     let message = "the call failed unexpectedly in the process that owns the node; please report \
                    this with that process's log";
-    Error::new(ErrorKind::Unavailable, "INTERNAL", message)
-        .with_retryable(false)
-        .with_effect(Effect::Unknown)
+    Error::new(ErrorCode::Internal, message).with_retryable(false).with_effect(Effect::Unknown)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_cluster::consensus::codec::{malformed, statements_from_proto, step_from_proto};
 use quorumlite_cluster::{Caller, ExternalId, MAX_GROUP_WRITES, Write, group_to_proto, proto};
 use quorumlite_system::proto::RequestId;
@@ -48,7 +48,7 @@ pub(super) async fn handle(
 fn check_handover(client: &Client, result: &CommandResult) -> Result<()> {
     let was_interrupted = result.as_ref().is_err_and(|error| {
         error.kind() == ErrorKind::Closed
-            || (error.code() == "STOPPED_MAYBE_APPLIED" && client.is_draining())
+            || (error.code() == ErrorCode::StoppedMaybeApplied && client.is_draining())
     });
     if was_interrupted { Err(Error::closed()) } else { Ok(()) }
 }

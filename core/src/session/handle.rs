@@ -6,7 +6,7 @@ use std::fmt;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Aggregate, Scope, StatementInfo, is_query, mentions};
@@ -97,8 +97,9 @@ impl Session {
                 ..options
             };
             match node.query_with(query, options).await {
-                Err(error) if streams && error.code() == "BUSY_RESULT_TOO_LARGE" => {}
-                Err(error) if self.options.lossy_text && error.code() == "SQL_INVALID_UTF8" => {}
+                Err(error) if streams && error.code() == ErrorCode::BusyResultTooLarge => {}
+                Err(error)
+                    if self.options.lossy_text && error.code() == ErrorCode::SqlInvalidUtf8 => {}
                 rows => return Ok((TransactionResult::of_rows(rows?), None)),
             }
         }
@@ -177,7 +178,9 @@ impl Session {
             ..self.options.of_read(cancel)
         };
         match self.connection.node().try_query(&statement, &options, may_block) {
-            Err(error) if self.options.lossy_text && error.code() == "SQL_INVALID_UTF8" => Ok(None),
+            Err(error) if self.options.lossy_text && error.code() == ErrorCode::SqlInvalidUtf8 => {
+                Ok(None)
+            }
             rows => Ok(rows?.map(TransactionResult::of_rows)),
         }
     }

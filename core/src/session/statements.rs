@@ -2,7 +2,7 @@
 //! transactions itself, so that each has its timeouts and reaches the log in the right way.
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
@@ -34,12 +34,12 @@ pub(crate) fn execute(
     }
     if is(&["VACUUM"]) && state.has_token() && !mentions(&statement.sql, "into") {
         let message = "a device with a token cannot VACUUM the database: run that on a member";
-        return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+        return Err(Error::new(ErrorCode::ForbiddenRights, message));
     }
     if state.has_token() && pragma(&statement.sql).is_some_and(|it| it.0 == "case_sensitive_like") {
         let message = "PRAGMA case_sensitive_like is not available on a device with a token, because the \
                        leader runs its writes: use GLOB";
-        return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_PRAGMA", message));
+        return Err(Error::new(ErrorCode::ForbiddenPragma, message));
     }
     let run = |state: &mut State, statement| match streams {
         true => state.run_streaming(statement, limits),
@@ -119,7 +119,7 @@ pub(super) fn reporting<T>(
     work: impl FnOnce(&mut State) -> Result<T>,
 ) -> Result<T> {
     let result = state.check().and_then(|()| work(state));
-    state.failure.take_if(|failure| failure.code() != "BUSY_WRITE_LOCK_LOST");
+    state.failure.take_if(|failure| failure.code() != ErrorCode::BusyWriteLockLost);
     state.failed_commit = None;
     result
 }

@@ -24,7 +24,7 @@ async fn assert_stopped(node: &Node, cause: &str) {
     let began = Instant::now();
     // If Raft stopped just before the failure was published, the write's outcome is unknown.
     while let Err(e) = node.execute("DELETE FROM t WHERE 0", ()).await
-        && e.code() == "STOPPED_MAYBE_APPLIED"
+        && e.code().as_str() == "STOPPED_MAYBE_APPLIED"
     {
         assert!(e.message().contains(cause) && began.elapsed() < TEST_TIMEOUT, "{e}");
     }
@@ -32,7 +32,7 @@ async fn assert_stopped(node: &Node, cause: &str) {
     errors.extend(errors_of_reads(node).await);
     assert!(began.elapsed() < TEST_TIMEOUT);
     for error in errors {
-        assert_eq!(error.code(), "NODE_STOPPED");
+        assert_eq!(error.code().as_str(), "NODE_STOPPED");
         assert!(!error.retryable() && error.message().contains(cause), "{error}");
     }
 }
@@ -162,7 +162,7 @@ async fn a_lost_response_reports_maybe_applied() {
     committed(before + 2).await;
     drop(held);
     let error = write.await.unwrap().unwrap_err();
-    assert_eq!(error.code(), "STOPPED_MAYBE_APPLIED");
+    assert_eq!(error.code().as_str(), "STOPPED_MAYBE_APPLIED");
     assert!(error.message().contains("the apply thread panicked"), "{error}");
     node.close().await.unwrap();
     let node = open().await.unwrap();
@@ -234,7 +234,7 @@ async fn an_unknown_entry_kind_stops_a_follower_with_an_upgrade_error() {
         });
         let consensus = &follower.core_for_test().consensus;
         let refused = consensus.service.append(append).await.unwrap_err();
-        assert_eq!(refused.code(), "FORMAT_TOO_NEW");
+        assert_eq!(refused.code().as_str(), "FORMAT_TOO_NEW");
         match follower.execute(INSERT, params![1]).await {
             Ok(_) => assert!(!stops, "it goes on"),
             Err(e) => assert!(stops && e.message().contains("Upgrade this node"), "{e}"),
@@ -281,7 +281,7 @@ async fn a_failed_node_rejects_local_reads() {
     errors.push(transaction.query_stream("SELECT * FROM t", ()).await.err().unwrap());
     errors.push(node.next_lock_holder("lock", Some(1)).await.unwrap_err());
     for error in errors {
-        assert_eq!(error.code(), "STORAGE_FAILED", "{error}");
+        assert_eq!(error.code().as_str(), "STORAGE_FAILED", "{error}");
     }
     drop(transaction);
     node.close().await.unwrap();
@@ -362,7 +362,11 @@ async fn writes_do_not_wait_for_a_repair_that_no_node_can_provide() {
     };
     for result in tokio::time::timeout(TEST_TIMEOUT, writes).await.expect("they do not wait") {
         let error = result.unwrap_err();
-        assert_eq!((error.code(), error.maybe_applied()), ("REPLICA_DAMAGED", false), "{error}");
+        assert_eq!(
+            (error.code().as_str(), error.maybe_applied()),
+            ("REPLICA_DAMAGED", false),
+            "{error}"
+        );
     }
     node.close().await.unwrap();
 }

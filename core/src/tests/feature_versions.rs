@@ -100,11 +100,11 @@ async fn data_of_a_retired_feature_version_is_rejected() {
         ..Default::default()
     };
     let refused = consensus.service.append(codec::encode(&append)).await.unwrap_err();
-    assert_eq!(refused.code(), "SNAPSHOT_NOT_READY");
+    assert_eq!(refused.code().as_str(), "NOT_READY");
     let begin = proto::SnapshotBegin { feature_version: OLD, ..Default::default() };
     let refused =
         consensus.service.handle(Method::SnapshotBegin, codec::encode(&begin)).await.unwrap_err();
-    assert_eq!(refused.code(), "FORMAT_TOO_OLD");
+    assert_eq!(refused.code().as_str(), "FORMAT_TOO_OLD");
     node.execute("CREATE TABLE t(v)", ()).await.expect("it goes on");
     node.close().await.unwrap();
 }
@@ -127,7 +127,10 @@ async fn a_downgraded_member_receives_nothing_of_a_newer_feature_version() {
     let older = config(dir.path(), 2, &addresses, OLD..=OLD).timeout(Duration::from_secs(3));
     let three = Node::open(older).await.unwrap();
     let refused = three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap_err();
-    assert_eq!((refused.kind(), refused.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
+    assert_eq!(
+        (refused.kind(), refused.code().as_str()),
+        (ErrorKind::Forbidden, "FORBIDDEN_VERSION")
+    );
     assert!(refused.message().contains("upgrade \"n3\""), "{refused}");
     assert_eq!(feature_version(&three), OLD);
     assert!(three.core_for_test().consensus.failure().is_none(), "it still reads");

@@ -30,11 +30,11 @@ async fn retrying_with_a_key_resolves_a_timeout() {
     let late = loop {
         let late = node.execute_with(insert(1), hasty.clone()).await.unwrap_err();
         // On a busy machine the write may time out before it is proposed.
-        if late.code() != "TIMEOUT" || began.elapsed() > TEST_TIMEOUT {
+        if late.code().as_str() != "TIMEOUT" || began.elapsed() > TEST_TIMEOUT {
             break late;
         }
     };
-    assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED"));
+    assert_eq!((late.kind(), late.code().as_str()), (ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED"));
     assert!(late.message().contains("same idempotency key"), "{late}");
     drop(held);
     // Reopening gives the node a new client ID.
@@ -46,10 +46,10 @@ async fn retrying_with_a_key_resolves_a_timeout() {
     assert_eq!(sum(&node).await, 1);
 
     let other = node.execute_with(insert(2), with_key("k")).await.unwrap_err();
-    assert_eq!((other.kind(), other.code()), (ErrorKind::Config, "CONFIG_KEY_REUSED"));
+    assert_eq!((other.kind(), other.code().as_str()), (ErrorKind::Config, "CONFIG_KEY_REUSED"));
     for wrong in [String::new(), "x".repeat(256)] {
         let e = node.execute_with(insert(2), with_key(&wrong)).await.unwrap_err();
-        assert_eq!(e.code(), "CONFIG_KEY");
+        assert_eq!(e.code().as_str(), "CONFIG_INVALID");
     }
     assert_eq!(sum(&node).await, 1);
     node.close().await.unwrap();
@@ -90,10 +90,10 @@ async fn a_key_prevents_repeating_a_committed_transaction() {
     };
     assert_eq!(add().await.unwrap(), 1);
     let again = add().await.unwrap_err();
-    assert_eq!((again.kind(), again.code()), (ErrorKind::Config, "CONFIG_KEY_COMMITTED"));
+    assert_eq!((again.kind(), again.code().as_str()), (ErrorKind::Config, "CONFIG_KEY_COMMITTED"));
     assert!(again.index().is_some());
     // It had begun before the first one committed.
-    assert_eq!(late.commit().await.unwrap_err().code(), "CONFIG_KEY_COMMITTED");
+    assert_eq!(late.commit().await.unwrap_err().code().as_str(), "CONFIG_KEY_COMMITTED");
     assert_eq!(sum(&node).await, 1);
     node.close().await.unwrap();
 }

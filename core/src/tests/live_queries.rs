@@ -136,7 +136,10 @@ async fn a_slow_consumer_gets_only_the_newest_result() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_statements_are_refused() {
     let node = in_memory().await;
-    assert_eq!(node.watch(INSERT, ()).await.unwrap_err().code(), "FORBIDDEN_WRITE_IN_QUERY");
+    assert_eq!(
+        node.watch(INSERT, ()).await.unwrap_err().code().as_str(),
+        "FORBIDDEN_WRITE_IN_QUERY"
+    );
     assert_eq!(node.watch("SELECT * FROM missing", ()).await.unwrap_err().kind(), ErrorKind::Sql);
     assert!(!node.dispatcher.is_running());
     let watch = node.watch(COUNT, ()).await.unwrap();
@@ -205,7 +208,7 @@ async fn a_cancelled_or_busy_read_loses_no_change() {
     assert_eq!(next_integer(&other).await, 2);
     let reads = occupy_readers(&reader).await;
     assert!(timeout(BRIEF, watch.next(None)).await.is_err());
-    // This read fails with `BUSY_READ_QUEUE`.
+    // This read fails with `BUSY_LIMIT`.
     assert!(is_quiet(&watch).await);
     drop(reads);
     assert_eq!(next_integer(&watch).await, 2);
@@ -249,6 +252,6 @@ async fn a_failed_node_reports_the_cause() {
     let node = in_memory().await;
     let watch = started(&node, COUNT).await;
     node.core_for_test().consensus.apply.panic_applying().await;
-    assert_eq!(watch.next(Some(TEST_TIMEOUT)).await.unwrap_err().code(), "NODE_STOPPED");
+    assert_eq!(watch.next(Some(TEST_TIMEOUT)).await.unwrap_err().code().as_str(), "NODE_STOPPED");
     node.close().await.unwrap();
 }

@@ -64,8 +64,11 @@ mod slow {
         let feed = node.feed("f").await.unwrap();
         let commit = feed.next(Some(TEST_TIMEOUT)).await.unwrap().unwrap();
         release(&node, &lock_name("f")).await;
-        assert_eq!(feed.next(Some(TEST_TIMEOUT)).await.unwrap_err().code(), "CONFLICT_FEED");
-        assert_eq!(feed.ack(commit.position).await.unwrap_err().code(), "CONFLICT_FEED");
+        assert_eq!(
+            feed.next(Some(TEST_TIMEOUT)).await.unwrap_err().code().as_str(),
+            "CONFLICT_FEED"
+        );
+        assert_eq!(feed.ack(commit.position).await.unwrap_err().code().as_str(), "CONFLICT_FEED");
         assert_eq!(feed.next(Some(TEST_TIMEOUT)).await.unwrap().as_ref(), Some(&commit));
         feed.ack(commit.position).await.unwrap();
     }

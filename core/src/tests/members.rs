@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::{MemberChange, MemberEntry, MemberInfo, codec};
 use quorumlite_cluster::proto;
@@ -48,7 +48,7 @@ impl Handler for StalledPeer {
             if method == Method::Ping as u32 {
                 return Ok(codec::encode(&proto::PingResponse { instance, ..Default::default() }));
             }
-            Err(Error::new(ErrorKind::Unavailable, "STARTING", "it takes nothing in"))
+            Err(Error::new(ErrorCode::NotReady, "it takes nothing in"))
         })
     }
 }
@@ -107,7 +107,7 @@ async fn others_join_and_leave_while_one_catches_up() {
     // A node that is removed while joining does not rejoin by itself.
     nodes[0].remove_member("n4", false, None).await.unwrap();
     let refused = joining.await.unwrap().unwrap_err();
-    assert_eq!(refused.code(), "FORBIDDEN_REMOVED");
+    assert_eq!(refused.code().as_str(), "FORBIDDEN_REMOVED");
     assert_eq!(names(&nodes[0]), ["n1", "n2", "n5"]);
     server.shutdown().await;
     five.close().await.unwrap();
@@ -135,7 +135,7 @@ async fn a_late_replacement_request_does_not_remove_a_new_member() {
     assert!(listed.directory == directory && listed.votes);
     // It is alive.
     let refused = make_way(&request.directory, Some(&directory)).await.unwrap_err();
-    assert_eq!(refused.code(), "CONFIG_NODE_ID");
+    assert_eq!(refused.code().as_str(), "CONFIG_INVALID");
     nodes[2].close().await.unwrap();
     // A request from another directory to replace one that is already gone.
     for replaces in [None, Some(&[1; 16][..])] {
@@ -146,7 +146,7 @@ async fn a_late_replacement_request_does_not_remove_a_new_member() {
     // A join request does not replace the member either.
     let refused =
         leader.membership.join_on_leader(request.clone(), Instant::now() + TEST_TIMEOUT).await;
-    assert_eq!(refused.unwrap_err().code(), "MEMBER_REPLACED");
+    assert_eq!(refused.unwrap_err().code().as_str(), "MEMBER_REPLACED");
     // A request that names the current directory removes it.
     assert_eq!(make_way(&request.directory, Some(&directory)).await.unwrap().listed, None);
     assert_eq!(names(&nodes[0]), ["n1", "n2"]);
@@ -178,7 +178,7 @@ async fn removal_is_idempotent() {
     assert_eq!(names(&nodes[0]), ["n1", "n2", "n3"]);
     for method in [Method::Promote, Method::Demote] {
         let refused = leader.membership.handle_change(method, &removal).await.unwrap_err();
-        assert_eq!(refused.code(), "CONFIG_MEMBER");
+        assert_eq!(refused.code().as_str(), "CONFIG_MEMBER");
     }
     close(nodes).await;
 }
@@ -208,7 +208,7 @@ async fn a_diverged_node_cannot_rejoin() {
             .join_on_leader(request, Instant::now() + TEST_TIMEOUT)
             .await
             .unwrap_err();
-        assert_eq!(refused.code(), "CORRUPTION_HISTORY");
+        assert_eq!(refused.code().as_str(), "CORRUPTION_HISTORY");
         assert_eq!(names(&nodes[0]).len(), 3);
     }
     server.shutdown().await;
@@ -260,7 +260,7 @@ async fn leadership_is_not_transferred_to_a_lagging_voter() {
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let consensus = &nodes[0].core_for_test().consensus;
     let refused = consensus.leadership.transfer_leadership("n3").await.unwrap_err();
-    assert_eq!(refused.code(), "CONFIG_TRANSFER");
+    assert_eq!(refused.code().as_str(), "CONFIG_QUORUM");
     // The leader still accepts writes.
     let term = nodes[0].status().unwrap().term;
     nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
@@ -289,11 +289,11 @@ async fn a_node_joins_through_the_srv_records_of_a_service() {
     let unknown = Config::new(dir.path().join("n3")).listen(free_address()).secret(SECRET);
     let unknown = unknown.join(["_other._tcp.example.com"]).timeout(Duration::from_secs(2));
     let error = Node::open(unknown.clone()).await.unwrap_err();
-    assert_eq!(error.code(), "JOIN_FAILED");
+    assert_eq!(error.code().as_str(), "JOIN_FAILED");
     assert!(error.message().contains("no SRV records"), "{error}");
     // Bootstrapping needs an explicit list of peers.
     let peers = unknown.join([""; 0]).peers(["_quorumlite._tcp.example.com"]);
-    assert_eq!(Node::open(peers).await.unwrap_err().code(), "CONFIG_PEERS");
+    assert_eq!(Node::open(peers).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
     for node in [one, two] {
         node.close().await.unwrap();
     }

@@ -178,7 +178,7 @@ async fn a_session_sees_the_conflicting_row() {
     leader.execute("INSERT INTO t VALUES ('ann')", ()).await.unwrap();
     let write = Statement::new("INSERT INTO t VALUES (?)", params!["ann"]);
     let error = follower.execute_with(write.clone(), Default::default()).await.unwrap_err();
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
     let index = error.index().expect("an index");
     assert!(index > follower.status().unwrap().applied_index);
     // The read waits for that index instead of missing the row.
@@ -216,7 +216,7 @@ async fn max_staleness_measures_data_age_not_last_contact() {
         node.query_with(read(), at(Consistency::Linearizable, 30_000)).await.unwrap();
         let began = Instant::now();
         while let Err(error) = node.query_with(read(), none.clone()).await {
-            assert_eq!(error.code(), "STALE");
+            assert_eq!(error.code().as_str(), "STALE");
             assert!(began.elapsed() < TEST_TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -243,14 +243,17 @@ async fn max_staleness_measures_data_age_not_last_contact() {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "STALE"));
-        assert_eq!(stalled.try_query_blocking(&read(), &none).unwrap_err().code(), "STALE");
+        assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Unavailable, "STALE"));
+        assert_eq!(
+            stalled.try_query_blocking(&read(), &none).unwrap_err().code().as_str(),
+            "STALE"
+        );
         // Without `max_staleness` the read succeeds.
         stalled.query_with(read(), session).await.unwrap();
         drop(held);
         let began = Instant::now();
         while let Err(error) = stalled.query_with(read(), none.clone()).await {
-            assert_eq!(error.code(), "STALE");
+            assert_eq!(error.code().as_str(), "STALE");
             assert!(began.elapsed() < TEST_TIMEOUT, "its data stays old: {error}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -43,7 +43,7 @@ async fn queued_writes_keep_their_order_and_fail_independently() {
                     assert!(done.last_insert_rowid > last && done.index > 0, "{done:?}");
                     last = done.last_insert_rowid;
                 }
-                Err(e) => failed.push(e.code().to_owned()),
+                Err(e) => failed.push(e.code().as_str().to_owned()),
             }
         }
         assert_eq!(failed.len(), 30, "{failed:?}");
@@ -85,21 +85,24 @@ async fn a_full_queue_blocks_new_writes() {
     let hasty = || WriteOptions { timeout: Some(Duration::from_millis(20)), ..Default::default() };
     let first = node.enqueue_with(large(), hasty()).await.unwrap();
     let full = node.enqueue_with(large(), hasty()).await.unwrap_err();
-    assert_eq!((full.kind(), full.code()), (ErrorKind::Busy, "BUSY_QUEUE"));
+    assert_eq!((full.kind(), full.code().as_str()), (ErrorKind::Busy, "BUSY_LIMIT"));
     // A small write waits behind a large one; their order is already fixed.
     let second = node.enqueue_with(large(), WriteOptions::default());
     let third = node.enqueue_with(Statement::from("DELETE FROM t"), WriteOptions::default());
     let given_up = node.enqueue_with(large(), WriteOptions::default());
     drop(given_up);
     assert_eq!(
-        node.flush(Some(Duration::from_millis(20))).await.unwrap_err().code(),
-        "TIMEOUT_QUEUE"
+        node.flush(Some(Duration::from_millis(20))).await.unwrap_err().code().as_str(),
+        "TIMEOUT"
     );
     drop(held);
     first.wait().await.unwrap();
     let (third, second) = tokio::join!(third, second);
     // The same value as the first.
-    assert_eq!(second.unwrap().wait().await.unwrap_err().code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(
+        second.unwrap().wait().await.unwrap_err().code().as_str(),
+        "SQLITE_CONSTRAINT_UNIQUE"
+    );
     assert_eq!(third.unwrap().wait().await.unwrap().rows_affected, 1);
     node.flush(None).await.unwrap();
     assert!(values(&node).await.is_empty());
@@ -130,11 +133,11 @@ async fn closing_flushes_the_queue_and_reports_losses() {
         let node = node.clone();
         async move { node.close().await }
     });
-    assert_eq!(unsent.wait().await.unwrap_err().code(), "CLOSED");
-    assert_eq!(sent.wait().await.unwrap_err().code(), "STOPPED_MAYBE_APPLIED");
+    assert_eq!(unsent.wait().await.unwrap_err().code().as_str(), "CLOSED");
+    assert_eq!(sent.wait().await.unwrap_err().code().as_str(), "STOPPED_MAYBE_APPLIED");
     drop(held);
     let lost = closing.await.unwrap().unwrap_err();
-    assert_eq!((lost.kind(), lost.code()), (ErrorKind::Timeout, "QUEUE_NOT_WRITTEN"));
+    assert_eq!((lost.kind(), lost.code().as_str()), (ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED"));
     assert!(lost.message().contains("1 were not sent, and 1 were in flight"), "{lost}");
     node.close().await.unwrap();
 }

@@ -10,7 +10,7 @@ use quorumlite_cluster::consensus::MemberChange;
 
 use super::{TEST_TIMEOUT, at, close, cluster, member};
 use crate::{
-    Config, Consistency, Error, ErrorKind, Node, ReadOptions, Statement, TransactionOptions,
+    Config, Consistency, Error, ErrorCode, Node, ReadOptions, Statement, TransactionOptions,
 };
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
@@ -51,7 +51,7 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
     });
     wait_for_running(leader, 1).await;
     cancel.cancel();
-    assert_eq!(read.await.unwrap().unwrap_err().code(), "CANCELLED");
+    assert_eq!(read.await.unwrap().unwrap_err().code().as_str(), "CANCELLED");
     wait_for_running(leader, 0).await;
     // Exceed the leader's concurrency limit: queued reads are cancelled too.
     let reads: Vec<_> = (0..300)
@@ -76,7 +76,7 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
     });
     wait_for_running(leader, 1).await;
     follower.close().await.unwrap();
-    assert_eq!(read.await.unwrap().unwrap_err().code(), "CLOSED");
+    assert_eq!(read.await.unwrap().unwrap_err().code().as_str(), "CLOSED");
     wait_for_running(leader, 0).await;
     close(nodes).await;
 }
@@ -89,7 +89,7 @@ async fn a_read_whose_connection_fails_runs_at_most_ten_times() {
         let counted = attempts.clone();
         let read = node.backend.inspect(move |_, _| {
             if counted.fetch_add(1, Ordering::Relaxed) < failures {
-                return Err(Error::new(ErrorKind::Conflict, "SNAPSHOT_LOST", "injected by a test"));
+                return Err(Error::new(ErrorCode::SnapshotLost, "injected by a test"));
             }
             Ok(())
         });

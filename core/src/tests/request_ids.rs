@@ -53,7 +53,7 @@ async fn a_write_is_not_applied_after_its_id_was_resolved() {
     let node = open(dir.path()).await;
     let refusal = resolve(&node).await.unwrap_err();
     write(&node, INSERT, ID).await.unwrap_err();
-    assert_eq!(resolve(&node).await.unwrap_err().code(), refusal.code());
+    assert_eq!(resolve(&node).await.unwrap_err().code().as_str(), refusal.code().as_str());
     assert!(node.query("SELECT a FROM t", ()).await.unwrap().is_empty());
     node.close().await.unwrap();
 }
@@ -66,6 +66,6 @@ async fn resolving_reports_a_lock_that_the_application_lost() {
     lock.release().await.unwrap();
     let first = write(&node, &lock.guard(), ID).await.unwrap_err();
     let resolved = resolve(&node).await.unwrap_err();
-    assert_eq!((resolved.code(), resolved.message()), ("LOCK_LOST", first.message()));
+    assert_eq!((resolved.code().as_str(), resolved.message()), ("LOCK_LOST", first.message()));
     node.close().await.unwrap();
 }

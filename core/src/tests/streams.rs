@@ -81,7 +81,7 @@ async fn a_stream_ends_with_its_transaction() {
             _ => drop(transaction),
         }
         let error = stream.next_rows(1).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_TRANSACTION_OVER", "{way}");
+        assert_eq!(error.code().as_str(), "CONFIG_TRANSACTION_OVER", "{way}");
     }
     // One that is read to its end has no error.
     let transaction = reading(&node, TEST_TIMEOUT);
@@ -92,7 +92,7 @@ async fn a_stream_ends_with_its_transaction() {
     assert!(stream.next_batch().await.unwrap().is_none());
 
     let error = transaction.query_stream("SELECT 1", ()).await.unwrap_err();
-    assert_eq!(error.code(), "CONFIG_TRANSACTION_OVER");
+    assert_eq!(error.code().as_str(), "CONFIG_TRANSACTION_OVER");
     let writes = node.begin(TransactionOptions::default()).unwrap();
     writes.execute("UPDATE t SET v = 7 WHERE id = 1", ()).await.unwrap();
     let stream = writes.query_stream("SELECT v FROM t WHERE id < 3", ()).await.unwrap();
@@ -100,7 +100,7 @@ async fn a_stream_ends_with_its_transaction() {
     writes.rollback().await;
     let transaction = reading(&node, TEST_TIMEOUT);
     let error = transaction.query_stream("DELETE FROM t", ()).await.unwrap_err();
-    assert_eq!(error.code(), "FORBIDDEN_WRITE_IN_QUERY");
+    assert_eq!(error.code().as_str(), "FORBIDDEN_WRITE_IN_QUERY");
     assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1, "it goes on");
     node.close().await.unwrap();
 }
@@ -127,9 +127,9 @@ async fn a_transaction_is_not_idle_while_its_stream_is_read() {
             Err(error) => break error,
         }
     };
-    assert_eq!(error.code(), "BUSY_TRANSACTION_TIME");
+    assert_eq!(error.code().as_str(), "BUSY_TRANSACTION_TIME");
     assert_eq!(
-        transaction.query("SELECT 1", ()).await.unwrap_err().code(),
+        transaction.query("SELECT 1", ()).await.unwrap_err().code().as_str(),
         "BUSY_TRANSACTION_TIME"
     );
     node.close().await.unwrap();

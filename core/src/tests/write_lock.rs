@@ -31,7 +31,7 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
         );
         drop(paused);
         written.unwrap();
-        assert_eq!(later.map(drop).unwrap_err().code(), "COMMIT_CONFLICT");
+        assert_eq!(later.map(drop).unwrap_err().code().as_str(), "COMMIT_CONFLICT");
     };
     tokio::join!(first.execute("COMMIT", ()), others).0.unwrap();
     let rows = leader.query("SELECT group_concat(a) FROM t", ()).await.unwrap();

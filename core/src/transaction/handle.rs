@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::stream::{self, StreamExt};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{Limits, Verb, first_keyword, mentions, write_in_query};
 
@@ -16,7 +16,7 @@ use crate::connection::{
 };
 use crate::row_stream::RowStream;
 
-const OVER: &str = "CONFIG_TRANSACTION_OVER";
+const OVER: ErrorCode = ErrorCode::ConfigTransactionOver;
 
 /// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
 /// [`Node::transaction`](crate::Node::transaction). It runs in this process, and may have any size.
@@ -184,7 +184,7 @@ impl Transaction {
     /// Rolls back to the latest savepoint and releases it.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_SAVEPOINT`) if there is no savepoint. Otherwise as [`Transaction::query`],
+    /// `Config` (`CONFIG_INVALID`) if there is no savepoint. Otherwise as [`Transaction::query`],
     /// after which the transaction cannot commit.
     pub async fn rollback_to_savepoint(&self) -> Result<()> {
         self.call(|state, _| end_savepoint(state, None, false)).await
@@ -220,7 +220,7 @@ impl Transaction {
     /// Ends the numbered savepoint, keeping or rolling back its writes.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_SAVEPOINT`) if a later savepoint is open; else as [`Transaction::query`].
+    /// `Config` (`CONFIG_INVALID`) if a later savepoint is open; else as [`Transaction::query`].
     /// After any error the transaction cannot commit, since it may contain a failed block's writes.
     pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
         self.call(move |state, _| end_savepoint(state, Some(number), keep)).await
@@ -237,7 +237,7 @@ impl Transaction {
     pub async fn commit(&self) -> Result<u64> {
         if self.is_managed {
             let message = "a migration must not commit its transaction: it is committed when the function returns";
-            return Err(Error::config("CONFIG_MIGRATION", message));
+            return Err(Error::new(ErrorCode::ConfigMigration, message));
         }
         self.commit_managed().await
     }
@@ -307,7 +307,7 @@ impl Transaction {
 }
 
 fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<()> {
-    let misuse = |message| Err(Error::config("CONFIG_SAVEPOINT", message));
+    let misuse = |message| Err(Error::new(ErrorCode::ConfigInvalid, message));
     let last = state.transaction().and_then(|open| open.savepoints.pop());
     let ended = match number {
         None if last.is_none() => {
@@ -337,7 +337,7 @@ fn only_read(statement: Statement) -> Result<Statement> {
 }
 
 fn over() -> Error {
-    Error::config(OVER, "the transaction was already committed or rolled back: begin another one")
+    Error::new(OVER, "the transaction was already committed or rolled back: begin another one")
 }
 
 impl fmt::Debug for Transaction {

@@ -7,7 +7,7 @@ use futures_util::future::select_all;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use tokio::sync::watch;
 
@@ -16,12 +16,12 @@ use crate::backend::Backend;
 use crate::local::ReadOptions;
 
 /// The errors after which a read is retried automatically.
-const RETRIED: [&str; 5] = [
-    "BUSY_READ_QUEUE",
-    "REPLICA_DAMAGED",
-    "CORRUPTION_PAGES",
-    "DATABASE_UNAVAILABLE",
-    "NODE_UNREACHABLE",
+const RETRIED: [ErrorCode; 5] = [
+    ErrorCode::BusyLimit,
+    ErrorCode::ReplicaDamaged,
+    ErrorCode::CorruptionPages,
+    ErrorCode::DatabaseUnavailable,
+    ErrorCode::NodeUnreachable,
 ];
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -147,7 +147,7 @@ impl LastResult {
 /// Whether `error` follows from the schema or the data, so that a later write may resolve it.
 pub(super) fn is_statement_error(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Sql | ErrorKind::Forbidden)
-        || error.code() == "BUSY_RESULT_TOO_LARGE"
+        || error.code() == ErrorCode::BusyResultTooLarge
 }
 
 /// Runs `work`, or returns `None` at `deadline`. Without a deadline it sets no timer.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 
 use crate::database::Database;
 use crate::health::Health;
@@ -35,14 +35,14 @@ pub fn check_database(dir: &Path) -> Result<Checked> {
 /// Checks a received image, and returns its applied state.
 ///
 /// # Errors
-/// `BAD_IMAGE` if it is incomplete or damaged; `FORMAT_TOO_NEW`; disk errors.
+/// `MALFORMED_MESSAGE` if it is incomplete or damaged; `FORMAT_TOO_NEW`; disk errors.
 pub fn verify_image(path: &Path) -> Result<Applied> {
     match check(path) {
         Ok(checked) if checked.applied.position.is_some() => Ok(checked.applied),
         Err(error) if error.kind() != ErrorKind::Corruption => Err(error),
         checked => {
             let message = "the copy of the system database is damaged: it has to be sent again";
-            let error = Error::new(ErrorKind::Corruption, "BAD_IMAGE", message);
+            let error = Error::new(ErrorCode::MalformedMessage, message);
             Err(error.with_source(checked.err().unwrap_or_else(|| damaged("it is empty"))))
         }
     }

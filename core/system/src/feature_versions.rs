@@ -5,7 +5,7 @@
 //! [`NEWEST_FEATURE_VERSION`], and code must check the active version, never the build. An entry
 //! that older builds cannot decode gets a new tag, and is never proposed below its feature version.
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// The newest feature version that this build can apply.
 const NEWEST_FEATURE_VERSION: u32 = 1;
@@ -43,8 +43,8 @@ impl FeatureVersions {
     pub fn check(&self, feature_version: u32) -> Result<()> {
         let FeatureVersions { oldest, newest } = self;
         if feature_version > *newest {
-            return Err(Error::config(
-                "FORMAT_TOO_NEW",
+            return Err(Error::new(
+                ErrorCode::FormatTooNew,
                 format!(
                     "the cluster has been raised to feature version {feature_version}, but this version of \
                      quorumlite supports {oldest} to {newest}: upgrade this node to match the other members"
@@ -52,8 +52,8 @@ impl FeatureVersions {
             ));
         }
         if feature_version < *oldest {
-            return Err(Error::config(
-                "FORMAT_TOO_OLD",
+            return Err(Error::new(
+                ErrorCode::FormatTooOld,
                 format!(
                     "the data is at feature version {feature_version}, but this version of quorumlite \
                      supports {oldest} to {newest}: first run all members on an older version that \

@@ -3,7 +3,7 @@
 //! A full disk or a damaged system database pauses applying, and never becomes the result of a request.
 
 use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use tokio::sync::watch;
 
 /// Why a replica does not apply entries. The default is a healthy replica.
@@ -82,6 +82,6 @@ impl Health {
     pub fn check_sound(&self) -> Result<()> {
         let Some(evidence) = self.get().damage else { return Ok(()) };
         let message = format!("this replica is quarantined ({evidence}): see status().damage");
-        Err(Error::new(ErrorKind::Unavailable, "REPLICA_DAMAGED", message))
+        Err(Error::new(ErrorCode::ReplicaDamaged, message))
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
@@ -72,7 +72,7 @@ impl Image {
     /// The pages in the `len` bytes from `offset` on, fewer at the end of the image. Blocks.
     ///
     /// # Errors
-    /// `BUSY_IMAGE` if the image has ended; `CORRUPTION_DATABASE` if a page fails its checksum, which
+    /// `BUSY_LIMIT` if the image has ended; `CORRUPTION_DATABASE` if a page fails its checksum, which
     /// quarantines the replica; disk errors.
     pub fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
         let Pinned { file, path, health, .. } = &*self.0;
@@ -80,7 +80,7 @@ impl Image {
         let (mut bytes, file) = (vec![0; len.min(left)], file.lock());
         let file = file.as_ref().ok_or_else(|| {
             let message = "the system database has changed while it was being copied: try again";
-            Error::new(ErrorKind::Busy, "BUSY_IMAGE", message)
+            Error::new(ErrorCode::BusyLimit, message)
         })?;
         for (page, offset) in bytes.chunks_mut(PAGE).zip((offset..).step_by(PAGE)) {
             if offset == LOCK_OFFSET {

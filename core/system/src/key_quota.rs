@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 
 /// The length of a period, in microseconds of log time. No key is evicted sooner.
 const PERIOD_US: i64 = 600 * 1_000_000;
@@ -34,6 +34,6 @@ impl KeyQuota {
         let message = "this token has stored too many idempotency keys, or too large results with \
                        them, within 10 minutes: use fewer keys, or retry later";
         let is_used_up = self.period == now_us / PERIOD_US && *self.used.get(&device)? >= MAX_BYTES;
-        is_used_up.then(|| Error::new(ErrorKind::Busy, "BUSY_KEYS", message))
+        is_used_up.then(|| Error::new(ErrorCode::BusyLimit, message))
     }
 }

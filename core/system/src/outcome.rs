@@ -1,7 +1,7 @@
 //! Converts the result of a request to the [`Outcome`] that its retries get, and back.
 
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
@@ -66,7 +66,7 @@ pub fn result_dropped(index: u64) -> Error {
     let message = format!(
         "the write was applied at index {index}, but its result was too large to keep: query the rows"
     );
-    Error::new(ErrorKind::Timeout, "RESULT_DROPPED", message).with_index(index)
+    Error::new(ErrorCode::ResultDropped, message).with_index(index)
 }
 
 fn row_bytes(results: &[ExecuteResult]) -> usize {
@@ -81,7 +81,7 @@ impl From<&Error> for StoredError {
         let end = (0..=text.len().min(MAX_MESSAGE_BYTES)).rfind(|at| text.is_char_boundary(*at));
         StoredError {
             kind: error.kind().as_str().to_owned(),
-            code: error.code().to_owned(),
+            code: error.code().to_string(),
             message: text[..end.unwrap_or(0)].to_owned(),
             sqlite_code: error.sqlite_code(),
             is_retryable: error.retryable(),
@@ -92,7 +92,7 @@ impl From<&Error> for StoredError {
 impl From<StoredError> for Error {
     fn from(stored: StoredError) -> Error {
         let kind = ErrorKind::from_name(&stored.kind).unwrap_or(ErrorKind::Sql);
-        let error = Error::new(kind, stored.code, stored.message);
+        let error = Error::of_kind(kind, ErrorCode::from_name(&stored.code), stored.message);
         let error = error.with_retryable(stored.is_retryable);
         stored.sqlite_code.into_iter().fold(error, Error::with_sqlite_code)
     }

@@ -1,6 +1,6 @@
 //! [`Usage`]: how much disk space the node has left, and the ballast that it keeps for a full disk.
 
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind};
 use quorumlite_base::host::disk::Space;
 
 /// Smaller databases get a ballast only on a nearly full disk.
@@ -48,6 +48,10 @@ impl Usage {
 
 /// The error for a write that was not applied for lack of space.
 pub fn no_space(reason: &str) -> Error {
-    Error::new(ErrorKind::Sql, "SQLITE_FULL", format!("database or disk is full: {reason}"))
-        .with_sqlite_code(rusqlite::ffi::SQLITE_FULL)
+    Error::of_kind(
+        ErrorKind::Sql,
+        ErrorCode::SQLITE_FULL,
+        format!("database or disk is full: {reason}"),
+    )
+    .with_sqlite_code(rusqlite::ffi::SQLITE_FULL)
 }

@@ -1,6 +1,6 @@
 //! Converts SQL values and results to their messages, and back.
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{DeclaredTypes, ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
@@ -77,8 +77,7 @@ pub fn result_from_proto(result: proto::ExecuteResult) -> Result<ExecuteResult> 
 /// The error for bytes that do not decode.
 pub fn malformed(what: &str) -> Error {
     Error::new(
-        ErrorKind::Corruption,
-        "MALFORMED_MESSAGE",
+        ErrorCode::MalformedMessage,
         format!("{what} cannot be decoded; check that all nodes run compatible versions"),
     )
 }

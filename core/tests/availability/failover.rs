@@ -76,7 +76,7 @@ async fn write(node: Node, writer: String, calls: Calls) {
     for seq in 0_i64.. {
         let begun = now();
         let written = node.execute("INSERT INTO t VALUES (?, ?)", params![writer.as_str(), seq]);
-        let failed = written.await.err().map(|e| e.code().to_owned());
+        let failed = written.await.err().map(|e| e.code().as_str().to_owned());
         let closed = failed.as_deref() == Some("CLOSED");
         calls.lock().expect("no panic").push(Call { begun, ended: now(), failed });
         if closed {

@@ -53,7 +53,7 @@ fn child_node() {
                 runtime.block_on(node.members()).unwrap();
                 return node.status().unwrap().can_stop.to_string();
             }
-            "fail" => return runtime.block_on(fails(&session, &sql)).code().to_owned(),
+            "fail" => return runtime.block_on(fails(&session, &sql)).code().as_str().to_owned(),
             "run" => runtime.block_on(run(&session, &sql)),
 
             "write" if !is_writing.swap(true, Ordering::Relaxed) => {

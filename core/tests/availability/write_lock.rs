@@ -47,7 +47,7 @@ async fn a_holder_excludes_other_nodes_and_is_named() {
             run(&other, "PRAGMA busy_timeout = 0").await;
             for sql in ["BEGIN EXCLUSIVE", "INSERT INTO t VALUES (9)"] {
                 let e = fails(&other, sql).await;
-                assert_eq!(e.code(), "SQLITE_BUSY", "{sql}: {e}");
+                assert_eq!(e.code().as_str(), "SQLITE_BUSY", "{sql}: {e}");
             }
         }
 
@@ -220,7 +220,7 @@ fn child_node() {
             "state" => return node.status().unwrap().state.to_owned(),
             "applied" => return node.status().unwrap().applied_index.to_string(),
             "read" => return runtime.block_on(text(&session, &sql)),
-            "fail" => return runtime.block_on(fails(&session, &sql)).code().to_owned(),
+            "fail" => return runtime.block_on(fails(&session, &sql)).code().as_str().to_owned(),
             "run" => runtime.block_on(run(&session, &sql)),
             "wait" => task = Some(runtime.block_on(spawn_waiter(&node, &sql))),
             "large" => {

@@ -38,7 +38,7 @@ async fn time_that_ran_ahead_can_be_reset() {
     let future = written(&node).await;
     assert!(future > now() + 300_000_000, "{future}");
     let error = node.reset_clock(None).await.expect_err("nothing to reset, by this clock");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_CLOCK"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"));
     node.close().await.expect("it closes");
 
     let node = Node::open(config()).await.expect("it opens");

@@ -114,7 +114,7 @@ async fn the_only_copy_is_refused_and_kept_until_the_right_file_is_back() {
 
     let node = Node::open(config.clone()).await.unwrap();
     for error in [value(&node).await.unwrap_err(), node.execute(WRITE, ()).await.unwrap_err()] {
-        assert_eq!(error.code(), "CORRUPTION_PAGES", "{error}");
+        assert_eq!(error.code().as_str(), "CORRUPTION_PAGES", "{error}");
     }
     assert!(node.status().unwrap().database_warning.unwrap().contains("restore a backup"));
     node.close().await.unwrap();
@@ -144,7 +144,7 @@ async fn calls_do_not_wait_for_an_only_copy_that_cannot_be_opened() {
         async { [node.execute(WRITE, ()).await.unwrap_err(), fails(&session, WRITE).await] };
     for error in tokio::time::timeout(TEST_TIMEOUT, calls).await.expect("they do not wait") {
         assert_eq!(
-            (error.code(), error.maybe_applied()),
+            (error.code().as_str(), error.maybe_applied()),
             ("DATABASE_UNAVAILABLE", false),
             "{error}"
         );

@@ -29,21 +29,22 @@ async fn a_wrong_name_or_migration_creates_nothing() {
     let node = &cluster.nodes[1];
     let attempts = cluster.nodes.iter().map(|node| node.create_database("a", None));
     let codes = futures_util::future::join_all(attempts).await.into_iter();
-    let codes = Vec::from_iter(codes.filter_map(|result| Some(result.err()?.code().to_owned())));
-    assert_eq!(codes, ["CONFIG_DATABASE_EXISTS"; 2]);
+    let codes =
+        Vec::from_iter(codes.filter_map(|result| Some(result.err()?.code().as_str().to_owned())));
+    assert_eq!(codes, ["CONFIG_EXISTS"; 2]);
 
     let failing =
         Migrations::List(vec![Migration::sql(1, "wrong", "CREATE TABLE t(a); DROP TABLE u")]);
     assert!(node.create_database("b", Some(failing)).await.is_err());
     for (error, code) in [
-        (node.create_database("../b", None).await.unwrap_err(), "CONFIG_DATABASE_NAME"),
-        (node.create_database("main", None).await.unwrap_err(), "CONFIG_DATABASE_EXISTS"),
+        (node.create_database("../b", None).await.unwrap_err(), "CONFIG_INVALID"),
+        (node.create_database("main", None).await.unwrap_err(), "CONFIG_EXISTS"),
         (node.database("b").await.unwrap_err(), "CONFIG_DATABASE_UNKNOWN"),
         (node.database("*").await.unwrap_err(), "CONFIG_DATABASE_UNKNOWN"),
         (node.drop_database("b").await.unwrap_err(), "CONFIG_DATABASE_UNKNOWN"),
-        (node.drop_database("main").await.unwrap_err(), "CONFIG_DATABASE_NAME"),
+        (node.drop_database("main").await.unwrap_err(), "CONFIG_INVALID"),
     ] {
-        assert_eq!(error.code(), code, "{error}");
+        assert_eq!(error.code().as_str(), code, "{error}");
     }
     for node in &cluster.nodes {
         assert_eq!(node.databases().await.unwrap(), ["main", "a"]);
@@ -74,11 +75,11 @@ async fn keys_and_feeds_belong_to_one_database_and_end_with_it() {
     cluster.nodes[2].close().await.unwrap();
     cluster.nodes[0].drop_database("ann").await.unwrap();
     assert_eq!(
-        ann.execute("CREATE TABLE u(a)", ()).await.unwrap_err().code(),
+        ann.execute("CREATE TABLE u(a)", ()).await.unwrap_err().code().as_str(),
         "CONFIG_DATABASE_UNKNOWN"
     );
     assert_eq!(
-        ann.query("SELECT * FROM t", ()).await.unwrap_err().code(),
+        ann.query("SELECT * FROM t", ()).await.unwrap_err().code().as_str(),
         "CONFIG_DATABASE_UNKNOWN"
     );
     assert!(live.next(None).await.is_err());

@@ -43,7 +43,7 @@ fn inserted(commit: &Commit) -> Vec<i64> {
 
 #[track_caller]
 fn code<T: std::fmt::Debug>(result: Result<T>) -> String {
-    result.unwrap_err().code().to_owned()
+    result.unwrap_err().code().as_str().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,7 +146,10 @@ async fn a_standby_takes_over_and_effects_apply_exactly_once() {
     drop(active);
     assert_eq!(next(&standby).await, second);
     let e = a.execute_batch(stale).await.unwrap_err();
-    assert_eq!((e.kind(), e.code(), e.retryable()), (ErrorKind::Conflict, "CONFLICT_FEED", false));
+    assert_eq!(
+        (e.kind(), e.code().as_str(), e.retryable()),
+        (ErrorKind::Conflict, "CONFLICT_FEED", false)
+    );
 
     let session = b.session(Default::default()).unwrap();
     for end in ["ROLLBACK", "COMMIT"] {
@@ -200,7 +203,7 @@ async fn invalid_calls_change_nothing() {
     insert(&node, 1).await;
     let before = node.feeds().await.unwrap();
     node.create_feed("f", options()).await.unwrap();
-    assert_eq!(code(node.create_feed("f", FeedOptions::default()).await), "CONFIG_FEED_EXISTS");
+    assert_eq!(code(node.create_feed("f", FeedOptions::default()).await), "CONFIG_EXISTS");
     assert_eq!(code(node.create_feed("", options()).await), "CONFIG_FEED");
     let missing = FeedOptions { tables: Some(vec!["missing".into()]), ..options() };
     assert_eq!(code(node.create_feed("g", missing).await), "CONFIG_FEED");

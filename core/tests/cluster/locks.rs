@@ -94,10 +94,13 @@ async fn a_holder_without_a_quorum_learns_it_and_its_writes_are_fenced() {
     let node = &cluster.nodes[0];
     let write = |lock: &Lock| [lock.guard(), "INSERT INTO t VALUES (1)".into()];
     let e = node.execute_batch(write(&old)).await.expect_err("it is fenced");
-    assert_eq!((e.kind(), e.code(), e.retryable()), (ErrorKind::Conflict, "LOCK_LOST", false));
+    assert_eq!(
+        (e.kind(), e.code().as_str(), e.retryable()),
+        (ErrorKind::Conflict, "LOCK_LOST", false)
+    );
     node.execute_batch(write(&new)).await.expect("the holder writes");
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.expect("a count")), 1);
-    assert_eq!(old.release().await.expect_err("it was lost").code(), "LOCK_LOST");
+    assert_eq!(old.release().await.expect_err("it was lost").code().as_str(), "LOCK_LOST");
     old.release().await.expect("said once");
     assert!(is_taken(node, "job").await, "nobody releases what is another's");
     cluster.close().await;
@@ -139,7 +142,7 @@ async fn a_lock_is_renewed_beyond_its_ttl() {
         let lock = node.lock("job", ttl(time)).await.expect("the lock");
         let rival = node.lock("job", LockOptions { timeout: Some(time * 3 / 2), ..LONG }).await;
         if lock.is_held() {
-            assert_eq!(rival.expect_err("it is held").code(), "TIMEOUT_LOCK");
+            assert_eq!(rival.expect_err("it is held").code().as_str(), "TIMEOUT");
             return node.close().await.expect("it closes");
         }
     }
@@ -213,9 +216,9 @@ async fn a_guard_holds_in_transactions_and_sessions() {
             lock.release().await
         }
     });
-    assert_eq!(late.await.expect_err("it went before the commit").code(), "LOCK_LOST");
+    assert_eq!(late.await.expect_err("it went before the commit").code().as_str(), "LOCK_LOST");
     assert_eq!(
-        session.execute(lock.guard(), ()).await.expect_err("it is gone").code(),
+        session.execute(lock.guard(), ()).await.expect_err("it is gone").code().as_str(),
         "LOCK_LOST"
     );
     assert_eq!(integer(&node.query("SELECT sum(v) FROM t", ()).await.expect("a sum")), 1);
@@ -287,7 +290,10 @@ async fn invalid_lock_requests_are_refused() {
     let node = standalone(&dir).await;
     let long = "x".repeat(256);
     for (name, options) in [("", LONG), (&*long, LONG), ("a\0", LONG), ("a", ttl(Duration::ZERO))] {
-        assert_eq!(node.lock(name, options).await.expect_err(name).code(), "CONFIG_LOCK");
+        assert_eq!(
+            node.lock(name, options).await.expect_err(name).code().as_str(),
+            "CONFIG_INVALID"
+        );
     }
 
     node.close().await.expect("it closes");

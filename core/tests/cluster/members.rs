@@ -32,25 +32,25 @@ async fn a_removed_member_reports_it_and_rejoins_with_its_data() {
     let removed = &cluster.nodes[2];
     let e = eventually("it knows", || async {
         let e = removed.execute("INSERT INTO t VALUES (2)", ()).await.err()?;
-        (e.code() == "NOT_A_MEMBER").then_some(e)
+        (e.code().as_str() == "NOT_A_MEMBER").then_some(e)
     })
     .await;
     assert!(e.kind() == ErrorKind::Unavailable && !e.retryable(), "{e:?}");
     // It may have written more than it was sent.
     let newer = removed.query("SELECT a FROM t", ()).await.err();
-    assert!(newer.is_none_or(|e| e.code() == "NOT_A_MEMBER"));
+    assert!(newer.is_none_or(|e| e.code().as_str() == "NOT_A_MEMBER"));
     let e = query(removed, "SELECT 1", Consistency::Linearizable).await.unwrap_err();
-    assert_eq!(e.code(), "NOT_A_MEMBER");
-    assert_eq!(removed.wait_for_leader(None).await.unwrap_err().code(), "NOT_A_MEMBER");
+    assert_eq!(e.code().as_str(), "NOT_A_MEMBER");
+    assert_eq!(removed.wait_for_leader(None).await.unwrap_err().code().as_str(), "NOT_A_MEMBER");
     query(removed, "SELECT a FROM t", Consistency::None).await.unwrap();
     removed.close().await.unwrap();
     // It rejoins with its data and catches up.
     cluster.nodes[0].execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
     let address = cluster.addresses[2].clone();
     let e = Node::open(member(cluster.dir.path(), "n3", &address, &[])).await.unwrap_err();
-    assert_eq!(e.code(), "NOT_A_MEMBER");
+    assert_eq!(e.code().as_str(), "NOT_A_MEMBER");
     let moved = member(cluster.dir.path(), "n3", &free_address(), &[]);
-    assert_eq!(Node::open(moved).await.unwrap_err().code(), "NOT_A_MEMBER");
+    assert_eq!(Node::open(moved).await.unwrap_err().code().as_str(), "NOT_A_MEMBER");
     assert_eq!(role(&cluster.nodes[0], "n3").await, None);
     cluster.nodes[2] = cluster.open(2).await.unwrap();
     assert_eq!(cluster.nodes[2].status().unwrap().snapshot, None, "it had its copy");
@@ -102,7 +102,7 @@ async fn an_unknown_member_error_lists_the_members() {
         node.transfer_leadership("n4", None).await,
     ] {
         let e = refused.unwrap_err();
-        assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_MEMBER"));
+        assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, "CONFIG_MEMBER"));
         assert!(e.message().contains("n1, n2, n3"), "{e}");
     }
     cluster.close().await;
@@ -123,7 +123,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
         cluster.nodes[leader].leave(false, None).await,
     ] {
         let e = refused.unwrap_err();
-        assert_eq!(e.code(), "CONFIG_QUORUM");
+        assert_eq!(e.code().as_str(), "CONFIG_QUORUM");
         assert!(e.message().contains(&name(away)), "{e}");
     }
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
@@ -153,13 +153,16 @@ async fn a_transfer_to_an_ineligible_member_fails_immediately() {
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     node.demote(&name(away), false, None).await.unwrap();
     let e = node.transfer_leadership(&name(away), None).await.unwrap_err();
-    assert!(e.code() == "CONFIG_TRANSFER" && e.message().contains("learner"), "{e:?}");
+    assert!(e.code().as_str() == "CONFIG_QUORUM" && e.message().contains("learner"), "{e:?}");
     node.promote(&name(away), None).await.unwrap();
     cluster.nodes[away].close().await.unwrap();
     let term = cluster.nodes[leader].status().unwrap().term;
     let began = Instant::now();
     let e = node.transfer_leadership(&name(away), None).await.unwrap_err();
-    assert!(e.code() == "CONFIG_TRANSFER" && e.message().contains("is unreachable"), "{e:?}");
+    assert!(
+        e.code().as_str() == "CONFIG_QUORUM" && e.message().contains("is unreachable"),
+        "{e:?}"
+    );
     // Half of its timeout.
     assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
     // The leader did not pause writes for the transfer.
@@ -206,12 +209,15 @@ async fn any_node_but_the_last_voter_can_leave() {
         for _ in 0..2 {
             node.leave(false, None).await.unwrap();
         }
-        assert_eq!(node.execute("DELETE FROM t", ()).await.unwrap_err().code(), "NOT_A_MEMBER");
+        assert_eq!(
+            node.execute("DELETE FROM t", ()).await.unwrap_err().code().as_str(),
+            "NOT_A_MEMBER"
+        );
         until_role(&cluster.nodes[last], &name(leaving), None).await;
     }
     cluster.nodes[last].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let e = cluster.nodes[last].leave(true, None).await.unwrap_err();
-    assert_eq!(e.code(), "CONFIG_LAST_VOTER");
+    assert_eq!(e.code().as_str(), "CONFIG_QUORUM");
     cluster.nodes[last].execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     cluster.close().await;
 }
@@ -224,7 +230,7 @@ async fn the_voter_policy_maintains_the_number_of_voters() {
     let fourth = Node::open(config.clone()).await.unwrap();
     assert_eq!(role(&fourth, "n4").await, Some(Role::Learner), "there are three voters");
     let e = fourth.promote("n4", None).await.unwrap_err();
-    assert_eq!(e.code(), "CONFIG_VOTERS");
+    assert_eq!(e.code().as_str(), "CONFIG_QUORUM");
     let policy = VoterPolicy::new(3).replace_after(Duration::from_secs(1));
     fourth.keep_voters(Some(policy), None).await.unwrap();
     fourth.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -303,11 +309,11 @@ async fn settings_of_a_cluster_are_checked_before_anything_is_opened() {
     let dir = tempfile::tempdir().unwrap();
     let base = || Config::new(dir.path().join("n")).listen(free_address());
     for (config, code) in [
-        (base().voters(4), "CONFIG_VOTERS"),
-        (base().failure_domain("x".repeat(65)), "CONFIG_LIMIT"),
-        (Config::new(dir.path().join("n")).voters(3), "CONFIG_NEEDS_LISTEN"),
-        (Config::new(dir.path().join("n")).failure_domain("a"), "CONFIG_NEEDS_LISTEN"),
+        (base().voters(4), "CONFIG_QUORUM"),
+        (base().failure_domain("x".repeat(65)), "CONFIG_INVALID"),
+        (Config::new(dir.path().join("n")).voters(3), "CONFIG_INVALID"),
+        (Config::new(dir.path().join("n")).failure_domain("a"), "CONFIG_INVALID"),
     ] {
-        assert_eq!(Node::open(config).await.unwrap_err().code(), code);
+        assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), code);
     }
 }

@@ -91,7 +91,7 @@ async fn failed_migrations_and_dry_runs_change_nothing() {
             node.migrate(vec![counter(), broken.clone()], options.clone()).await.expect_err("no");
         assert!(e.message().starts_with("migration 2 (broken): line 5: no such table"), "{e}");
         let e = node.migrate(vec![counter(), commits.clone()], options).await.expect_err("no");
-        assert_eq!(e.code(), "CONFIG_MIGRATION");
+        assert_eq!(e.code().as_str(), "CONFIG_MIGRATION");
         assert_eq!(node.lock_holder("quorumlite_migrations").await.expect("an answer"), None);
     };
     fail(DRY).await;
@@ -109,16 +109,16 @@ async fn a_mismatched_history_is_refused_and_a_newer_one_is_reported() {
     let index = node.status().expect("a status").applied_index;
     let changed = Migration::sql(3, "add", "UPDATE counter SET n = n + 2");
     for (all, code) in [
-        (vec![counter(), changed, add(5), add(6)], "CONFIG_MIGRATION_CHANGED"),
-        (vec![counter(), Migration::external(3, "add")], "CONFIG_MIGRATION_CHANGED"),
-        (vec![counter(), add(5), add(6)], "CONFIG_MIGRATION_MISSING"),
-        (vec![counter(), add(2), add(3), add(5)], "CONFIG_MIGRATION_ORDER"),
-        (vec![counter(), add(3), add(4)], "CONFIG_MIGRATION_ORDER"),
+        (vec![counter(), changed, add(5), add(6)], "CONFIG_MIGRATION"),
+        (vec![counter(), Migration::external(3, "add")], "CONFIG_MIGRATION"),
+        (vec![counter(), add(5), add(6)], "CONFIG_MIGRATION"),
+        (vec![counter(), add(2), add(3), add(5)], "CONFIG_MIGRATION"),
+        (vec![counter(), add(3), add(4)], "CONFIG_MIGRATION"),
         (vec![counter(), add(1)], "CONFIG_MIGRATION"),
         (vec![add(u64::MAX)], "CONFIG_MIGRATION"),
         (vec![], "CONFIG_MIGRATION"),
     ] {
-        assert_eq!(migrate(&node, &all).await.expect_err(code).code(), code, "{all:?}");
+        assert_eq!(migrate(&node, &all).await.expect_err(code).code().as_str(), code, "{all:?}");
     }
     let older = migrate(&node, &[counter(), add(3)]).await.expect("an older program starts");
     assert_eq!((older.present, older.newer), (vec![1, 3], vec![5]));
@@ -161,7 +161,7 @@ async fn a_table_is_rebuilt_without_losing_its_children() {
         for last in [text, Migration::function(6, "orphans", orphans)] {
             let all = [all.clone(), vec![last.foreign_keys_off(true)]].concat();
             let e = node.migrate(all, options.clone()).await.expect_err("a child is left alone");
-            assert_eq!(e.code(), "SQLITE_CONSTRAINT_FOREIGNKEY", "{e}");
+            assert_eq!(e.code().as_str(), "SQLITE_CONSTRAINT_FOREIGNKEY", "{e}");
         }
     }
     assert_eq!(number(&node, "SELECT count(*) FROM child JOIN parent ON id = parent").await, 1);
@@ -192,5 +192,8 @@ async fn migrations_load_from_a_folder_and_backups_keep_their_history() {
     );
     assert_eq!(folder(&restored).await.expect("nothing to do").present, [9, 10]);
     write("seed.sql", "");
-    assert_eq!(folder(&node).await.expect_err("it has no number").code(), "CONFIG_MIGRATION");
+    assert_eq!(
+        folder(&node).await.expect_err("it has no number").code().as_str(),
+        "CONFIG_MIGRATION"
+    );
 }

@@ -33,7 +33,7 @@ async fn an_insert_gets_no_uniqueness_error_for_a_row_whose_commit_fails() {
             if way == "transaction" {
                 // It has run on the pending row, so its transaction cannot go on.
                 run(&second, "BEGIN").await;
-                assert_eq!(fails(&second, &sql).await.code(), "COMMIT_CONFLICT");
+                assert_eq!(fails(&second, &sql).await.code().as_str(), "COMMIT_CONFLICT");
                 _ = second.execute("ROLLBACK", ()).await;
             }
             match way {
@@ -42,7 +42,7 @@ async fn an_insert_gets_no_uniqueness_error_for_a_row_whose_commit_fails() {
             }
         });
         assert_waits(&mut insert).await;
-        assert_eq!(tokio::join!(fails(&first, "COMMIT"), insert).0.code(), "SQLITE_FULL");
+        assert_eq!(tokio::join!(fails(&first, "COMMIT"), insert).0.code().as_str(), "SQLITE_FULL");
         assert_eq!(number(&second, "SELECT sum(v = 'second') FROM t").await, id as i64 + 1);
     }
     follower.close().await.unwrap();

@@ -45,7 +45,7 @@ async fn errors_of_a_forwarded_statement_arrive_unchanged() {
     follower.execute("CREATE TABLE t(a UNIQUE)", ()).await.unwrap();
     follower.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let e = follower.execute("INSERT INTO t VALUES (1)", ()).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE"));
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE"));
     assert_eq!(e.sqlite_code(), Some(2067));
     let e = follower.execute("DETACH other", ()).await.unwrap_err();
     assert_eq!(e.kind(), ErrorKind::Forbidden);
@@ -72,7 +72,7 @@ async fn a_standalone_directory_grows_into_a_cluster_with_its_data() {
 
     // It is now a member, and reports that if opened standalone.
     let e = Node::open(Config::new(dir.path().join("n1"))).await.unwrap_err();
-    assert_eq!(e.code(), "CONFIG_NEEDS_LISTEN");
+    assert_eq!(e.code().as_str(), "CONFIG_INVALID");
     let one = Node::open(config).await.unwrap();
     one.execute("INSERT INTO t VALUES (43)", ()).await.unwrap();
     equal_content(&[&one, &two]).await;
@@ -209,9 +209,9 @@ async fn without_a_majority_writes_fail_and_local_reads_succeed() {
         ..Default::default()
     };
     let e = left.query_with(Statement::from("SELECT a FROM t"), options).await.unwrap_err();
-    assert_eq!(e.code(), "STALE");
+    assert_eq!(e.code().as_str(), "STALE");
     let wait = Some(Duration::from_millis(50));
-    assert_eq!(left.wait_for_leader(wait).await.unwrap_err().code(), "NO_LEADER");
+    assert_eq!(left.wait_for_leader(wait).await.unwrap_err().code().as_str(), "NO_LEADER");
     // It only requested pre-votes (Raft thesis 9.6), so its term does not disrupt the leader when
     // the others return.
     assert_eq!(left.status().unwrap().term, term);

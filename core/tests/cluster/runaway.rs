@@ -27,7 +27,7 @@ async fn wait_until_locked(node: &Node) {
     let probe = connect(node).await;
     run(&probe, "PRAGMA busy_timeout = 0").await;
     let is_locked = || async { probe.execute("DELETE FROM t WHERE 0", ()).await.err() };
-    assert_eq!(eventually("a holder", is_locked).await.code(), "SQLITE_BUSY");
+    assert_eq!(eventually("a holder", is_locked).await.code().as_str(), "SQLITE_BUSY");
 }
 
 async fn count(node: &Node) -> i64 {
@@ -56,7 +56,7 @@ async fn a_runaway_write_holds_the_lock_until_its_timeout_and_no_longer() {
             begun.elapsed()
         };
         let (error, waited) = tokio::join!(runaway, others);
-        assert_eq!((error.code(), error.maybe_applied()), ("TIMEOUT", false), "{error}");
+        assert_eq!((error.code().as_str(), error.maybe_applied()), ("TIMEOUT", false), "{error}");
         assert!((TIMEOUT * 8 / 10..TIMEOUT * 2).contains(&waited), "{waited:?}");
         assert_eq!(count(leader).await, rows);
     }
@@ -112,7 +112,10 @@ async fn many_writes_that_expire_behind_a_transaction_share_few_entries() {
     for (at, result) in futures_util::future::join_all(writes).await.into_iter().enumerate() {
         // The error of a forwarded write needs a commit, which a slow disk may delay.
         let error = result.unwrap_err();
-        assert!(error.code() == "SQLITE_BUSY" || at % 2 == 1 && error.maybe_applied(), "{error}");
+        assert!(
+            error.code().as_str() == "SQLITE_BUSY" || at % 2 == 1 && error.maybe_applied(),
+            "{error}"
+        );
     }
     let status = leader.status().unwrap();
     assert!(status.last_log_index - before < 15, "{} entries", status.last_log_index - before);

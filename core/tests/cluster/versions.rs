@@ -87,7 +87,10 @@ async fn a_node_of_another_build_may_not_join() {
         let other = other.pretended_feature_versions(feature_version..=feature_version);
         let begun = Instant::now();
         let error = Node::open(other).await.expect_err("it is refused");
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
+        assert_eq!(
+            (error.kind(), error.code().as_str()),
+            (ErrorKind::Forbidden, "FORBIDDEN_VERSION")
+        );
         assert!(begun.elapsed() < Duration::from_secs(15), "long before its timeout");
         assert!(error.message().contains(advice), "{error}");
         // The refusal is recorded after the peer disconnects.
@@ -119,7 +122,7 @@ async fn a_member_with_an_incompatible_build_reads_but_neither_writes_nor_is_wri
     let rows = query(&n3, "SELECT count(*) FROM t", Consistency::Session).await.expect("a read");
     assert_eq!(integer(&rows), 0, "nothing reaches it");
     let error = n3.execute("INSERT INTO t VALUES (2)", ()).await.expect_err("a write");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
     n3.close().await.expect("it closes");
     all.close().await;
 }
@@ -157,13 +160,13 @@ async fn the_feature_version_rises_once_all_members_support_it() {
     // A downgrade fails, whether with its data...
     all.nodes[2].close().await.expect("it closes");
     let error = Node::open(all.config(2)).await.expect_err("an older build");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
     assert!(error.message().contains("upgrade this node"), "{error}");
     // ...or without.
     let late = free_address();
     let n4 = config(all.dir.path(), "n4", &late, &[&all.addresses[0]]);
     let error = Node::open(n4.clone()).await.expect_err("an older build");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
     assert!(error.message().contains("upgrade \"n4\""), "{error}");
 
     all.nodes[2] =
@@ -188,7 +191,7 @@ async fn a_build_refuses_data_at_a_feature_version_it_no_longer_supports() {
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
     node.close().await.expect("it closes");
     let error = open(old + 1..=old + 2).await.expect_err("it cannot read the log");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "FORMAT_TOO_OLD"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "FORMAT_TOO_OLD"));
 
     // Upgrade through a build that supports both.
     for feature_versions in [old..=old + 1, old + 1..=old + 2] {

@@ -171,7 +171,7 @@ async fn an_interrupted_restore_is_never_treated_as_complete() {
     for CrashState { dir, progress, state } in crash_states(watch, dir.path()) {
         if dir.path().join("quorumlite.boot").exists() {
             let refused = Node::open(ledger::config(dir.path())).await.expect_err(&state);
-            assert_eq!(refused.code(), "CONFIG_BOOT", "{state}: {refused}");
+            assert_eq!(refused.code().as_str(), "CONFIG_INVALID", "{state}: {refused}");
         }
         let config = match progress.acknowledged {
             0 => restoring(dir.path()),

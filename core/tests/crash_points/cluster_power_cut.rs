@@ -102,7 +102,7 @@ async fn verify_each_node(
         match quorumlite::recover_lost_quorum(&dir) {
             Ok(_) => {}
             // It had not joined yet.
-            Err(e) if e.code() == "CONFIG_RECOVERY" => continue,
+            Err(e) if e.code().as_str() == "CONFIG_RECOVERY" => continue,
             Err(e) if e.kind() == ErrorKind::Corruption => {
                 tally.refused.lock().expect("no panic").push(format!("{state}: {e}"));
                 continue;
@@ -283,10 +283,10 @@ async fn a_recovery_may_be_interrupted_anywhere() {
             let opened = Node::open(Config::new(&dir)).await;
             let expected = match (report.ok, report.members.len()) {
                 (false, _) => Some("CONFIG_RECOVERY"),
-                (true, 3) => Some("CONFIG_NEEDS_LISTEN"),
+                (true, 3) => Some("CONFIG_INVALID"),
                 _ => None,
             };
-            assert_eq!(opened.as_ref().err().map(|e| e.code()), expected, "{state}");
+            assert_eq!(opened.as_ref().err().map(|e| e.code().as_str()), expected, "{state}");
             let node = match opened {
                 Ok(node) => node,
                 Err(_) => {

@@ -26,7 +26,7 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     if !watch.is_broken() {
         assert_ne!(node.status()?.state, "stopped", "{result:?}");
     } else if let Err(e) = &result
-        && e.code() != "SQLITE_CONSTRAINT_PRIMARYKEY"
+        && e.code().as_str() != "SQLITE_CONSTRAINT_PRIMARYKEY"
     {
         eventually("the node stops after a failure", || async {
             (node.status().expect("a status").state == "stopped").then_some(())
@@ -140,7 +140,7 @@ async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usiz
         hit += usize::from(watch.injected() > 0);
         let code = match &result {
             Ok(()) => "none".to_owned(),
-            Err(e) => format!("{} {}", e.kind(), e.code()),
+            Err(e) => format!("{} {}", e.kind(), e.code().as_str()),
         };
         *codes.entry(code).or_default() += 1;
         let state = format!("{name} {n} ({result:?})");
@@ -152,7 +152,7 @@ async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usiz
         }
         if let Err(e) = &result {
             let clear = matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Config)
-                || e.code() == "SQLITE_FULL";
+                || e.code().as_str() == "SQLITE_FULL";
             if !clear || e.retryable() || e.message().is_empty() {
                 tally.fail(&state, "the error is not clear");
             }

@@ -92,7 +92,10 @@ async fn fail_and_heal(
         let refused = failing.execute("INSERT INTO total VALUES (0, 0)", ()).await;
         let refused = refused.expect_err("a stopped node writes nothing");
         assert_eq!(refused.kind(), ErrorKind::Unavailable, "{what}: {refused:?}");
-        assert!(!refused.retryable() && refused.code() != "NODE_STOPPED", "{what}: {refused:?}");
+        assert!(
+            !refused.retryable() && refused.code().as_str() != "NODE_STOPPED",
+            "{what}: {refused:?}"
+        );
     }
     ledger.small(survivor, 2).await.unwrap_or_else(|e| panic!("{what}: without it: {e:?}"));
     let last = ledger.last;

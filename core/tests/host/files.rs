@@ -146,7 +146,7 @@ fn error_after_damage(dir: &Path, damage: impl FnOnce(&Path)) -> (Error, i64) {
 }
 
 fn assert_replaced(error: &Error) {
-    let text = format!("{} {}", error.code(), error.message());
+    let text = format!("{} {}", error.code().as_str(), error.message());
     assert!(text.contains("STORAGE_REPLACED") && !error.retryable(), "{error:?}");
 }
 
@@ -286,7 +286,7 @@ fn removing_the_lock_file_does_not_release_the_lock() {
         let runtime = runtime();
         let node = runtime.block_on(Node::open(Config::new(dir.path()))).unwrap();
         fs::remove_file(dir.path().join("quorumlite.lock")).unwrap();
-        assert_eq!(quorumlite::check(dir.path()).unwrap_err().code(), "CONFIG_IN_USE");
+        assert_eq!(quorumlite::check(dir.path()).unwrap_err().code().as_str(), "CONFIG_IN_USE");
         runtime.block_on(node.close()).unwrap();
         quorumlite::check(dir.path()).unwrap();
     });
@@ -350,6 +350,9 @@ fn a_redirected_descriptor_loses_no_data() {
         }
         assert!(errors.len() >= 2, "{} of {place}", errors.len());
         // A reader takes the other file for a damaged database.
-        errors.iter().filter(|it| it.code() != "CORRUPTION_PAGES").for_each(assert_replaced);
+        errors
+            .iter()
+            .filter(|it| it.code().as_str() != "CORRUPTION_PAGES")
+            .for_each(assert_replaced);
     });
 }

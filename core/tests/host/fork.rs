@@ -169,10 +169,11 @@ fn a_child_never_owns_what_its_parent_owned() {
         use_a_node(Config::new(&closed)).unwrap();
         let runtime = quorumlite::host::runtime().unwrap();
         let node = runtime.block_on(Node::open(Config::new(&open))).unwrap();
-        let code = |dir: &Path| use_a_node(Config::new(dir)).map_err(|e| e.code().to_owned());
+        let code =
+            |dir: &Path| use_a_node(Config::new(dir)).map_err(|e| e.code().as_str().to_owned());
         let child = Child::run(|| {
             wait_for_file(&go);
-            code(&open) == Err("CONFIG_FORKED".into())
+            code(&open) == Err("CONFIG_IN_USE".into())
                 && code(&closed).is_ok()
                 && code(&new).is_ok()
         });
@@ -248,7 +249,7 @@ fn a_shared_node_in_use_at_a_fork_stays_open() {
         let shared = SharedNode::try_get(&used).expect("still open");
         Child::run(|| use_a_node(used).is_ok()).succeeds("the second child");
         runtime.block_on(close_shared());
-        assert_eq!(shared.node().status().unwrap_err().code(), "CLOSED");
+        assert_eq!(shared.node().status().unwrap_err().code().as_str(), "CLOSED");
     });
 }
 
@@ -279,7 +280,7 @@ fn a_child_forked_while_a_mutex_is_held_cannot_open_nodes() {
         let dir = tempfile::tempdir().unwrap();
         let both = std::sync::Barrier::new(2);
         let is_refused = |place: &Path| {
-            use_a_node(Config::new(place)).is_err_and(|e| e.code() == "CONFIG_FORKED")
+            use_a_node(Config::new(place)).is_err_and(|e| e.code().as_str() == "CONFIG_IN_USE")
         };
         std::thread::scope(|scope| {
             // SAFETY: a static mutex, which this thread releases.

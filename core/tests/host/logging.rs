@@ -14,7 +14,7 @@ async fn records_name_their_node_and_logging_never_blocks() {
         return;
     }
     let e = start_logging("loud", drop).unwrap_err();
-    assert_eq!(e.code(), "CONFIG_LOGGING");
+    assert_eq!(e.code().as_str(), "CONFIG_INVALID");
     let (records, taken) = channel::<LogRecord>();
     let sink = move |batch: Vec<LogRecord>| batch.into_iter().for_each(|r| drop(records.send(r)));
     start_logging("warning", sink).unwrap();

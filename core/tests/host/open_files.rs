@@ -67,8 +67,8 @@ async fn descriptor_exhaustion_is_always_reported_as_such() {
                     break;
                 }
                 Err(e) => {
-                    let found = (e.kind(), e.code());
-                    let wanted = (ErrorKind::Unavailable, "TOO_MANY_OPEN_FILES");
+                    let found = (e.kind(), e.code().as_str());
+                    let wanted = (ErrorKind::Unavailable, "OUT_OF_RESOURCES");
                     assert_eq!(found, wanted, "{kind}, {more} more: {e:?}");
                     assert!(e.message().contains("raise its limit"), "{e}");
                     refused += 1;

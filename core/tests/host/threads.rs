@@ -97,7 +97,7 @@ fn thread_exhaustion_is_reported_and_leaks_nothing() {
             allow(there + refused);
             match quorumlite::host::runtime() {
                 Ok(runtime) => break runtime,
-                Err(e) => assert_eq!(e.code(), "INTERNAL_THREADS", "{refused}: {e}"),
+                Err(e) => assert_eq!(e.code().as_str(), "OUT_OF_RESOURCES", "{refused}: {e}"),
             }
             assert_eq!((threads().len(), descriptors()), (there, open), "{refused}");
             refused += 1;
@@ -110,8 +110,8 @@ fn thread_exhaustion_is_reported_and_leaks_nothing() {
         for more in 0..2 {
             allow(there + more);
             let refused = runtime.block_on(Node::open(config.clone())).unwrap_err();
-            let found = (refused.kind(), refused.code());
-            assert_eq!(found, (ErrorKind::Unavailable, "INTERNAL_THREADS"), "{more}: {refused:?}");
+            let found = (refused.kind(), refused.code().as_str());
+            assert_eq!(found, (ErrorKind::Unavailable, "OUT_OF_RESOURCES"), "{more}: {refused:?}");
             eventually_sync("its threads end", || (threads().len() == there).then_some(()));
         }
         // An open node needs new threads only to write, and not to close.
@@ -122,7 +122,10 @@ fn thread_exhaustion_is_reported_and_leaks_nothing() {
             runtime.block_on(async {
                 let write = || node.execute("CREATE TABLE IF NOT EXISTS t(a)", ());
                 let refused = write().await.unwrap_err();
-                assert_eq!((refused.code(), refused.maybe_applied()), ("INTERNAL_THREADS", false));
+                assert_eq!(
+                    (refused.code().as_str(), refused.maybe_applied()),
+                    ("OUT_OF_RESOURCES", false)
+                );
                 allow(there + 3);
                 write().await.unwrap();
                 allow(1);

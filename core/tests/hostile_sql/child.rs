@@ -61,13 +61,13 @@ async fn handle_command(dir: &Path) {
     let first =
         match Node::open(support::member(dir, "n1", &address, &[]).http("127.0.0.1:0")).await {
             Ok(node) => node,
-            Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code()),
+            Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code().as_str()),
         };
     let token = first.issue_token("device", Rights::Write, None, None).await.expect("a token");
     let device = Config::new(dir.join("device")).role(Role::Learner).join([address]).token(token);
     let mut other = match Node::open(device.clone()).await {
         Ok(node) => node,
-        Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code()),
+        Err(e) => return println!("\nanswer 0 {:?} {} {e}", e.kind(), e.code().as_str()),
     };
     println!("\nanswer 0 Open");
     for line in std::io::stdin().lock().lines() {
@@ -82,7 +82,7 @@ async fn handle_command(dir: &Path) {
                         other = node;
                         "Ok".to_string()
                     }
-                    Err(e) => format!("{:?} {} {e}", e.kind(), e.code()),
+                    Err(e) => format!("{:?} {} {e}", e.kind(), e.code().as_str()),
                 }
             }
             "end" => break,
@@ -110,7 +110,7 @@ async fn run(node: &Node, call: &Call) -> String {
     };
     match result {
         Ok(()) => "Ok".to_string(),
-        Err(e) => format!("{:?} {} {}", e.kind(), e.code(), shorten(e.message())),
+        Err(e) => format!("{:?} {} {}", e.kind(), e.code().as_str(), shorten(e.message())),
     }
 }
 
@@ -123,10 +123,10 @@ async fn check(first: &Node, second: &Node) -> String {
     let alive = "SELECT 1";
     for node in [first, second] {
         if let Err(e) = node.execute(alive, ()).await {
-            return format!("{:?} {} a write afterwards: {e}", e.kind(), e.code());
+            return format!("{:?} {} a write afterwards: {e}", e.kind(), e.code().as_str());
         }
         if let Err(e) = support::query(node, alive, Consistency::Acknowledged).await {
-            return format!("{:?} {} a read afterwards: {e}", e.kind(), e.code());
+            return format!("{:?} {} a read afterwards: {e}", e.kind(), e.code().as_str());
         }
     }
     let deadline = Instant::now() + HANG_TIMEOUT / 2;
@@ -134,7 +134,7 @@ async fn check(first: &Node, second: &Node) -> String {
         let (one, two) = match (first.content_hash().await, second.content_hash().await) {
             (Ok(one), Ok(two)) => (one, two),
             (Err(e), _) | (_, Err(e)) => {
-                return format!("{:?} {} hashing: {e}", e.kind(), e.code());
+                return format!("{:?} {} hashing: {e}", e.kind(), e.code().as_str());
             }
         };
         // A device with a token skips the entries that change no page.

@@ -110,7 +110,7 @@ async fn a_new_node_cannot_impersonate_a_member() {
     let elsewhere = tempfile::tempdir().expect("a directory");
     let first = members.addresses[0].clone();
     let config = member(elsewhere.path(), "n1", &free_address(), &[&first]);
-    assert_eq!(Node::open(config).await.unwrap_err().code(), "CONFIG_NODE_ID");
+    assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
     members.assert_healthy().await;
     // Two of three are needed from here on.
     members.close(2).await;
@@ -129,7 +129,7 @@ async fn a_copy_of_a_member_is_refused_while_the_member_runs() {
         members.open(vec![(i, vec![])]).await;
         let other = members.addresses[(i + 1) % 3].clone();
         let copy = member(elsewhere.path(), &name, &free_address(), &[&other]);
-        assert_eq!(Node::open(copy).await.unwrap_err().code(), "CONFIG_NODE_ID");
+        assert_eq!(Node::open(copy).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
         members.assert_healthy().await;
     }
 }

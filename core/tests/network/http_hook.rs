@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use quorumlite::http::{self, CancellationToken, HttpOptions, Listener, Server};
-use quorumlite::{Config, Error, Node, Result};
+use quorumlite::{Config, Error, ErrorCode, Node, Result};
 
 use crate::support::{Cluster, integer};
 
@@ -17,7 +17,7 @@ fn prepare(options: HttpOptions, _: SocketAddr) -> Result<Server> {
         }
     }
     if options.users.is_some() {
-        return Err(Error::config("CONFIG_HTTP", "invalid users"));
+        return Err(Error::new(ErrorCode::ConfigInvalid, "invalid users"));
     }
     let server: Server = Box::new(|listener, node, stop| Box::pin(serve(listener, node, stop)));
     Ok(server)
@@ -34,16 +34,16 @@ async fn invalid_options_fail_before_a_cluster_is_created() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let config = || serving(Config::new(dir.path()));
     for (config, code) in [
-        (Config::new(dir.path()).http_stored_values(true), "CONFIG_HTTP"),
-        (config().http_users("users.json"), "CONFIG_HTTP"),
-        (config().http_cert("cert.pem"), "CONFIG_HTTP"),
-        (config().http_client_ca("ca.pem"), "CONFIG_HTTP"),
-        (config().http_advertise("db1:4001"), "CONFIG_HTTP"),
-        (config().http("4001"), "CONFIG_ADDRESS"),
-        (config().http("0.0.0.0:0"), "CONFIG_INSECURE"),
+        (Config::new(dir.path()).http_stored_values(true), "CONFIG_INVALID"),
+        (config().http_users("users.json"), "CONFIG_INVALID"),
+        (config().http_cert("cert.pem"), "CONFIG_INVALID"),
+        (config().http_client_ca("ca.pem"), "CONFIG_INVALID"),
+        (config().http_advertise("db1:4001"), "CONFIG_INVALID"),
+        (config().http("4001"), "CONFIG_INVALID"),
+        (config().http("0.0.0.0:0"), "CONFIG_INVALID"),
         (config().http(taken.local_addr().unwrap().to_string()), "CONFIG_ADDRESS_IN_USE"),
     ] {
-        assert_eq!(Node::open(config).await.unwrap_err().code(), code);
+        assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), code);
         assert!(!dir.path().join("node").exists(), "{code}");
     }
     let node = Node::open(config().http("0.0.0.0:0").http_allow_anonymous(true)).await.unwrap();
@@ -57,7 +57,7 @@ async fn the_last_close_waits_for_the_server_and_its_queued_writes() {
     let first = Node::open(serving(config())).await.unwrap();
     let second = Node::open(config()).await.unwrap();
     let other = Node::open(serving(config()).http_users("users.json")).await;
-    assert_eq!(other.unwrap_err().code(), "CONFIG_IN_USE");
+    assert_eq!(other.unwrap_err().code().as_str(), "CONFIG_IN_USE");
     first.close().await.unwrap();
     assert!(second.query("SELECT a FROM drained", ()).await.is_err());
     second.close().await.unwrap();

@@ -40,7 +40,11 @@ async fn a_node_that_discovers_no_members_does_not_bootstrap() {
     let alone = config(dir.path(), "n1", "nobody else").join([LOCAL]);
     let alone = alone.timeout(Duration::from_secs(4));
     let error = Node::open(alone).await.expect_err("nobody is there");
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "JOIN_FAILED"), "{error}");
+    assert_eq!(
+        (error.kind(), error.code().as_str()),
+        (ErrorKind::Unavailable, "JOIN_FAILED"),
+        "{error}"
+    );
     others.close().await.expect("it closes");
 }
 
@@ -50,8 +54,8 @@ async fn local_discovery_requires_a_secret() {
     let config = || Config::new(dir.path()).listen("127.0.0.1:0").insecure(true);
     for config in [config().announce(true), config().join([LOCAL])] {
         let error = Node::open(config).await.expect_err("it is refused");
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_INSECURE"));
+        assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"));
     }
     let error = Node::open(Config::new(dir.path()).announce(true)).await.expect_err("no address");
-    assert_eq!(error.code(), "CONFIG_NEEDS_LISTEN");
+    assert_eq!(error.code().as_str(), "CONFIG_INVALID");
 }

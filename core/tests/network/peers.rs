@@ -65,7 +65,7 @@ async fn bootstrap_waits_for_all_peers() {
     });
     for refused in futures_util::future::join_all(early).await {
         let error = refused.expect_err("the third is missing");
-        assert_eq!(error.code(), "PEERS_MISSING");
+        assert_eq!(error.code().as_str(), "JOIN_FAILED");
         assert!(error.message().contains(&peers[2]), "{error}");
     }
     close_all(open_all(dir.path(), &peers).await).await;
@@ -118,8 +118,8 @@ async fn different_peer_lists_do_not_bootstrap() {
     let opening = std::iter::once(two).chain(three).map(Node::open);
     for refused in futures_util::future::join_all(opening).await {
         let error = refused.expect_err("the lists differ");
-        assert_eq!(error.code(), "PEERS_MISSING");
+        assert_eq!(error.code().as_str(), "JOIN_FAILED");
     }
     let only_itself = Config::new(dir.path().join("one")).listen(&peers[0]).peers([&peers[0]]);
-    assert_eq!(Node::open(only_itself).await.unwrap_err().code(), "CONFIG_PEERS");
+    assert_eq!(Node::open(only_itself).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
 }

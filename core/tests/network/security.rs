@@ -28,7 +28,7 @@ fn unprotected(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Config {
 async fn refused(config: Config, code: &str) -> Error {
     let started = Instant::now();
     let e = Node::open(config).await.expect_err("the node must be refused");
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Forbidden, code), "{e:?}");
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Forbidden, code), "{e:?}");
     assert!(!e.retryable(), "{e:?}");
     assert!(started.elapsed() < MAX_REFUSAL_TIME, "it took {:?}", started.elapsed());
     e
@@ -64,7 +64,7 @@ async fn a_wrong_secret_is_refused_and_reported_on_both_sides() {
     let dir = tempfile::tempdir().unwrap();
     let join = [cluster.addresses[1].as_str()];
     let config = member(dir.path(), "n4", &free_address(), &join);
-    let e = refused(config.clone().secret("battery staple"), "FORBIDDEN_SECRET").await;
+    let e = refused(config.clone().secret("battery staple"), "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains(join[0]), "{e}");
     assert!(e.message().contains("give every node of the cluster the same secret"), "{e}");
     let reported = last_refusal(&cluster.nodes[1], "another secret").await;
@@ -88,7 +88,7 @@ async fn a_member_that_comes_back_with_a_wrong_secret_is_refused() {
     let cluster = Cluster::start().await;
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster.nodes[2].close().await.unwrap();
-    let e = refused(cluster.config(2).secret("battery staple"), "FORBIDDEN_SECRET").await;
+    let e = refused(cluster.config(2).secret("battery staple"), "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains("give every node of the cluster the same secret"), "{e}");
     for member in &cluster.nodes[..2] {
         last_refusal(member, "another secret").await;
@@ -106,7 +106,7 @@ async fn a_node_without_a_secret_is_refused_by_a_cluster_that_has_one() {
     let dir = tempfile::tempdir().unwrap();
     let join = [cluster.addresses[0].as_str()];
     let config = unprotected(dir.path(), "n4", &free_address(), &join);
-    let e = refused(config, "FORBIDDEN_TLS_MISMATCH").await;
+    let e = refused(config, "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains("this node has no secret or certificates"), "{e}");
     let reported = last_refusal(&cluster.nodes[0], "does not use TLS").await;
     assert!(reported.starts_with("127.0.0.1:"), "{reported}");
@@ -124,7 +124,7 @@ async fn a_node_with_a_secret_is_refused_by_a_cluster_that_has_none() {
         nodes.push(Node::open(unprotected(dir.path(), id, &listen, join)).await.unwrap());
     }
     let config = member(dir.path(), "n4", &free_address(), &[&first]);
-    let e = refused(config, "FORBIDDEN_TLS_MISMATCH").await;
+    let e = refused(config, "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains("does not use TLS but this node does"), "{e}");
     let reported = last_refusal(&nodes[0], "uses TLS").await;
     assert!(reported.starts_with("127.0.0.1:"), "{reported}");
@@ -206,7 +206,7 @@ async fn a_foreign_service_at_the_join_address_is_reported_in_time() {
     let config = member(dir.path(), "n1", &free_address(), &[&silent_address])
         .timeout(Duration::from_secs(3));
     let e = Node::open(config).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Unavailable, "JOIN_FAILED"), "{e:?}");
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Unavailable, "JOIN_FAILED"), "{e:?}");
     assert!(e.message().contains(&silent_address), "{e}");
 
     let chatty = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -220,10 +220,10 @@ async fn a_foreign_service_at_the_join_address_is_reported_in_time() {
     });
     let join = [chatty_address.as_str()];
     let e =
-        refused(member(dir.path(), "n1", &free_address(), &join), "FORBIDDEN_TLS_MISMATCH").await;
+        refused(member(dir.path(), "n1", &free_address(), &join), "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains(&chatty_address), "{e}");
     let config = unprotected(dir.path(), "n1", &free_address(), &join);
-    let e = refused(config, "FORBIDDEN_PROTOCOL").await;
+    let e = refused(config, "FORBIDDEN_PEER").await;
     assert!(e.message().contains("is not a quorumlite node"), "{e}");
 }
 
@@ -234,7 +234,7 @@ async fn plain_tcp_beyond_loopback_requires_opt_in() {
     let port = address.rsplit_once(':').unwrap().1;
     let config = unprotected(dir.path(), "n1", &format!("0.0.0.0:{port}"), &[]).advertise(&address);
     let e = Node::open(config.clone()).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_INSECURE"), "{e:?}");
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"), "{e:?}");
     for advice in ["secret=", "ca, cert and", "insecure=True"] {
         assert!(e.message().contains(advice), "{e}");
     }
@@ -269,7 +269,7 @@ async fn own_certificates_make_a_cluster_and_a_foreign_authority_is_refused() {
     // By the joiner: the members' certificates are not from its own authority.
     let foreign = Authority::new("theirs");
     let config = certified(&foreign, "n4", &free_address(), &[&first]);
-    let e = refused(config, "FORBIDDEN_CERTIFICATE").await;
+    let e = refused(config, "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains("must be signed by ca"), "{e}");
     assert!(e.message().contains(&first), "{e}");
     last_refusal(&nodes[0], "certificate").await;
@@ -280,13 +280,13 @@ async fn own_certificates_make_a_cluster_and_a_foreign_authority_is_refused() {
         cert,
         key,
     );
-    let e = refused(config, "FORBIDDEN_CERTIFICATE").await;
+    let e = refused(config, "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains("sign every node's certificate with the same ca"), "{e}");
     let reported = last_refusal(&nodes[0], "must be signed by ca").await;
     assert!(reported.starts_with("127.0.0.1:"), "{reported}");
     // By secret.
     let config = member(dir.path(), "n4", &free_address(), &[&first]);
-    refused(config, "FORBIDDEN_SECRET").await;
+    refused(config, "FORBIDDEN_CREDENTIALS").await;
     assert_progress(&nodes).await;
     close(&nodes).await;
 }
@@ -298,12 +298,16 @@ async fn an_address_in_use_or_of_another_machine_is_a_clear_error() {
     let address = taken.local_addr().unwrap().to_string();
     let config = member(dir.path(), "n1", &address, &[]);
     let e = Node::open(config.clone()).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_ADDRESS_IN_USE"), "{e:?}");
+    assert_eq!(
+        (e.kind(), e.code().as_str()),
+        (ErrorKind::Config, "CONFIG_ADDRESS_IN_USE"),
+        "{e:?}"
+    );
     assert!(e.message().contains(&address), "{e}");
     assert!(e.message().contains("choose another port in listen"), "{e}");
     // Reserved for documentation (RFC 5737): no machine has it.
     let e = Node::open(member(dir.path(), "n1", "192.0.2.1:7001", &[])).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_ADDRESS"), "{e:?}");
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"), "{e:?}");
     // Nothing is left behind that keeps the node from opening once the address is free.
     drop(taken);
     let node = Node::open(config).await.unwrap();
@@ -317,9 +321,9 @@ async fn a_member_opened_without_its_cluster_says_what_is_missing() {
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster.nodes[2].close().await.unwrap();
     let e = Node::open(Config::new(cluster.data_dir(2))).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_NEEDS_LISTEN"), "{e:?}");
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"), "{e:?}");
     let e = Node::open(cluster.config(2).node_id("n7")).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_NODE_ID"), "{e:?}");
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"), "{e:?}");
     let back = cluster.open(2).await.unwrap();
     back.execute("CREATE TABLE t(a)", ()).await.unwrap();
     back.execute("INSERT INTO t VALUES (?)", params![7]).await.unwrap();
@@ -346,79 +350,79 @@ async fn every_invalid_option_is_refused_with_advice() {
     let alias = listen.replace("127.0.0.1", "localhost");
     #[rustfmt::skip]
     let table: Vec<(Config, &str, &str)> = vec![
-        (Config::new(""), "CONFIG_DIRECTORY", "pass a path"),
-        (Config::new(&file), "CONFIG_DIRECTORY", "the path of a directory"),
-        (Config::new(file.join("below")), "CONFIG_DIRECTORY", "the path of a directory"),
-        (base().node_id(""), "CONFIG_NODE_ID", "1 to 64 characters"),
-        (base().node_id(&long), "CONFIG_NODE_ID", "1 to 64 characters"),
-        (base().node_id("a b"), "CONFIG_NODE_ID", "1 to 64 characters"),
-        (base().node_id("n\n1"), "CONFIG_NODE_ID", "1 to 64 characters"),
-        (base().node_id("knoten-ä"), "CONFIG_NODE_ID", "1 to 64 characters"),
-        (base().timeout(Duration::ZERO), "CONFIG_TIMEOUT", "more than 0 and at most 86400"),
-        (base().timeout(Duration::from_secs(86_401)), "CONFIG_TIMEOUT", "at most 86400 seconds"),
-        (base().timeout(Duration::MAX), "CONFIG_TIMEOUT", "at most 86400 seconds"),
-        (base().max_log_bytes(0), "CONFIG_LIMIT", "at least 1048576"),
-        (base().max_log_bytes(1_048_575), "CONFIG_LIMIT", "at least 1048576"),
-        (base().secret(""), "CONFIG_SECRET", "long random string"),
-        (node().secret(""), "CONFIG_SECRET", "long random string"),
-        (node().secret("s").accepted_secrets([""]), "CONFIG_SECRET", "long random string"),
-        (base().accepted_secrets(["s"]), "CONFIG_SECRET", "requires secret"),
+        (Config::new(""), "CONFIG_INVALID", "pass a path"),
+        (Config::new(&file), "CONFIG_INVALID", "the path of a directory"),
+        (Config::new(file.join("below")), "CONFIG_INVALID", "the path of a directory"),
+        (base().node_id(""), "CONFIG_INVALID", "1 to 64 characters"),
+        (base().node_id(&long), "CONFIG_INVALID", "1 to 64 characters"),
+        (base().node_id("a b"), "CONFIG_INVALID", "1 to 64 characters"),
+        (base().node_id("n\n1"), "CONFIG_INVALID", "1 to 64 characters"),
+        (base().node_id("knoten-ä"), "CONFIG_INVALID", "1 to 64 characters"),
+        (base().timeout(Duration::ZERO), "CONFIG_INVALID", "more than 0 and at most 86400"),
+        (base().timeout(Duration::from_secs(86_401)), "CONFIG_INVALID", "at most 86400 seconds"),
+        (base().timeout(Duration::MAX), "CONFIG_INVALID", "at most 86400 seconds"),
+        (base().max_log_bytes(0), "CONFIG_INVALID", "at least 1048576"),
+        (base().max_log_bytes(1_048_575), "CONFIG_INVALID", "at least 1048576"),
+        (base().secret(""), "CONFIG_INVALID", "long random string"),
+        (node().secret(""), "CONFIG_INVALID", "long random string"),
+        (node().secret("s").accepted_secrets([""]), "CONFIG_INVALID", "long random string"),
+        (base().accepted_secrets(["s"]), "CONFIG_INVALID", "requires secret"),
         // Options of a cluster without a port.
-        (base().advertise("127.0.0.1:1"), "CONFIG_NEEDS_LISTEN", "advertise requires listen; add listen="),
-        (base().join(["127.0.0.1:1"]), "CONFIG_NEEDS_LISTEN", "join requires listen; add listen="),
-        (base().secret("s"), "CONFIG_NEEDS_LISTEN", "secret or certificates requires listen"),
-        (base().certificates(own.ca(), &cert, &key), "CONFIG_NEEDS_LISTEN", "add listen="),
-        (base().insecure(true), "CONFIG_NEEDS_LISTEN", "insecure requires listen"),
-        (base().role(Role::Learner), "CONFIG_NEEDS_LISTEN", "role=\"learner\" requires listen"),
+        (base().advertise("127.0.0.1:1"), "CONFIG_INVALID", "advertise requires listen; add listen="),
+        (base().join(["127.0.0.1:1"]), "CONFIG_INVALID", "join requires listen; add listen="),
+        (base().secret("s"), "CONFIG_INVALID", "secret or certificates requires listen"),
+        (base().certificates(own.ca(), &cert, &key), "CONFIG_INVALID", "add listen="),
+        (base().insecure(true), "CONFIG_INVALID", "insecure requires listen"),
+        (base().role(Role::Learner), "CONFIG_INVALID", "role=\"learner\" requires listen"),
         // Addresses.
-        (base().listen(""), "CONFIG_ADDRESS", "listen=\"\" is not a valid address"),
-        (base().listen("127.0.0.1"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (base().listen(":7001"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (base().listen("127.0.0.1:"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (base().listen("127.0.0.1:65536"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (base().listen("127.0.0.1:-1"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (base().listen("::1:7001"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (base().listen("[::1:7001"), "CONFIG_ADDRESS", "use host:port, such as"),
-        (node().advertise("127.0.0.1:0"), "CONFIG_ADDRESS", "advertise=\"127.0.0.1:0\" is not a valid address"),
-        (node().advertise("n1"), "CONFIG_ADDRESS", "advertise=\"n1\" is not a valid address"),
-        (node().join(["127.0.0.1:7002", "n2"]), "CONFIG_ADDRESS", "join=\"n2\" is not a valid address"),
-        (node().join(["127.0.0.1:0"]), "CONFIG_ADDRESS", "join=\"127.0.0.1:0\" is not a valid address"),
-        (base().listen("0.0.0.0:7001").secret("s"), "CONFIG_ADVERTISE", "add advertise=\"host:port\""),
-        (base().listen("[::]:7001").secret("s"), "CONFIG_ADVERTISE", "add advertise=\"host:port\""),
-        (node().advertise("0.0.0.0:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
-        (node().advertise("0:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
-        (node().advertise("[::ffff:0.0.0.0]:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
-        (node().advertise("[::]:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
+        (base().listen(""), "CONFIG_INVALID", "listen=\"\" is not a valid address"),
+        (base().listen("127.0.0.1"), "CONFIG_INVALID", "use host:port, such as"),
+        (base().listen(":7001"), "CONFIG_INVALID", "use host:port, such as"),
+        (base().listen("127.0.0.1:"), "CONFIG_INVALID", "use host:port, such as"),
+        (base().listen("127.0.0.1:65536"), "CONFIG_INVALID", "use host:port, such as"),
+        (base().listen("127.0.0.1:-1"), "CONFIG_INVALID", "use host:port, such as"),
+        (base().listen("::1:7001"), "CONFIG_INVALID", "use host:port, such as"),
+        (base().listen("[::1:7001"), "CONFIG_INVALID", "use host:port, such as"),
+        (node().advertise("127.0.0.1:0"), "CONFIG_INVALID", "advertise=\"127.0.0.1:0\" is not a valid address"),
+        (node().advertise("n1"), "CONFIG_INVALID", "advertise=\"n1\" is not a valid address"),
+        (node().join(["127.0.0.1:7002", "n2"]), "CONFIG_INVALID", "join=\"n2\" is not a valid address"),
+        (node().join(["127.0.0.1:0"]), "CONFIG_INVALID", "join=\"127.0.0.1:0\" is not a valid address"),
+        (base().listen("0.0.0.0:7001").secret("s"), "CONFIG_INVALID", "add advertise=\"host:port\""),
+        (base().listen("[::]:7001").secret("s"), "CONFIG_INVALID", "add advertise=\"host:port\""),
+        (node().advertise("0.0.0.0:7001"), "CONFIG_INVALID", "is a wildcard address"),
+        (node().advertise("0:7001"), "CONFIG_INVALID", "is a wildcard address"),
+        (node().advertise("[::ffff:0.0.0.0]:7001"), "CONFIG_INVALID", "is a wildcard address"),
+        (node().advertise("[::]:7001"), "CONFIG_INVALID", "is a wildcard address"),
         // Security options.
-        (base().listen("192.0.2.1:7001"), "CONFIG_INSECURE", "add secret="),
-        (base().listen("[2001:db8::1]:7001"), "CONFIG_INSECURE", "add secret="),
-        (base().listen("db1.example:7001"), "CONFIG_INSECURE", "insecure=True"),
-        (base().listen("0.0.0.0:7001").advertise("127.0.0.1:7001"), "CONFIG_INSECURE", "ca, cert and key"),
-        (node().certificates(&missing, &cert, &key), "CONFIG_CERTIFICATE", "missing.pem"),
-        (node().certificates(own.ca(), &missing, &key), "CONFIG_CERTIFICATE", "missing.pem"),
-        (node().certificates(own.ca(), &cert, &missing), "CONFIG_CERTIFICATE", "missing.pem"),
-        (node().certificates(&file, &cert, &key), "CONFIG_CERTIFICATE", "no certificate in PEM form"),
-        (node().certificates(own.ca(), &file, &key), "CONFIG_CERTIFICATE", "no certificate in PEM form"),
-        (node().certificates(own.ca(), &cert, &file), "CONFIG_CERTIFICATE", "no unencrypted private key"),
-        (node().certificates(own.ca(), &cert, other_key), "CONFIG_CERTIFICATE", "does not belong to the certificate"),
-        (member(dir.path(), "alone", &listen, &[&listen]), "CONFIG_JOIN", "lists only this node itself"),
-        (member(dir.path(), "alone", &listen, &[&alias, &listen]), "CONFIG_JOIN", "omit join"),
+        (base().listen("192.0.2.1:7001"), "CONFIG_INVALID", "add secret="),
+        (base().listen("[2001:db8::1]:7001"), "CONFIG_INVALID", "add secret="),
+        (base().listen("db1.example:7001"), "CONFIG_INVALID", "insecure=True"),
+        (base().listen("0.0.0.0:7001").advertise("127.0.0.1:7001"), "CONFIG_INVALID", "ca, cert and key"),
+        (node().certificates(&missing, &cert, &key), "CONFIG_INVALID", "missing.pem"),
+        (node().certificates(own.ca(), &missing, &key), "CONFIG_INVALID", "missing.pem"),
+        (node().certificates(own.ca(), &cert, &missing), "CONFIG_INVALID", "missing.pem"),
+        (node().certificates(&file, &cert, &key), "CONFIG_INVALID", "no certificate in PEM form"),
+        (node().certificates(own.ca(), &file, &key), "CONFIG_INVALID", "no certificate in PEM form"),
+        (node().certificates(own.ca(), &cert, &file), "CONFIG_INVALID", "no unencrypted private key"),
+        (node().certificates(own.ca(), &cert, other_key), "CONFIG_INVALID", "does not belong to the certificate"),
+        (member(dir.path(), "alone", &listen, &[&listen]), "CONFIG_INVALID", "lists only this node itself"),
+        (member(dir.path(), "alone", &listen, &[&alias, &listen]), "CONFIG_INVALID", "omit join"),
         // A first node that could never serve.
-        (node().listen(free_address()).role(Role::Learner), "CONFIG_ROLE", "set join, or omit role"),
+        (node().listen(free_address()).role(Role::Learner), "CONFIG_INVALID", "set join, or omit role"),
     ];
     for (config, code, advice) in table {
         let e = Node::open(config.clone()).await.expect_err(advice);
-        assert_eq!((e.kind(), e.code()), (ErrorKind::Config, code), "{config:?}: {e:?}");
+        assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, code), "{config:?}: {e:?}");
         assert!(e.message().contains(advice), "{config:?}: {e}");
         assert!(!e.retryable(), "{e:?}");
     }
-    for (name, code) in [("eventual", "CONFIG_CONSISTENCY"), ("", "CONFIG_CONSISTENCY")] {
+    for (name, code) in [("eventual", "CONFIG_INVALID"), ("", "CONFIG_INVALID")] {
         let e = name.parse::<Consistency>().unwrap_err();
-        assert_eq!((e.kind(), e.code()), (ErrorKind::Config, code));
+        assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, code));
         assert!(e.message().contains("use one of \"none\""), "{e}");
     }
     let e = "observer".parse::<Role>().unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_ROLE"));
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"));
     assert!(e.message().contains("use \"voter\" or \"learner\""), "{e}");
 
     // The directory still opens with a valid configuration.
@@ -440,6 +444,6 @@ async fn the_secret_is_rotated_by_rolling_restarts() {
         }
     }
     cluster.nodes.pop().unwrap().close().await.unwrap();
-    refused(cluster.config(2), "FORBIDDEN_SECRET").await;
+    refused(cluster.config(2), "FORBIDDEN_CREDENTIALS").await;
     cluster.close().await;
 }

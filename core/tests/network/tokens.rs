@@ -15,7 +15,7 @@ async fn write(device: &Config) -> Result<()> {
 
 async fn assert_distrusts(device: &Config) {
     let error = write(device).await.unwrap_err();
-    assert_eq!(error.code(), "FORBIDDEN_TOKEN");
+    assert_eq!(error.code().as_str(), "FORBIDDEN_TOKEN");
     assert!(error.message().contains("was not sent"), "{error}");
 }
 
@@ -111,13 +111,16 @@ async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     let before = server.content_hash().await.unwrap().hash;
     // The leader could not validate this read.
     run(&session, "CREATE TEMP TABLE x(a); BEGIN; SELECT t.a FROM t, x; DELETE FROM t").await;
-    assert_eq!(fails(&session, "COMMIT").await.code(), "FORBIDDEN_TEMP");
-    assert_eq!(fails(&session, "PRAGMA case_sensitive_like = 1").await.code(), "FORBIDDEN_PRAGMA");
+    assert_eq!(fails(&session, "COMMIT").await.code().as_str(), "FORBIDDEN_STATEMENT");
+    assert_eq!(
+        fails(&session, "PRAGMA case_sensitive_like = 1").await.code().as_str(),
+        "FORBIDDEN_PRAGMA"
+    );
     for error in [
         fails(&session, "VACUUM").await,
         device.load(&backup, Default::default()).await.unwrap_err(),
     ] {
-        assert_eq!(error.code(), "FORBIDDEN_RIGHTS", "{error}");
+        assert_eq!(error.code().as_str(), "FORBIDDEN_RIGHTS", "{error}");
     }
     let begun = std::time::Instant::now();
     tokio::task::block_in_place(|| {

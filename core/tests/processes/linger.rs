@@ -72,7 +72,7 @@ async fn a_lingering_node_obstructs_nothing_in_its_process() {
     assert!(is_closed(&standalone));
     let same_port = SharedNode::open(config(two.path()).listen(&address)).await.unwrap();
     assert!(is_closed(&other_options));
-    assert_eq!(quorumlite::check(two.path()).unwrap_err().code(), "CONFIG_IN_USE");
+    assert_eq!(quorumlite::check(two.path()).unwrap_err().code().as_str(), "CONFIG_IN_USE");
     drop(same_port);
     quorumlite::check(two.path()).unwrap();
 }

@@ -26,7 +26,7 @@ async fn a_client_reads_without_its_suspended_owner_and_other_calls_time_out_wit
         (strong.await.unwrap_err(), "TIMEOUT"),
         (write.await.unwrap_err(), "TIMEOUT_MAYBE_APPLIED"),
     ] {
-        assert_eq!(error.code(), code);
+        assert_eq!(error.code().as_str(), code);
         assert!(error.message().contains(&format!("process {}", owner.pid())), "{error}");
     }
     owner.resume();

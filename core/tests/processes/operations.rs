@@ -56,7 +56,7 @@ async fn status_and_events_follow_the_owner() {
     })
     .await;
     node.close().await.unwrap();
-    assert_eq!(node.status().unwrap_err().code(), "CLOSED");
+    assert_eq!(node.status().unwrap_err().code().as_str(), "CLOSED");
     while events.next().await.is_some() {}
 }
 
@@ -93,7 +93,7 @@ async fn a_command_is_not_repeated_after_its_owner_is_killed() {
     assert_eq!(node.status().unwrap().owner_pid, owner.pid(), "the last answer");
     owner.kill();
     let error = command.await.unwrap_err();
-    assert_eq!((error.code(), error.maybe_applied()), ("ATTACH_FAILED", true));
+    assert_eq!((error.code().as_str(), error.maybe_applied()), ("ATTACH_FAILED", true));
     node.resume().await.unwrap();
     node.close().await.unwrap();
 }
@@ -106,7 +106,7 @@ async fn a_client_makes_and_loads_backups() {
     let made = node.backup(&file, BackupOptions::default()).await.unwrap();
     assert_eq!(made.bytes, std::fs::metadata(&file).unwrap().len());
     let exists = node.backup(&file, BackupOptions::default()).await.unwrap_err();
-    assert_eq!(exists.code(), "CONFIG_BACKUP_EXISTS");
+    assert_eq!(exists.code().as_str(), "CONFIG_EXISTS");
     let bytes = node.serialize().await.unwrap();
 
     node.execute("DROP TABLE t", ()).await.unwrap();

@@ -45,7 +45,7 @@ async fn a_provisional_rowid_conflicts_only_if_it_was_read() {
     run(&session, "BEGIN CONCURRENT; INSERT INTO t(v) VALUES ('d')").await;
     assert_eq!(session.last_insert_rowid(), 3);
     owner.execute("INSERT INTO t(v) VALUES ('c')");
-    assert_eq!(fails(&session, "COMMIT").await.code(), "CONFLICT");
+    assert_eq!(fails(&session, "COMMIT").await.code().as_str(), "CONFLICT");
     run(&session, "ROLLBACK").await;
     assert_eq!(text(&session, VALUES).await, "a b c");
 }
@@ -63,7 +63,7 @@ async fn settings_counters_functions_and_temporary_tables_outlive_the_owner() {
         .await;
         run(&session, "INSERT INTO t VALUES (5, twice(1))").await;
         let duplicate = fails(&session, "INSERT INTO t VALUES (6, twice(1))").await;
-        assert_eq!(duplicate.code(), "SQLITE_CONSTRAINT_UNIQUE");
+        assert_eq!(duplicate.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
         assert!(!session.in_transaction());
 
         let _successor = (!takes_over).then(|| Child::open(dir.path()));
@@ -186,8 +186,8 @@ async fn a_dropped_statement_frees_the_write_lock_without_another_call() {
     tokio::time::timeout(briefly, transaction.query(endless, ())).await.unwrap_err();
 
     node.execute("INSERT INTO t(v) VALUES (4)", ()).await.unwrap();
-    assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
-    assert_eq!(fails(&session, "COMMIT").await.code(), "CANCELLED");
+    assert_eq!(transaction.commit().await.unwrap_err().code().as_str(), "CANCELLED");
+    assert_eq!(fails(&session, "COMMIT").await.code().as_str(), "CANCELLED");
     assert_eq!(text(&session, VALUES).await, "4");
     node.close().await.unwrap();
 }

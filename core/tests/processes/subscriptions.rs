@@ -83,7 +83,7 @@ async fn a_consumer_stays_active_across_a_takeover() {
     feed.ack(second.position).await.unwrap();
 
     node.drop_feed("audit").await.unwrap();
-    assert_eq!(feed.next(SOON).await.unwrap_err().code(), "CONFIG_FEED_UNKNOWN");
+    assert_eq!(feed.next(SOON).await.unwrap_err().code().as_str(), "CONFIG_FEED_UNKNOWN");
     node.close().await.unwrap();
 }
 
@@ -106,7 +106,7 @@ async fn live_queries_repeat_no_result_or_error_after_a_takeover() {
     assert_eq!(next_len(&working, SOON).await, Some(1));
     assert_eq!(next_len(&failing, SOON).await, Some(0));
     node.close().await.unwrap();
-    assert_eq!(working.next(SOON).await.unwrap_err().code(), "CLOSED");
+    assert_eq!(working.next(SOON).await.unwrap_err().code().as_str(), "CLOSED");
 }
 
 #[tokio::test(flavor = "multi_thread")]

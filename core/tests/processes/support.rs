@@ -130,7 +130,7 @@ pub fn child_process() {
                 ["close"] => node.close().await,
                 _ => panic!("unknown command {command:?}"),
             };
-            result.map_or_else(|error| error.code().to_owned(), |()| "ok".to_owned())
+            result.map_or_else(|error| error.code().as_str().to_owned(), |()| "ok".to_owned())
         })
     });
 }

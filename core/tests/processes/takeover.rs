@@ -89,11 +89,11 @@ async fn opens_that_cannot_share_are_refused() {
         (config(&shared).exclusive(true), "CONFIG_IN_USE"),
         (config(&shared).socket(false), "CONFIG_IN_USE"),
         (config(&private).timeout(Duration::from_secs(3600)), "CONFIG_IN_USE"),
-        (config(&shared).node_id("other"), "CONFIG_NODE_ID"),
+        (config(&shared).node_id("other"), "CONFIG_INVALID"),
         (config(&shared).listen(ANY_PORT).secret(SECRET).join([&address]), "FORBIDDEN_CLUSTER"),
         (config(&missing).client_only(true), "ATTACH_FAILED"),
     ] {
-        assert_eq!(Node::open(config).await.unwrap_err().code(), code);
+        assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), code);
     }
     assert!(!missing.exists());
 }
@@ -110,7 +110,7 @@ async fn a_client_that_cannot_own_says_why_and_waits_for_another_owner() {
     owner.kill();
     let (first, second) = tokio::join!(tool.query("SELECT 1", ()), blocked.query("SELECT 1", ()));
     for (error, reason) in [(first.unwrap_err(), "no node"), (second.unwrap_err(), &*address)] {
-        assert!(error.code() == "TIMEOUT" && error.message().contains(reason), "{error}");
+        assert!(error.code().as_str() == "TIMEOUT" && error.message().contains(reason), "{error}");
     }
     let _next = Child::open(dir.path());
     for node in [tool, blocked] {
@@ -161,7 +161,10 @@ async fn a_removed_or_replaced_directory_is_not_taken_over() {
             Child::open(&data).close();
         }
         owner.kill();
-        assert_eq!(node.query("SELECT 1", ()).await.unwrap_err().code(), "STORAGE_REPLACED");
+        assert_eq!(
+            node.query("SELECT 1", ()).await.unwrap_err().code().as_str(),
+            "STORAGE_REPLACED"
+        );
         node.close().await.unwrap();
         assert_eq!(data.exists(), is_replaced);
     }

@@ -92,7 +92,7 @@ async fn a_write_to_a_lost_owner_has_an_unknown_effect() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         owner.kill();
     });
-    assert_eq!(sent.unwrap_err().code(), "TIMEOUT_MAYBE_APPLIED");
+    assert_eq!(sent.unwrap_err().code().as_str(), "TIMEOUT_MAYBE_APPLIED");
     assert!(!write().await.unwrap_err().maybe_applied(), "no owner has received this one");
     node.close().await.unwrap();
 }
@@ -106,7 +106,8 @@ async fn grouped_writes_fail_independently_and_closing_drains_the_queue() {
     node.execute_with(insert(1), WriteOptions { timeout: None, key: key.clone() }).await.unwrap();
     let writes = vec![(insert(1), key), (insert(1), None), (insert(2), None)];
     let results = node.execute_each(writes, None).await.unwrap();
-    let codes: Vec<_> = results.iter().map(|result| Some(result.as_ref().err()?.code())).collect();
+    let codes: Vec<_> =
+        results.iter().map(|result| Some(result.as_ref().err()?.code().as_str())).collect();
     assert_eq!(codes, [None, Some("SQLITE_CONSTRAINT_UNIQUE"), None]);
 
     node.enqueue(INSERT, params![3]).await.unwrap();

@@ -73,7 +73,7 @@ async fn an_error_names_the_column() {
         (rows.deserialize::<i64>().unwrap_err(), "it has 2 columns instead of 1"),
         (rows.deserialize::<User>().unwrap_err(), "missing field `id`"),
     ] {
-        assert_eq!(error.code(), "SQLITE_MISMATCH");
+        assert_eq!(error.code().as_str(), "SQLITE_MISMATCH");
         assert!(error.message().contains(text), "{error}");
     }
 }

@@ -63,7 +63,7 @@ async fn a_dump_adds_its_source_to_the_database() {
         let inserted = node.execute("INSERT INTO parent(a) VALUES ('good')", ()).await.unwrap();
         assert_eq!(inserted.last_insert_rowid, 10);
         let refused = node.execute("INSERT INTO parent(a) VALUES ('bad')", ()).await.unwrap_err();
-        assert_eq!(refused.code(), "SQLITE_CONSTRAINT_CHECK");
+        assert_eq!(refused.code().as_str(), "SQLITE_CONSTRAINT_CHECK");
         node.close().await.unwrap();
     }
 }
@@ -93,7 +93,7 @@ async fn foreign_keys_hold_for_all_but_the_rows_of_a_dump() {
     let (node, dump) = (in_memory().await, include_str!("dumps/python_plain.sql"));
     let script = dump.replace("COMMIT;", r#"INSERT INTO "child" VALUES(3); COMMIT;"#);
     let error = node.execute_script(script, WriteOptions::default()).await.unwrap_err();
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_FOREIGNKEY", "{error}");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_FOREIGNKEY", "{error}");
 }
 
 /// Older shells emit this if the database ever had an AUTOINCREMENT table.
@@ -116,20 +116,20 @@ async fn a_refused_dump_changes_nothing() {
     node.execute("CREATE TABLE kept(a)", ()).await.unwrap();
     let end = "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema VALUES('table','v','v',0,'CREATE x'); COMMIT;";
     for (end, code) in [
-        ("", "SQL_SCRIPT"),
+        ("", "SQL_INVALID"),
         ("INSERT INTO missing VALUES(1);", "SQLITE_ERROR"),
-        (end, "SQL_SCRIPT"),
+        (end, "SQL_INVALID"),
     ] {
         let result =
             node.execute_script(SHELL_PLAIN.replace("COMMIT;", end), WriteOptions::default());
-        assert_eq!(result.await.expect_err(end).code(), code, "{end}");
+        assert_eq!(result.await.expect_err(end).code().as_str(), code, "{end}");
     }
     let other = dir.path().join("other.db");
     let attach = format!("COMMIT; VACUUM INTO '{}';", other.display());
     for end in ["", "ROLLBACK;", &attach, "CREATE TABLE _quorumlite_meta(a); COMMIT;"] {
         let aborted = Cursor::new(SHELL_PLAIN.replace("COMMIT;", end));
         let error = node.load_from(aborted, LoadOptions::default()).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_LOAD", "{error}");
+        assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{error}");
     }
     assert_eq!(number(&node, "SELECT count(*) FROM sqlite_schema").await, 1);
     assert!(!other.exists());

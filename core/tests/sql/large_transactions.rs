@@ -82,7 +82,7 @@ async fn the_reads_of_a_cursor_are_validated() {
     fetch(&cursor(&session, 100, &format!("({SUM})")).await, 1..=70).await;
     node.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap();
     let refused = session.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap_err();
-    assert_eq!(refused.code(), "CONFLICT");
+    assert_eq!(refused.code().as_str(), "CONFLICT");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,7 +169,7 @@ mod slow {
             run(&session, "DELETE FROM t; ROLLBACK TO a").await;
             // This fails at the last row, after its first pages have spilled.
             let error = fails(&session, "UPDATE t SET n = 9, id = min(id, 3999)").await;
-            assert_eq!(error.code(), "SQLITE_CONSTRAINT_PRIMARYKEY");
+            assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_PRIMARYKEY");
             insert_mebibytes(&session, 3).await;
             assert_eq!(number(&session, SUM).await, 4003);
             run(&session, "RELEASE a; COMMIT").await;
@@ -340,7 +340,10 @@ mod slow {
             let results = write(rows).await.unwrap();
             assert!(results.iter().map(|result| result.last_insert_rowid).eq(1..=rows));
             let e = write(rows).await.unwrap_err();
-            assert_eq!((e.code(), e.index()), ("CONFIG_KEY_COMMITTED", Some(results[0].index)));
+            assert_eq!(
+                (e.code().as_str(), e.index()),
+                ("CONFIG_KEY_COMMITTED", Some(results[0].index))
+            );
             assert_intact(&session, rows).await;
         }
     }
@@ -352,7 +355,10 @@ mod slow {
         let rows = format!("INSERT INTO t(v) VALUES ('{}');\n", "x".repeat(1 << 19)).repeat(36);
         let error = script(format!("{rows}INSERT INTO t(id) VALUES (1)")).await.unwrap_err();
         assert_eq!(error.message(), "line 37: UNIQUE constraint failed: t.id");
-        assert_eq!(script(format!("BEGIN; {rows}")).await.unwrap_err().code(), "SQL_SCRIPT");
+        assert_eq!(
+            script(format!("BEGIN; {rows}")).await.unwrap_err().code().as_str(),
+            "SQL_INVALID"
+        );
         assert_eq!(script(format!("BEGIN; {rows} ROLLBACK")).await.unwrap().rows_affected, 0);
         assert_intact(&session, 0).await;
 
@@ -376,7 +382,7 @@ mod slow {
         let timeout = Some(std::time::Duration::from_secs(1));
         let options = quorumlite::MigrateOptions { timeout, ..Default::default() };
         let migrated = node.migrate(vec![Migration::sql(1, "endless", endless)], options);
-        assert_eq!(migrated.await.unwrap_err().code(), "TIMEOUT");
+        assert_eq!(migrated.await.unwrap_err().code().as_str(), "TIMEOUT");
         run(&session, &fill(2)).await;
         assert_intact(&session, 2).await;
     }

@@ -109,13 +109,17 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
         let begin = Instant::now();
         cancel.cancel();
         let error = read.await.unwrap().unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "CANCELLED"), "{level}");
+        assert_eq!(
+            (error.kind(), error.code().as_str()),
+            (ErrorKind::Timeout, "CANCELLED"),
+            "{level}"
+        );
         assert!(begin.elapsed() < TEST_TIMEOUT / 2, "{level}: {:?}", begin.elapsed());
         // The state persists.
         let error = node.query_with("SELECT 1".into(), options.clone()).await.unwrap_err();
-        assert_eq!(error.code(), "CANCELLED");
+        assert_eq!(error.code().as_str(), "CANCELLED");
         let error = node.query_stream("SELECT 1".into(), options).await.unwrap_err();
-        assert_eq!(error.code(), "CANCELLED");
+        assert_eq!(error.code().as_str(), "CANCELLED");
     }
     node.close().await.unwrap();
 }
@@ -139,7 +143,7 @@ async fn a_read_on_the_calling_thread_polls_the_check_callback() {
     let options = ReadOptions { cancel: Some(cancel), ..local(TEST_TIMEOUT * 2) };
     let begin = Instant::now();
     let error = node.try_query_blocking(&ENDLESS.into(), &options);
-    assert_eq!(error.unwrap_err().code(), "CANCELLED");
+    assert_eq!(error.unwrap_err().code().as_str(), "CANCELLED");
     assert_eq!(asked.load(Ordering::SeqCst), 5);
     assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
     node.close().await.unwrap();
@@ -176,20 +180,20 @@ async fn closing_a_handle_fails_its_reads_as_closed() {
     node.close().await.unwrap();
     assert!(begin.elapsed() < Duration::from_secs(4), "{:?}", begin.elapsed());
     for read in reads {
-        assert_eq!(read.await.unwrap().unwrap_err().code(), "CLOSED");
+        assert_eq!(read.await.unwrap().unwrap_err().code().as_str(), "CLOSED");
     }
     for thread in threads {
         match thread.join().unwrap() {
-            Err(error) => assert_eq!(error.code(), "CLOSED"),
+            Err(error) => assert_eq!(error.code().as_str(), "CLOSED"),
             // No read permit was available.
             Ok(rows) => assert!(rows.is_none()),
         }
     }
-    assert_eq!(stream.next_batch().await.unwrap_err().code(), "CLOSED");
+    assert_eq!(stream.next_batch().await.unwrap_err().code().as_str(), "CLOSED");
     // Other handles of the node are unaffected.
     assert!(others.next_batch().await.unwrap().is_some());
     other.close().await.unwrap();
-    assert_eq!(others.next_batch().await.unwrap_err().code(), "CLOSED");
+    assert_eq!(others.next_batch().await.unwrap_err().code().as_str(), "CLOSED");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +214,7 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
     eventually("a line", is_refused).await;
     let options = local(Duration::from_millis(200));
     let error = node.query_with("SELECT 1".into(), options).await.unwrap_err();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_QUEUE"), "{error}");
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Busy, "BUSY_LIMIT"), "{error}");
     assert!(error.retryable());
     // Writes bypass that queue.
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -223,7 +227,7 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
     cancel.cancel();
     assert_eq!(integer(&waiting.await.unwrap().unwrap()), 1);
     for hog in hogs {
-        assert_eq!(hog.await.unwrap().unwrap_err().code(), "CANCELLED");
+        assert_eq!(hog.await.unwrap().unwrap_err().code().as_str(), "CANCELLED");
     }
     node.close().await.unwrap();
 }
@@ -249,7 +253,7 @@ async fn a_stream_exceeds_the_result_limit_in_little_memory() {
     let node = open(&dir).await;
     let all = format!("{NUMBERS} LIMIT {ROWS}");
     let whole = node.query_with(Statement::from(all.as_str()), local(TEST_TIMEOUT)).await;
-    assert_eq!(whole.unwrap_err().code(), "BUSY_RESULT_TOO_LARGE");
+    assert_eq!(whole.unwrap_err().code().as_str(), "BUSY_RESULT_TOO_LARGE");
     #[cfg(target_os = "linux")]
     let before = resident();
     let stream = node.query_stream(Statement::from(all), local(TEST_TIMEOUT)).await.unwrap();
@@ -334,13 +338,13 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     });
     tokio::time::sleep(Duration::from_millis(100)).await;
     stream.close();
-    assert_eq!(waiting.await.unwrap().unwrap_err().code(), "CANCELLED");
-    assert_eq!(stream.next_batch().await.unwrap_err().code(), "CANCELLED");
+    assert_eq!(waiting.await.unwrap().unwrap_err().code().as_str(), "CANCELLED");
+    assert_eq!(stream.next_batch().await.unwrap_err().code().as_str(), "CANCELLED");
     // Closing discards the remaining rows.
     let stream = node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap();
     stream.next_rows(1).await.unwrap();
     stream.close();
-    assert_eq!(stream.next_rows(1).await.unwrap_err().code(), "CANCELLED");
+    assert_eq!(stream.next_rows(1).await.unwrap_err().code().as_str(), "CANCELLED");
     node.close().await.unwrap();
 }
 
@@ -353,12 +357,12 @@ async fn the_errors_of_a_stream() {
     assert_eq!(refused.kind(), ErrorKind::Sql, "{refused}");
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let refused = begin("INSERT INTO t VALUES (1)", local(TEST_TIMEOUT)).await.unwrap_err();
-    assert_eq!(refused.code(), "FORBIDDEN_WRITE_IN_QUERY");
+    assert_eq!(refused.code().as_str(), "FORBIDDEN_WRITE_IN_QUERY");
     let late = begin(ENDLESS, local(Duration::from_millis(100))).await.unwrap_err();
-    assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT"));
+    assert_eq!((late.kind(), late.code().as_str()), (ErrorKind::Timeout, "TIMEOUT"));
     // The timeout applies to each chunk, so a consumer may be slow.
     let rows = eventually("a stream of which the machine holds up no chunk", || async {
-        let is_late = |e: &Error| assert_eq!(e.code(), "TIMEOUT", "{e}");
+        let is_late = |e: &Error| assert_eq!(e.code().as_str(), "TIMEOUT", "{e}");
         let patient = local(Duration::from_millis(500));
         let stream = begin(&format!("{NUMBERS} LIMIT 5000"), patient).await;
         let stream = stream.inspect_err(is_late).ok()?;
@@ -387,11 +391,11 @@ async fn the_errors_of_a_stream() {
         stream.next_batch().await.err()
     })
     .await;
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAM_IDLE"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Busy, "BUSY_TRANSACTION_TIME"));
     // Later calls must also fail, so the result does not look complete. A loop over the `Stream` still ends.
     let mut stream = stream;
-    assert_eq!(stream.next_batch().await.unwrap_err().code(), "BUSY_STREAM_IDLE");
-    assert_eq!(stream.next().await.unwrap().unwrap_err().code(), "BUSY_STREAM_IDLE");
+    assert_eq!(stream.next_batch().await.unwrap_err().code().as_str(), "BUSY_TRANSACTION_TIME");
+    assert_eq!(stream.next().await.unwrap().unwrap_err().code().as_str(), "BUSY_TRANSACTION_TIME");
     assert!(stream.next().await.is_none());
     node.close().await.unwrap();
 }
@@ -452,7 +456,7 @@ async fn a_read_of_slow_instructions_ends_after_its_timeout() {
         format!("SELECT count(*) FROM ({NUMBERS}) WHERE hex(zeroblob(1000000 + i)) LIKE '%x%'");
     let read = node.query_with(Statement::from(sql.as_str()), local(Duration::from_millis(100)));
     let ended = tokio::time::timeout(TEST_TIMEOUT, read).await.expect("the read ends");
-    assert_eq!(ended.unwrap_err().code(), "TIMEOUT");
+    assert_eq!(ended.unwrap_err().code().as_str(), "TIMEOUT");
     node.close().await.unwrap();
 }
 

@@ -31,7 +31,7 @@ async fn a_script_is_atomic() {
     let error = load(&node, "INSERT INTO t(a) VALUES (3);\n\nINSERT INTO t(a)\nVALUES (1);")
         .await
         .unwrap_err();
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
     assert_eq!(error.message(), "line 3: UNIQUE constraint failed: t.a");
     assert_eq!(count(&node, "SELECT count(*) FROM t").await, 2);
 
@@ -81,7 +81,7 @@ async fn a_script_comes_from_a_file() {
     assert_eq!(summary.statements, 2);
     let missing = node.execute_script_file(dir.path().join("none.sql"), WriteOptions::default());
     let error = missing.await.expect_err("there is none");
-    assert_eq!(error.code(), "SCRIPT_READ");
+    assert_eq!(error.code().as_str(), "DISK_ERROR");
     assert!(error.message().contains("none.sql"), "{error}");
 }
 

@@ -50,7 +50,7 @@ async fn transactions_are_controlled_by_text() {
     ] {
         let error = session.execute(sql, ()).await.expect_err(sql);
         assert_eq!(
-            (error.code(), error.message(), error.sqlite_code()),
+            (error.code().as_str(), error.message(), error.sqlite_code()),
             ("SQLITE_ERROR", message, Some(1))
         );
     }
@@ -237,9 +237,9 @@ async fn a_table_is_rebuilt_as_sqlite_advises() {
     assert_eq!(one(&session, "SELECT count(*) FROM child").await, 3.into());
     // The setting applied only to this session and has been reset.
     let error = nodes[1].execute("INSERT INTO child VALUES (3)", ()).await.expect_err("no parent");
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_FOREIGNKEY");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_FOREIGNKEY");
     let error = session.execute("INSERT INTO child VALUES (3)", ()).await.expect_err("no parent");
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_FOREIGNKEY");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_FOREIGNKEY");
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 }
 
@@ -335,9 +335,9 @@ async fn a_session_that_only_reads_refuses_writes() {
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "PRAGMA query_only = ON"]).await;
     let error = session.execute("INSERT INTO t VALUES (1)", ()).await.expect_err("it only reads");
-    assert_eq!((error.code(), error.sqlite_code()), ("SQLITE_READONLY", Some(8)));
+    assert_eq!((error.code().as_str(), error.sqlite_code()), ("SQLITE_READONLY", Some(8)));
     let error = session.execute("PRAGMA user_version = 9", ()).await.expect_err("it only reads");
-    assert_eq!(error.code(), "SQLITE_READONLY");
+    assert_eq!(error.code().as_str(), "SQLITE_READONLY");
     assert_eq!(one(&session, "PRAGMA user_version").await, 0.into());
     run(&session, &["PRAGMA query_only = OFF", "INSERT INTO t VALUES (1)"]).await;
     session.close().await;
@@ -398,7 +398,7 @@ async fn an_abandoned_statement_ends_its_transaction() {
         .expect_err("endless");
     assert!(session.in_transaction());
     let error = session.execute("INSERT INTO t VALUES (2)", ()).await.expect_err("it is told");
-    assert_eq!(error.code(), "CANCELLED");
+    assert_eq!(error.code().as_str(), "CANCELLED");
     assert!(!session.in_transaction());
     assert_eq!(one(&session, "SELECT count(*) FROM t").await, 0.into());
 }
@@ -420,7 +420,7 @@ async fn the_next_statement_after_an_abandoned_one_fails_once() {
         assert!(tokio::time::timeout(waited, session.execute(ENDLESS, ())).await.is_err());
         assert!(session.in_transaction(), "nobody was told");
         let error = session.execute(next, ()).await.expect_err(next);
-        assert_eq!(error.code(), "CANCELLED", "{next}: {error}");
+        assert_eq!(error.code().as_str(), "CANCELLED", "{next}: {error}");
         assert!(!session.in_transaction());
     }
     run(&session, &["BEGIN", "INSERT INTO t VALUES (1)"]).await;
@@ -465,7 +465,7 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
         // The read would otherwise run until its ten-second timeout, or forever.
         let both = futures_util::future::join(reads, session.close());
         let (read, ()) = tokio::time::timeout(Duration::from_secs(5), both).await.expect("closed");
-        assert_eq!(read.unwrap_err().code(), "CANCELLED");
+        assert_eq!(read.unwrap_err().code().as_str(), "CANCELLED");
     }
 }
 
@@ -477,5 +477,5 @@ async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     let session = node.session(lossy).expect("a session");
     assert!(session.try_query_blocking(&SQL.into(), Cancel::new()).expect(SQL).is_none());
     assert_eq!(one(&session, SQL).await, "a\u{fffd}".into());
-    assert_eq!(node.query(SQL, ()).await.expect_err(SQL).code(), "SQL_INVALID_UTF8");
+    assert_eq!(node.query(SQL, ()).await.expect_err(SQL).code().as_str(), "SQL_INVALID_UTF8");
 }

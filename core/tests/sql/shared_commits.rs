@@ -17,7 +17,10 @@ async fn with_table(table: &str) -> Node {
 async fn outcomes(node: &Node, writes: &[&str]) -> Vec<String> {
     let writes = writes.iter().map(|sql| ((*sql).into(), None)).collect();
     let results = node.execute_each(writes, None).await.unwrap();
-    results.iter().map(|it| it.as_ref().map_or_else(|e| e.code(), |_| "ok").to_owned()).collect()
+    results
+        .iter()
+        .map(|it| it.as_ref().map_or_else(|e| e.code().as_str(), |_| "ok").to_owned())
+        .collect()
 }
 
 /// SQLite keeps the earlier rows of such a statement within a transaction.
@@ -26,11 +29,11 @@ async fn a_write_that_a_strict_table_refuses_leaves_no_row() {
     const REFUSED: &str = "INSERT INTO t VALUES (7), (8), ('text')";
     const CODE: &str = "SQLITE_CONSTRAINT_DATATYPE";
     let node = with_table("CREATE TABLE t(v INTEGER) STRICT").await;
-    assert_eq!(node.execute(REFUSED, ()).await.unwrap_err().code(), CODE);
+    assert_eq!(node.execute(REFUSED, ()).await.unwrap_err().code().as_str(), CODE);
     let writes = ["INSERT INTO t VALUES (1)", REFUSED, "INSERT INTO t VALUES (2)", REFUSED];
     assert_eq!(outcomes(&node, &writes).await, ["ok", CODE, "ok", CODE]);
     let session = connect(&node).await;
-    assert_eq!(session.execute(REFUSED, ()).await.unwrap_err().code(), CODE);
+    assert_eq!(session.execute(REFUSED, ()).await.unwrap_err().code().as_str(), CODE);
     assert_eq!(text(&session, VALUES).await, "1,2");
 }
 
@@ -58,7 +61,7 @@ async fn a_guard_counts_unless_it_was_rolled_back_to_a_savepoint() {
         run(&session, "INSERT INTO t VALUES (1)").await;
         lock.release().await.unwrap();
         let error = session.execute("COMMIT", ()).await.err();
-        assert_eq!(error.as_ref().map(|it| it.code()), code, "{end}");
+        assert_eq!(error.as_ref().map(|it| it.code().as_str()), code, "{end}");
     }
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
 }
@@ -77,7 +80,7 @@ async fn an_optimistic_transaction_forgets_only_the_guards_that_it_rolls_back() 
         run(&session, &format!("BEGIN CONCURRENT; {guarded}; INSERT INTO t VALUES (1)")).await;
         lock.release().await.unwrap();
         let error = session.execute("COMMIT", ()).await.err();
-        assert_eq!(error.as_ref().map(|it| it.code()), code, "{form}");
+        assert_eq!(error.as_ref().map(|it| it.code().as_str()), code, "{form}");
     }
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
 }

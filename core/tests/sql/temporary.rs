@@ -43,7 +43,7 @@ async fn all(session: &Session, sql: &str) -> String {
 }
 
 async fn code(session: &Session, sql: &str) -> String {
-    session.execute(sql, ()).await.expect_err(sql).code().to_owned()
+    session.execute(sql, ()).await.expect_err(sql).code().as_str().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +90,9 @@ async fn temporary_tables_work_and_belong_to_one_session() {
     assert!(session.has_temporary() && !other.has_temporary());
     assert_eq!(code(&other, "SELECT * FROM x").await, "SQLITE_ERROR");
     let refused = node.execute(create, ()).await.unwrap_err();
-    assert!(refused.code() == "FORBIDDEN_TEMP" && refused.message().contains("session"));
+    assert!(
+        refused.code().as_str() == "FORBIDDEN_STATEMENT" && refused.message().contains("session")
+    );
     assert_eq!(node.content_hash().await.unwrap().hash, before.hash);
     node.close().await.unwrap();
     assert_eq!(session.execute("SELECT * FROM x", ()).await.unwrap_err().kind(), ErrorKind::Closed);
@@ -261,5 +263,8 @@ async fn an_idle_transaction_that_lost_its_writes_to_an_attached_database_does_n
         session.execute(sql, ()).await.unwrap();
     }
     tokio::time::sleep(5 * idle_timeout).await;
-    assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().code(), "BUSY_TRANSACTION_TIME");
+    assert_eq!(
+        session.execute("COMMIT", ()).await.unwrap_err().code().as_str(),
+        "BUSY_TRANSACTION_TIME"
+    );
 }

@@ -32,7 +32,7 @@ async fn is_locked(node: &Node) -> bool {
     run(&session, "PRAGMA busy_timeout = 0").await;
     let result = session.execute("BEGIN EXCLUSIVE", ()).await;
     session.close().await;
-    result.inspect_err(|e| assert_eq!(e.code(), "SQLITE_BUSY", "{e}")).is_err()
+    result.inspect_err(|e| assert_eq!(e.code().as_str(), "SQLITE_BUSY", "{e}")).is_err()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,7 +74,7 @@ async fn a_busy_error_changes_nothing() {
         run(&other, before).await;
         let e = fails(&other, "INSERT INTO t VALUES (2)").await;
         assert_eq!(
-            (e.kind(), e.code(), e.sqlite_code()),
+            (e.kind(), e.code().as_str(), e.sqlite_code()),
             (ErrorKind::Busy, "SQLITE_BUSY", Some(5))
         );
         assert!(e.message().starts_with("database is locked"), "{e}");
@@ -132,7 +132,7 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     let mut waiting = pin!(closed.execute("BEGIN IMMEDIATE", ()));
     assert_waits(&mut waiting).await;
     let (result, ()) = tokio::join!(waiting, closed.close());
-    assert_eq!(result.unwrap_err().code(), "CANCELLED");
+    assert_eq!(result.unwrap_err().code().as_str(), "CANCELLED");
     run(&holder, "COMMIT").await;
     // It is queued behind the abandoned write.
     node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
@@ -173,7 +173,7 @@ async fn the_first_write_fails_only_if_an_earlier_read_has_changed() {
     node.execute("UPDATE counter SET n = 1", ()).await.unwrap();
     for _ in 0..2 {
         let e = fails(&session, "DELETE FROM t").await;
-        assert_eq!((e.code(), e.sqlite_code()), ("CONFLICT", Some(517)));
+        assert_eq!((e.code().as_str(), e.sqlite_code()), ("CONFLICT", Some(517)));
         assert!(e.message().starts_with("database is locked: "), "{e}");
         assert!(session.in_transaction() && !is_locked(&node).await);
     }
@@ -194,9 +194,9 @@ async fn an_idle_holder_loses_the_lock_only_to_a_waiter() {
         run(&idle, "BEGIN; INSERT INTO t VALUES (0)").await;
         run(&other, "INSERT INTO t VALUES (3)").await;
         for sql in ["INSERT INTO t VALUES (0)", VALUES, "INSERT INTO t VALUES (0)"] {
-            assert_eq!(fails(&idle, sql).await.code(), LOST, "{sql}");
+            assert_eq!(fails(&idle, sql).await.code().as_str(), LOST, "{sql}");
         }
-        assert_eq!(idle.execute(end, ()).await.as_ref().err().map(|e| e.code()), code);
+        assert_eq!(idle.execute(end, ()).await.as_ref().err().map(|e| e.code().as_str()), code);
         assert!(!idle.in_transaction());
     }
     assert_eq!(text(&idle, VALUES).await, "1,2,3,3");
@@ -208,7 +208,10 @@ async fn a_deferred_foreign_key_violation_leaves_the_transaction_open() {
     for (end, children) in [("ROLLBACK", 0), ("INSERT INTO parent VALUES (7); COMMIT", 1)] {
         run(&session, "BEGIN; INSERT INTO child VALUES (7)").await;
         for _ in 0..2 {
-            assert_eq!(fails(&session, "COMMIT").await.code(), "SQLITE_CONSTRAINT_FOREIGNKEY");
+            assert_eq!(
+                fails(&session, "COMMIT").await.code().as_str(),
+                "SQLITE_CONSTRAINT_FOREIGNKEY"
+            );
             assert!(session.in_transaction());
         }
         run(&session, end).await;
@@ -228,7 +231,7 @@ async fn a_session_is_usable_after_a_failed_commit() {
         run(&session, "BEGIN CONCURRENT; SELECT n FROM counter; INSERT INTO t VALUES (0)").await;
         node.execute("UPDATE counter SET n = n + 1", ()).await.unwrap();
         for _ in 0..2 {
-            assert_eq!(fails(&session, "COMMIT").await.code(), "CONFLICT");
+            assert_eq!(fails(&session, "COMMIT").await.code().as_str(), "CONFLICT");
         }
         run(&session, next).await;
         let e = fails(&session, "COMMIT").await;

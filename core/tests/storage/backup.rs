@@ -100,19 +100,26 @@ async fn a_backup_never_overwrites_data_by_accident() {
     fs::write(path("mine.txt"), "mine").unwrap();
     fs::write(path("other.db-wal"), "frames").unwrap();
     let refused = [
-        ("folder", "CONFIG_BACKUP_PATH"),
-        ("none/backup.db", "CONFIG_BACKUP_PATH"),
-        ("mine.txt/backup.db", "CONFIG_BACKUP_PATH"),
-        ("node/backup.db", "CONFIG_BACKUP_PATH"),
-        ("node/main.db", "CONFIG_BACKUP_PATH"),
-        ("other.db", "CONFIG_BACKUP_PATH"),
-        ("mine.txt", "CONFIG_BACKUP_EXISTS"),
+        ("folder", "CONFIG_INVALID"),
+        ("none/backup.db", "CONFIG_INVALID"),
+        ("mine.txt/backup.db", "CONFIG_INVALID"),
+        ("node/backup.db", "CONFIG_INVALID"),
+        ("node/main.db", "CONFIG_INVALID"),
+        ("other.db", "CONFIG_INVALID"),
+        ("mine.txt", "CONFIG_EXISTS"),
     ];
     for (name, code) in refused {
         let error = node.backup(path(name), BackupOptions::default()).await.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Config, code), "{name}: {error}");
-        if code == "CONFIG_BACKUP_PATH" {
-            assert_eq!(node.backup(path(name), overwrite()).await.unwrap_err().code(), code);
+        assert_eq!(
+            (error.kind(), error.code().as_str()),
+            (ErrorKind::Config, code),
+            "{name}: {error}"
+        );
+        if code == "CONFIG_INVALID" {
+            assert_eq!(
+                node.backup(path(name), overwrite()).await.unwrap_err().code().as_str(),
+                code
+            );
         }
     }
     assert_eq!(names(dir.path()), ["folder", "mine.txt", "other.db-wal"]);
@@ -162,7 +169,7 @@ async fn a_cancelled_backup_leaves_no_files() {
     let cancel = Cancel::new();
     cancel.cancel();
     let options = BackupOptions { cancel: Some(cancel), ..BackupOptions::default() };
-    assert_eq!(node.backup(&path, options).await.unwrap_err().code(), "CANCELLED");
+    assert_eq!(node.backup(&path, options).await.unwrap_err().code().as_str(), "CANCELLED");
     // Dropped in the middle.
     let partial = dir.path().join("backup.db.quorumlite-partial");
     tokio::select! {
@@ -190,7 +197,10 @@ async fn a_full_disk_is_reported_and_keeps_the_previous_backup() {
     node.execute("INSERT INTO t VALUES (zeroblob(8000000))", ()).await.unwrap();
     for format in [BackupFormat::Sqlite, BackupFormat::Sql] {
         let error = node.backup(&path, BackupOptions { format, ..overwrite() }).await.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "BACKUP_FAILED"));
+        assert_eq!(
+            (error.kind(), error.code().as_str()),
+            (ErrorKind::Unavailable, "BACKUP_FAILED")
+        );
         assert!(error.message().contains("free space"), "{error}");
     }
     assert_eq!(names(&small), ["backup.db"]);

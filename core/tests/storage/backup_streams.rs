@@ -57,12 +57,12 @@ async fn compressed_backups_round_trip() {
 
     fs::write(&cut, &bytes[..bytes.len() - 4]).unwrap();
     let refused = node.load(&cut, LoadOptions::default()).await.unwrap_err();
-    assert_eq!(refused.code(), "CONFIG_LOAD", "{refused}");
+    assert_eq!(refused.code().as_str(), "CONFIG_LOAD", "{refused}");
     for wrong in [&bytes[..bytes.len() / 2], &b"no database at all"[..], &[]] {
         let loaded = node.load_from(Cursor::new(wrong.to_vec()), LoadOptions::default());
         let refused = loaded.await.unwrap_err();
         assert!(
-            refused.code() == "CONFIG_LOAD" && refused.message().contains("the stream"),
+            refused.code().as_str() == "CONFIG_LOAD" && refused.message().contains("the stream"),
             "{refused}"
         );
     }
@@ -101,7 +101,7 @@ async fn a_backup_reports_progress_and_waits_for_its_index() {
     );
     assert_eq!(backup.next().await.unwrap(), BackupStep::Done(done));
     backup.close();
-    assert_eq!(backup.next().await.unwrap_err().code(), "CANCELLED");
+    assert_eq!(backup.next().await.unwrap_err().code().as_str(), "CANCELLED");
     node.close().await.unwrap();
 }
 

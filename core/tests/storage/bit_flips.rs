@@ -78,7 +78,7 @@ async fn a_damaged_log_is_kept_until_a_quorum_answers_without_it() {
     let files = || [fs::read(dir.join("node")).unwrap(), fs::read(&segment).unwrap()];
     let before = files();
     let impatient = cluster.config(2).timeout(Duration::from_millis(500));
-    assert_eq!(Node::open(impatient).await.unwrap_err().code(), "CORRUPTION_LOG");
+    assert_eq!(Node::open(impatient).await.unwrap_err().code().as_str(), "CORRUPTION_LOG");
     assert!(files() == before, "the files were changed");
     for i in [1, 2] {
         cluster.nodes[i] = cluster.open(i).await.unwrap();

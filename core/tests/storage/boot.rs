@@ -108,15 +108,15 @@ async fn an_unusable_file_is_refused_and_leaves_the_directory_empty() {
     let of_version_0_2 = of("ours.db", "", "CREATE TABLE _quorumlite_meta(a)");
     for path in [dir.path().join("none.db"), no_database, damaged, of_version_0_2] {
         let error = Node::open(Config::new(&data).boot(&path)).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_LOAD", "{}: {error}", path.display());
+        assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{}: {error}", path.display());
         assert!(error.message().contains(path.to_str().unwrap()), "{error}");
     }
     let joins = member(dir.path(), "n1", &free_address(), &["127.0.0.1:1"]).boot("old.db");
-    assert_eq!(Node::open(joins).await.unwrap_err().code(), "CONFIG_BOOT");
+    assert_eq!(Node::open(joins).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
     let good = of("good.db", "", CONTENT);
     fs::create_dir(data.join("log")).unwrap();
     let error = Node::open(Config::new(&data).boot(&good)).await.unwrap_err();
-    assert_eq!(error.code(), "CONFIG_BOOT", "{error}");
+    assert_eq!(error.code().as_str(), "CONFIG_INVALID", "{error}");
     fs::remove_dir(data.join("log")).unwrap();
     // The failed attempt had no effect.
     let node = Node::open(Config::new(&data).boot(good)).await.unwrap();
@@ -137,7 +137,7 @@ async fn an_interrupted_boot_is_repeated() {
     fs::create_dir_all(data.join("quorumlite.boot/state")).unwrap();
     for part in ["log", "state"] {
         let error = Node::open(Config::new(&data)).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_BOOT", "{error}");
+        assert_eq!(error.code().as_str(), "CONFIG_INVALID", "{error}");
         assert!(!data.join("quorumlite.boot").exists());
         fs::remove_dir_all(data.join(part)).unwrap();
     }
@@ -154,10 +154,10 @@ async fn a_node_that_never_joined_counts_as_empty() {
     let joins = member(dir.path(), "n1", &free_address(), &[&free_address()]);
     let data = joins.dir().to_path_buf();
     let joins = joins.timeout(std::time::Duration::from_millis(300));
-    assert_eq!(Node::open(joins).await.unwrap_err().code(), "JOIN_FAILED");
+    assert_eq!(Node::open(joins).await.unwrap_err().code().as_str(), "JOIN_FAILED");
     let boots = || member(dir.path(), "n1", &free_address(), &[]).boot(&from);
     let error = Node::open(boots()).await.unwrap_err();
-    assert_eq!(error.code(), "CONFIG_BOOT", "{error}");
+    assert_eq!(error.code().as_str(), "CONFIG_INVALID", "{error}");
     fs::remove_dir_all(&data).unwrap();
     let node = Node::open(boots()).await.unwrap();
     assert_eq!(count(&node, "SELECT n FROM v").await, 2);

@@ -67,13 +67,13 @@ async fn locked_and_foreign_directories_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     for refused in [check(dir.path()).unwrap_err(), recover_lost_quorum(dir.path()).unwrap_err()] {
-        assert_eq!(refused.code(), "CONFIG_IN_USE");
+        assert_eq!(refused.code().as_str(), "CONFIG_IN_USE");
     }
     node.close().await.unwrap();
     let other = tempfile::tempdir().unwrap();
     for path in [other.path().to_owned(), other.path().join("missing")] {
-        assert_eq!(check(&path).unwrap_err().code(), "CONFIG_DIRECTORY");
-        assert_eq!(recover_lost_quorum(&path).unwrap_err().code(), "CONFIG_DIRECTORY");
+        assert_eq!(check(&path).unwrap_err().code().as_str(), "CONFIG_INVALID");
+        assert_eq!(recover_lost_quorum(&path).unwrap_err().code().as_str(), "CONFIG_INVALID");
     }
     assert_eq!(contents(other.path()), []);
     assert!(!other.path().join("missing").exists());
@@ -105,9 +105,9 @@ async fn damage_is_found_wherever_it_is() {
 
     let identity = dir.path().join("node");
     fs::write(&identity, "quorumlite 2\nnode").unwrap();
-    finds("CORRUPTION_IDENTITY");
+    finds("CORRUPTION_DIRECTORY");
     fs::remove_file(&identity).unwrap();
-    finds("CORRUPTION_IDENTITY");
+    finds("CORRUPTION_DIRECTORY");
 
     flip_bit(&dir.path().join(SYSTEM), 5000, 6);
     finds("CORRUPTION_DATABASE");
@@ -144,13 +144,13 @@ async fn a_database_that_the_log_does_not_follow_is_refused() {
         fs::write(file, bytes).unwrap();
     }
     let report = check(&path).unwrap();
-    assert_eq!(codes(&report), ["CORRUPTION_STARTUP_CHECK"]);
+    assert_eq!(codes(&report), ["CORRUPTION_DIRECTORY"]);
     let refused = Node::open(Config::new(&path)).await.unwrap_err();
     assert_eq!(
-        (refused.kind(), refused.code()),
-        (ErrorKind::Corruption, "CORRUPTION_STARTUP_CHECK")
+        (refused.kind(), refused.code().as_str()),
+        (ErrorKind::Corruption, "CORRUPTION_DIRECTORY")
     );
-    assert_eq!(recover_lost_quorum(&path).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
+    assert_eq!(recover_lost_quorum(&path).unwrap_err().code().as_str(), "CORRUPTION_DIRECTORY");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +166,7 @@ async fn recovery_refuses_a_database_that_is_ahead_of_the_log() {
         fs::remove_dir_all(path.join(folder)).unwrap();
         copy_directory(&early.join(folder), &path.join(folder));
     }
-    assert_eq!(recover_lost_quorum(&path).unwrap_err().code(), "CONFIG_RECOVERY");
+    assert_eq!(recover_lost_quorum(&path).unwrap_err().code().as_str(), "CONFIG_RECOVERY");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -242,7 +242,7 @@ async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
             .secret(SECRET)
             .timeout(Duration::from_secs(20));
         let refused = Node::open(old).await.unwrap_err();
-        assert_eq!(refused.code(), "FORBIDDEN_CLUSTER", "{refused:?}");
+        assert_eq!(refused.code().as_str(), "FORBIDDEN_CLUSTER", "{refused:?}");
         assert!(refused.message().contains("directory away"), "{refused}");
     }
     for node in &nodes {
@@ -268,7 +268,7 @@ async fn an_interrupted_recovery_is_repeated() {
         .collect();
     fs::write(&identity, format!("{}\nrecovering\n", lines.join("\n"))).unwrap();
     let refused = Node::open(Config::new(dir.path())).await.unwrap_err();
-    assert_eq!(refused.code(), "CONFIG_RECOVERY");
+    assert_eq!(refused.code().as_str(), "CONFIG_RECOVERY");
     let report = check(dir.path()).unwrap();
     assert_eq!(codes(&report), ["CONFIG_RECOVERY"]);
     let recovery = recover_lost_quorum(dir.path()).unwrap();

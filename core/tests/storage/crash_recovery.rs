@@ -101,7 +101,7 @@ async fn write(node: Node, id: String, first: i64, stopped: tokio::sync::watch::
         let ballast = vec![seq as u8 | 1; 1000];
         match node.execute(sql, params![id.as_str(), seq, ballast]).await {
             Ok(_) => println!("ack {seq}"),
-            Err(e) => println!("unknown {seq} {}", e.code()),
+            Err(e) => println!("unknown {seq} {}", e.code().as_str()),
         }
         seq += 1;
     }

@@ -115,7 +115,7 @@ async fn a_read_only_disk_stops_only_its_node() {
     })
     .await;
     let refused = Node::open(trio.config(2)).await.unwrap_err();
-    assert_eq!((refused.kind(), refused.code()), (ErrorKind::Config, "CONFIG_READ_ONLY"));
+    assert_eq!((refused.kind(), refused.code().as_str()), (ErrorKind::Config, "CONFIG_PERMISSION"));
     nodes[0].execute("INSERT INTO t(x) VALUES ('meanwhile')", ()).await.unwrap();
     small.set("", 0).unwrap();
     heals(&trio, nodes, 2).await;

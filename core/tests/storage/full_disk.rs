@@ -19,7 +19,11 @@ async fn insert(node: &Node) -> Result<(), Error> {
 }
 
 fn assert_full(error: &Error) {
-    assert_eq!((error.code(), error.sqlite_code()), ("SQLITE_FULL", Some(13)), "{error:?}");
+    assert_eq!(
+        (error.code().as_str(), error.sqlite_code()),
+        ("SQLITE_FULL", Some(13)),
+        "{error:?}"
+    );
     assert!(!error.maybe_applied(), "{error:?}");
 }
 

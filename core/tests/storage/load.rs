@@ -91,7 +91,7 @@ async fn a_rejected_load_changes_nothing() {
     let utf16 = file(dir.path(), "utf16.db", "PRAGMA encoding = 'UTF-16'; CREATE TABLE t(a)");
     for path in [dir.path().join("none.db"), damaged, of_version_0_2, utf16] {
         let error = node.load(&path, LoadOptions::default()).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_LOAD", "{}: {error}", path.display());
+        assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{}: {error}", path.display());
     }
     assert_eq!(node.content_hash().await.unwrap().hash, before);
     // Nor is anything left in the directory.
@@ -110,7 +110,7 @@ async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
     cancel.cancel();
     let options = LoadOptions { cancel: Some(cancel), ..Default::default() };
     let error = node.load(&from, options).await.unwrap_err();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "CANCELLED"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Timeout, "CANCELLED"));
     assert_eq!(node.content_hash().await.unwrap().hash, before);
     // Concurrent loads run in sequence.
     let other = file(dir.path(), "other.db", "CREATE TABLE other(a); INSERT INTO other VALUES (1)");
@@ -148,7 +148,7 @@ fn child_node() {
             let all = "SELECT group_concat(DISTINCT name) || count(*) FROM content";
             let read = runtime.block_on(query(&node, all, Consistency::None));
             read.map_or_else(
-                |e| e.code().to_owned(),
+                |e| e.code().as_str().to_owned(),
                 |rows| rows.values()[0][0].as_str().expect("a text").to_owned(),
             )
         }

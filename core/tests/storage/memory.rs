@@ -83,7 +83,7 @@ async fn an_in_memory_node_cannot_join_a_cluster() {
         Config::new("file:a?mode=memory&cache=shared").listen(&address),
     ] {
         let error = Node::open(config).await.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_MEMORY"));
+        assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"));
     }
 }
 

@@ -72,7 +72,7 @@ async fn write(node: Node, writer: String, first: i64) {
         match node.execute(sql, params![writer.as_str(), seq, ballast]).await {
             Ok(_) => println!("ack {writer} {seq}"),
             // Not repeated: it may have been applied.
-            Err(e) => println!("unknown {writer} {seq} {}", e.code()),
+            Err(e) => println!("unknown {writer} {seq} {}", e.code().as_str()),
         }
     }
 }

@@ -36,7 +36,7 @@ fn replace(part: &str, from: &Path, to: &Path) {
 async fn is_refused(config: Config, code: &str) {
     for attempt in 1..=2 {
         let refused = Node::open(config.clone()).await.expect_err("it is refused");
-        assert_eq!(refused.code(), code, "open {attempt}: {refused:?}");
+        assert_eq!(refused.code().as_str(), code, "open {attempt}: {refused:?}");
         assert_eq!(refused.kind(), ErrorKind::Corruption);
         let report = check(config.dir()).unwrap();
         assert!(!report.ok && report.findings.iter().any(|f| f.code == code), "{report:?}");
@@ -55,8 +55,11 @@ async fn parts_of_different_directories_are_refused_at_every_open() {
         let mixed = dir.path().join(format!("with another {part}"));
         copy_directory(&one, &mixed);
         replace(part, &other, &mixed);
-        is_refused(Config::new(&mixed), "CORRUPTION_STARTUP_CHECK").await;
-        assert_eq!(recover_lost_quorum(&mixed).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
+        is_refused(Config::new(&mixed), "CORRUPTION_DIRECTORY").await;
+        assert_eq!(
+            recover_lost_quorum(&mixed).unwrap_err().code().as_str(),
+            "CORRUPTION_DIRECTORY"
+        );
         // The failed opens left the directory unchanged.
         replace(part, &one, &mixed);
         written(Config::new(&mixed), 1).await;
@@ -74,7 +77,7 @@ async fn the_log_of_another_member_is_refused() {
     }
     // It would forget this member's votes.
     replace("log", &cluster.data_dir(1), &cluster.data_dir(2));
-    is_refused(cluster.config(2), "CORRUPTION_STARTUP_CHECK").await;
+    is_refused(cluster.config(2), "CORRUPTION_DIRECTORY").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +88,7 @@ async fn an_older_copy_of_the_log_alone_is_refused() {
     copy_directory(&path, &copy);
     written(Config::new(&path), 3).await;
     replace("log", &copy, &path);
-    is_refused(Config::new(&path), "CORRUPTION_STARTUP_CHECK").await;
+    is_refused(Config::new(&path), "CORRUPTION_DIRECTORY").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +100,7 @@ async fn an_older_copy_of_the_identity_alone_is_refused() {
     // As it was before the node had a cluster.
     let kept: Vec<_> = text.lines().filter(|l| !l.starts_with("cluster_id")).collect();
     fs::write(&file, kept.join("\n")).unwrap();
-    is_refused(Config::new(dir.path()), "CORRUPTION_STARTUP_CHECK").await;
+    is_refused(Config::new(dir.path()), "CORRUPTION_DIRECTORY").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +131,10 @@ async fn an_unfinished_join_does_not_bootstrap_a_second_cluster() {
     let alone = member(dir.path(), "n3", &c, &[]).timeout(time_limit);
     for _ in 0..2 {
         let refused = Node::open(alone.clone()).await.expect_err("it is refused");
-        assert_eq!((refused.kind(), refused.code()), (ErrorKind::Config, "CONFIG_NEEDS_JOIN"));
+        assert_eq!(
+            (refused.kind(), refused.code().as_str()),
+            (ErrorKind::Config, "CONFIG_INVALID")
+        );
     }
     first.close().await.unwrap();
 }
@@ -176,7 +182,10 @@ async fn stops(cluster: &Cluster, node: usize) {
             eventually("the node stops", || async { write().await.err() }).await
         }
     };
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Corruption, "CORRUPTION_HISTORY"));
+    assert_eq!(
+        (error.kind(), error.code().as_str()),
+        (ErrorKind::Corruption, "CORRUPTION_HISTORY")
+    );
     if let Ok(node) = opened {
         node.close().await.unwrap();
     }
@@ -277,13 +286,13 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
                 let look = "SELECT 1".into();
                 assert!(node.try_query_blocking(&look, &options).unwrap().is_none(), "{level:?}");
                 let read = node.query_with(look, options).await.unwrap_err();
-                assert_eq!(read.code(), "FORBIDDEN_CLUSTER", "{level:?}");
+                assert_eq!(read.code().as_str(), "FORBIDDEN_CLUSTER", "{level:?}");
             }
             node.close().await.unwrap();
             refused
         }
     };
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_CLUSTER"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Forbidden, "FORBIDDEN_CLUSTER"));
     assert!(error.message().contains("may have been lost"), "{error}");
     // Follow the error's advice.
     fs::remove_dir_all(cluster.data_dir(0)).unwrap();

@@ -73,12 +73,12 @@ async fn a_failed_statement_changes_nothing_and_says_why() {
     node.execute("CREATE TABLE t(a INTEGER UNIQUE)", ()).await.unwrap();
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let e = node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE"));
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE"));
     let e = node.execute("SELEKT 1", ()).await.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Sql, "SQLITE_ERROR"));
+    assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Sql, "SQLITE_ERROR"));
     let batch = ["INSERT INTO t VALUES (2)", "INSERT INTO t VALUES (1)"];
     let e = node.execute_batch(batch).await.unwrap_err();
-    assert_eq!(e.code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(e.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
     let rows = node.query("SELECT count(*) FROM t", ()).await.unwrap();
     assert_eq!(integer(&rows), 1);
     let e = node.query("DELETE FROM t", ()).await.unwrap_err();

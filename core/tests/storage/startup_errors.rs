@@ -38,7 +38,7 @@ async fn a_full_disk_is_reported_on_reopening() {
                 break e;
             }
         };
-        assert_eq!(e.code(), "SQLITE_FULL", "{e:?}");
+        assert_eq!(e.code().as_str(), "SQLITE_FULL", "{e:?}");
         node.close().await.unwrap();
         // Not even a byte is left.
         let _ = fs::write(place.join("filler"), vec![1; 32 << 20]);
@@ -56,12 +56,19 @@ async fn a_full_disk_is_reported_on_reopening() {
         let named = ["disk is full", "No space left on device"];
         assert!(named.iter().any(|n| e.message().contains(n)), "{megabytes} MB: {e:?}");
         assert!(e.message().contains("free space on"), "{megabytes} MB: {e:?}");
-        assert!(["SQLITE_FULL", "STORAGE_FAILED"].contains(&e.code()), "{megabytes} MB: {e:?}");
+        assert!(
+            ["SQLITE_FULL", "STORAGE_FAILED"].contains(&e.code().as_str()),
+            "{megabytes} MB: {e:?}"
+        );
 
         // Opening has released the ballast.
         let _ = fs::write(place.join("filler"), vec![1; 32 << 20]);
         let e = refusal(&place.join("n2")).await;
-        assert_eq!((e.kind(), e.code()), (ErrorKind::Unavailable, "STORAGE_FAILED"), "{e:?}");
+        assert_eq!(
+            (e.kind(), e.code().as_str()),
+            (ErrorKind::Unavailable, "STORAGE_FAILED"),
+            "{e:?}"
+        );
         assert!(e.message().contains("free space on that disk"), "{e}");
         small.set("size=1g", 0).unwrap();
         Node::open(Config::new(&path)).await.unwrap().close().await.unwrap();
@@ -80,7 +87,11 @@ async fn a_read_only_file_system_is_reported() {
     .await;
     for name in ["n1", "n2", "below/n3"] {
         let e = refusal(&place.join(name)).await;
-        assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_READ_ONLY"), "{e:?}");
+        assert_eq!(
+            (e.kind(), e.code().as_str()),
+            (ErrorKind::Config, "CONFIG_PERMISSION"),
+            "{e:?}"
+        );
         assert!(e.message().contains("mount it writable"), "{e}");
     }
 }
@@ -93,7 +104,11 @@ async fn a_missing_log_is_reported() {
     fs::remove_dir_all(path.join("log")).unwrap();
     let missing = || async {
         let e = refusal(&path).await;
-        assert_eq!((e.kind(), e.code()), (ErrorKind::Corruption, "CORRUPTION_LOG"), "{e:?}");
+        assert_eq!(
+            (e.kind(), e.code().as_str()),
+            (ErrorKind::Corruption, "CORRUPTION_LOG"),
+            "{e:?}"
+        );
         assert!(e.message().contains("the log of this node is missing"), "{e}");
         let report = check(&path).unwrap();
         assert!(report.findings.iter().any(|f| f.code == "CORRUPTION_LOG"), "{report:?}");
@@ -124,7 +139,11 @@ async fn a_missing_identity_file_is_reported() {
     let name = fs::read(path.join("node")).unwrap();
     fs::remove_file(path.join("node")).unwrap();
     let e = refusal(&path).await;
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Corruption, "CORRUPTION_IDENTITY"), "{e:?}");
+    assert_eq!(
+        (e.kind(), e.code().as_str()),
+        (ErrorKind::Corruption, "CORRUPTION_DIRECTORY"),
+        "{e:?}"
+    );
     assert!(e.message().contains("n1/node"), "{e}");
     fs::write(path.join("node"), name).unwrap();
     Node::open(Config::new(&path)).await.unwrap().close().await.unwrap();

@@ -116,10 +116,10 @@ async fn every_index_and_time_is_restored_as_it_was() {
     }
     let last = &states[states.len() - 1].0;
     let beyond = Restore { to_index: Some(end + 1), ..latest.clone() };
-    assert_eq!(restored(beyond).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(restored(beyond).await.unwrap_err().code().as_str(), "CONFIG_RESTORE");
     for key in [None, Some("another key, as long as that".to_owned())] {
         let refused = restored(Restore { key, ..latest.clone() }).await.unwrap_err();
-        assert_eq!(refused.code(), "CONFIG_BACKUP_KEY");
+        assert_eq!(refused.code().as_str(), "CONFIG_INVALID");
     }
     for object in objects(dir, "") {
         assert!(!String::from_utf8_lossy(&std::fs::read(object).unwrap()).contains("a secret"));
@@ -190,7 +190,10 @@ async fn backups_continue_across_leaders_and_restore_as_a_new_cluster() {
     let outsider = open(dir, quick(dir)).await;
     backed_up(&outsider).await;
     outsider.close().await.unwrap();
-    assert_eq!(restored(Restore::new(url(dir))).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(
+        restored(Restore::new(url(dir))).await.unwrap_err().code().as_str(),
+        "CONFIG_RESTORE"
+    );
     assert_eq!(restored(named).await.unwrap().hash, content.hash);
 }
 
@@ -246,7 +249,7 @@ async fn a_log_that_is_gone_or_another_key_leads_to_a_new_base() {
     }
     let to = |index| restored(Restore { to_index: Some(index), ..Restore::new(url(dir)) });
     assert_eq!(to(before.index).await.unwrap(), before);
-    assert_eq!(to(before.index + 2).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(to(before.index + 2).await.unwrap_err().code().as_str(), "CONFIG_RESTORE");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,7 +37,7 @@ async fn a_missing_store_is_reported_and_refilled() {
     })
     .await;
     run(&node, "INSERT INTO t VALUES (1)").await;
-    assert!(failure(&node).await.starts_with("STORE_FAILED: "));
+    assert!(failure(&node).await.starts_with("BACKUP_FAILED: "));
     for pause in ["in 1 s", "in 2 s"] {
         let is_it = |e: Event| e.kind == EventKind::BackupFailed && e.message.contains(pause);
         let reported = async { while !is_it(events.next().await.unwrap()) {} };
@@ -167,7 +167,7 @@ async fn an_unresponsive_store_blocks_nothing() {
     run(&node, "CREATE TABLE t(a)").await;
     let error = failure(&node).await;
     assert!(
-        error.starts_with("STORE_FAILED: s3://bucket/app") && error.contains("timed out"),
+        error.starts_with("BACKUP_FAILED: s3://bucket/app") && error.contains("timed out"),
         "{error}"
     );
     run(&node, "INSERT INTO t VALUES (1)").await;
@@ -196,13 +196,16 @@ async fn invalid_store_options_fail_immediately() {
     ] {
         let config = Config::new(":memory:").backups(backups);
         let error = Node::open(config.clone()).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_STORE", "{config:?}");
+        assert_eq!(error.code().as_str(), "CONFIG_INVALID", "{config:?}");
         assert!(!format!("{error:?} {config:?}").contains("hush"), "{error}");
     }
     let dir = tempfile::tempdir().unwrap();
     let within = patient(dir.path()).backups(quick(dir.path()));
-    assert_eq!(Node::open(within).await.unwrap_err().code(), "CONFIG_STORE");
-    assert_eq!(restored(Restore::new(url(dir.path()))).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(Node::open(within).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
+    assert_eq!(
+        restored(Restore::new(url(dir.path()))).await.unwrap_err().code().as_str(),
+        "CONFIG_RESTORE"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -229,7 +232,10 @@ async fn damage_is_seen_and_leaves_the_directory_empty() {
                 assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), previous);
                 continue;
             }
-            assert_eq!(Node::open(config.clone()).await.unwrap_err().code(), "CORRUPTION_BACKUP");
+            assert_eq!(
+                Node::open(config.clone()).await.unwrap_err().code().as_str(),
+                "CORRUPTION_BACKUP"
+            );
             assert_eq!(std::fs::read_dir(dir.join("again")).unwrap().count(), 1, "only the lock");
         }
         std::fs::write(&object, whole).unwrap();
@@ -267,7 +273,7 @@ async fn a_full_disk_is_reported_and_backups_recover() {
     wait_for_recovery(&node).await;
     node.close().await.unwrap();
     let config = patient(dir.join("small")).restore(Restore::new(url(dir)));
-    assert_eq!(Node::open(config).await.unwrap_err().code(), "BACKUP_FAILED");
+    assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), "BACKUP_FAILED");
     assert_eq!(std::fs::read_dir(dir.join("small")).unwrap().count(), 1, "only the lock");
 }
 

@@ -42,7 +42,7 @@ async fn a_copy_does_not_hide_the_backups_of_the_original() {
 
     let node = open(dir, quick(dir)).await;
     for either in [&node, &copy] {
-        assert!(failure(either).await.starts_with("CONFIG_BACKUP_CLASH"));
+        assert!(failure(either).await.starts_with("CONFIG_INVALID"));
     }
     let content = write(&node).await;
     write(&copy).await;
@@ -59,7 +59,7 @@ async fn a_restored_node_stores_its_marker_before_it_accepts_writes() {
         (objects(dir, "base-"), patient(dir.join("new")).restore(Restore::new(url(dir))));
     std::fs::write(dir.join("file"), "").unwrap();
     let unusable = config.clone().backups(quick(&dir.join("file")));
-    assert_eq!(Node::open(unusable).await.unwrap_err().code(), "STORE_FAILED");
+    assert_eq!(Node::open(unusable).await.unwrap_err().code().as_str(), "BACKUP_FAILED");
     let node = Node::open(config.backups(quick(dir))).await.unwrap();
     assert_eq!(objects(dir, "timeline-").len(), 1);
     let content = write(&node).await;
@@ -70,7 +70,7 @@ async fn a_restored_node_stores_its_marker_before_it_accepts_writes() {
     for base in objects(dir, "base-").iter().filter(|base| !old.contains(base)) {
         std::fs::remove_file(base).unwrap();
     }
-    assert_eq!(restored(now).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(restored(now).await.unwrap_err().code().as_str(), "CONFIG_RESTORE");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,14 +85,14 @@ async fn a_late_write_of_the_replaced_node_is_settled_once() {
     let new = replace("second", None).await.unwrap();
     backed_up(&new).await;
     write(&old).await;
-    assert!(failure(&old).await.starts_with("CONFIG_BACKUP_CLASH"));
+    assert!(failure(&old).await.starts_with("CONFIG_INVALID"));
     let content = write(&new).await;
     assert_eq!(latest(dir).await, content);
 
     write(&old).await;
     let cluster = new.status().unwrap().cluster_id;
     tokio::try_join!(old.close(), new.close()).unwrap();
-    assert_eq!(replace("third", None).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(replace("third", None).await.unwrap_err().code().as_str(), "CONFIG_RESTORE");
     replace("third", Some(cluster)).await.unwrap().close().await.unwrap();
     assert_eq!(latest(dir).await.hash, content.hash);
 }

@@ -51,7 +51,10 @@ async fn vacuum_waits_for_transactions_and_reports_sqlite_errors() {
     assert_eq!(error.message(), "cannot VACUUM from within a transaction");
     other.execute("PRAGMA busy_timeout = 10", ()).await.unwrap();
     other.execute("PRAGMA foreign_keys = OFF", ()).await.unwrap();
-    assert_eq!(other.execute("VACUUM", ()).await.map(drop).unwrap_err().code(), "SQLITE_BUSY");
+    assert_eq!(
+        other.execute("VACUUM", ()).await.map(drop).unwrap_err().code().as_str(),
+        "SQLITE_BUSY"
+    );
     holder.execute("COMMIT", ()).await.unwrap();
     other.execute("VACUUM", ()).await.unwrap();
 

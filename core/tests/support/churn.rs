@@ -30,7 +30,7 @@ pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -
             // A transfer may not complete, or be refused if the target is unreachable. Any other
             // error is a bug.
             let passes = matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Timeout);
-            assert!(passes || e.code() == "CONFIG_TRANSFER", "{e:?}");
+            assert!(passes || e.code().as_str() == "CONFIG_QUORUM", "{e:?}");
         }
     }
     term() - before

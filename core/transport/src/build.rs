@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::{Lane, Local, Peer};
 
@@ -43,8 +43,7 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     let (me, node) = (local.node_id(), &peer.node_id);
     let Some(advice) = advice((&me, &ours), (node, &peer.build)) else { return Ok(()) };
     let refusal = Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_VERSION",
+        ErrorCode::ForbiddenVersion,
         format!(
             "nodes {me:?} ({ours}) and {node:?} ({}) do not replicate to each other: {advice}. Reads \
              at \"none\" and \"session\" still work",

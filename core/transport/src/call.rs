@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::oneshot;
 
@@ -147,13 +147,11 @@ impl PendingCall {
         match env::timeout_at(self.deadline, &mut self.answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(CallError::Lost(Error::new(
-                ErrorKind::Unavailable,
-                "PEER_LOST",
+                ErrorCode::PeerUnreachable,
                 format!("the connection to {} was closed; try again", self.address),
             ))),
             Err(_) => Err(CallError::TimedOut(Error::new(
-                ErrorKind::Timeout,
-                "PEER_TIMEOUT",
+                ErrorCode::PeerTimeout,
                 format!(
                     "{} did not respond in time; the request may still be executed",
                     self.address

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
@@ -38,7 +38,7 @@ impl Certificates {
     /// Reads the files.
     ///
     /// # Errors
-    /// `CONFIG_CERTIFICATE`, naming the file and what is wrong with it.
+    /// `CONFIG_INVALID`, naming the file and what is wrong with it.
     pub(super) fn load(ca: &Path, cert: &Path, key: &Path) -> Result<Self> {
         Self::load_checked_every(ca, cert, key, CHECK_EVERY)
     }
@@ -139,8 +139,8 @@ fn read_file(option: &str, path: &Path) -> Result<Vec<u8>> {
 }
 
 fn bad(option: &str, path: &Path, what: &dyn std::fmt::Display) -> Error {
-    Error::config(
-        "CONFIG_CERTIFICATE",
+    Error::new(
+        ErrorCode::ConfigInvalid,
         format!("{option}=\"{}\" cannot be used: {what}", path.display()),
     )
 }

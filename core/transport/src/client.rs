@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -50,7 +50,7 @@ impl Slot {
     fn reset_backoff(&self) {
         let mut state = self.0.lock();
         state.failures = 0;
-        state.last_error.take_if(|error| error.code() == "SUSPENDED");
+        state.last_error.take_if(|error| error.code() == ErrorCode::Suspended);
         state.skip_backoff.cancel();
     }
 }
@@ -174,8 +174,7 @@ impl Client {
             {
                 // Keep the connection: other callers may want the node that answered.
                 return Err(Error::new(
-                    ErrorKind::Unavailable,
-                    "PEER_OTHER_NODE",
+                    ErrorCode::PeerUnreachable,
                     format!(
                         "node {:?} answers at {address}, not {expect:?}; the address of {expect:?} \
                          has changed, or two nodes advertise the same one",
@@ -199,8 +198,7 @@ impl Client {
                         Ok(Err(_)) => lost(&address, "it was closed"),
                         Err(_) => {
                             return Err(Error::new(
-                                ErrorKind::Unavailable,
-                                "PEER_SLOW",
+                                ErrorCode::PeerUnreachable,
                                 format!(
                                     "{address} is reading requests too slowly; \
                                      nothing was sent in time"
@@ -470,16 +468,14 @@ fn deadline(timeout: Duration) -> Instant {
 
 fn suspended() -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "SUSPENDED",
+        ErrorCode::Suspended,
         "this node is suspended and cannot reach its cluster; call resume",
     )
 }
 
 fn connect_timeout(address: &str) -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "PEER_UNREACHABLE",
+        ErrorCode::PeerUnreachable,
         format!("{address} cannot be reached in time; check that its node is running"),
     )
 }

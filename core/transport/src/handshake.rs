@@ -9,7 +9,7 @@ use prost::Message;
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::env;
 use quorumlite_base::env::socket;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::token::Device;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
@@ -119,7 +119,7 @@ pub(super) async fn dial(
     };
     if let Some(refusal) = reply.refusal {
         let refusal = Error::from(refusal);
-        if refusal.code() == "FORBIDDEN_VERSION" {
+        if refusal.code() == ErrorCode::ForbiddenVersion {
             local.on_incompatible_build(&refusal);
         }
         return Err(refusal.context(format_args!("{address} refused this node")));
@@ -378,8 +378,7 @@ async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -
     }
     // Worded from the point of view of the peer, which reports this error.
     let peer_error = Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_TLS_MISMATCH",
+        ErrorCode::ForbiddenCredentials,
         if we_use_tls {
             "it uses TLS but this node has no secret or certificates; set the cluster's secret or \
              certificates on this node"
@@ -452,15 +451,11 @@ fn cluster_id(id: &[u8], address: &str) -> Result<Option<ClusterId>, Error> {
 }
 
 fn too_many() -> Error {
-    Error::new(
-        ErrorKind::Busy,
-        "TOO_MANY_CONNECTIONS",
-        "the node has reached its connection limit; try again later",
-    )
+    Error::new(ErrorCode::BusyLimit, "the node has reached its connection limit; try again later")
 }
 
 fn protocol(message: String) -> Error {
-    Error::new(ErrorKind::Forbidden, "FORBIDDEN_PROTOCOL", message)
+    Error::new(ErrorCode::ForbiddenPeer, message)
 }
 
 fn not_quorumlite(address: &str, reason: &dyn std::fmt::Display) -> Error {
@@ -478,8 +473,7 @@ pub(super) fn unreachable(address: &str, error: &io::Error) -> Error {
     };
     let what = what.trim_end_matches('.');
     Error::new(
-        ErrorKind::Unavailable,
-        "PEER_UNREACHABLE",
+        ErrorCode::PeerUnreachable,
         format!("{address} cannot be reached ({what}); check that its node is running"),
     )
     .with_source(io::Error::from(error.kind()))

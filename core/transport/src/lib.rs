@@ -49,7 +49,7 @@ use futures_util::future::BoxFuture;
 pub use limits::Limits;
 pub use link::Link;
 pub use machines::{machines, resolve_service};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 pub use security::Security;
 pub use server::Server;
@@ -195,8 +195,7 @@ pub trait Local: Send + Sync + 'static {
 fn same_cluster(ours: Option<ClusterId>, peer: &Peer) -> Result<()> {
     match (ours, peer.cluster_id) {
         (Some(ours), Some(theirs)) if ours != theirs => Err(Error::new(
-            ErrorKind::Forbidden,
-            "FORBIDDEN_CLUSTER",
+            ErrorCode::ForbiddenCluster,
             format!(
                 "node {:?} belongs to another cluster ({} here, {} there); check the addresses in \
                  join, or save that node's writes with `quorumlite backup DIR FILE`, and start it \
@@ -230,7 +229,7 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Identifies a caller that has no certificate. An error is sent to the caller.
     fn authenticate(&self, _credential: &Credential) -> Result<Device> {
-        Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TOKEN", "this node accepts no tokens"))
+        Err(Error::new(ErrorCode::ForbiddenToken, "this node accepts no tokens"))
     }
 
     /// Called once for each connection of a device, which closes when the future completes.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use tokio::sync::mpsc;
 
 use crate::call::{CallError, Calls};
@@ -64,16 +64,14 @@ async fn read_responses(
 
 pub(super) fn lost(address: &str, reason: impl std::fmt::Display) -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "PEER_LOST",
+        ErrorCode::PeerUnreachable,
         format!("the connection to {address} was lost ({reason}); try again"),
     )
 }
 
 pub(super) fn too_large(bytes: usize, lane: Lane) -> Error {
     Error::new(
-        ErrorKind::Busy,
-        "MESSAGE_TOO_LARGE",
+        ErrorCode::BusyCommandTooLarge,
         format!(
             "a message of {bytes} bytes exceeds the limit of {} bytes; send less at once",
             lane.max_body()

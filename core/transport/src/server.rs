@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorumlite_base::env;
 use quorumlite_base::env::socket;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::sync::Mutex;
@@ -60,7 +60,7 @@ impl Server {
     /// Listens at `listen` (`host:port`; port 0 takes a free one) and serves until shut down.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`]: `CONFIG_ADDRESS_IN_USE`, or `CONFIG_ADDRESS` if the address is not
+    /// [`ErrorKind::Config`]: `CONFIG_ADDRESS_IN_USE`, or `CONFIG_INVALID` if the address is not
     /// local.
     pub async fn bind(
         listen: &str,
@@ -80,8 +80,8 @@ impl Server {
         limits: Limits,
     ) -> Result<Server> {
         let cannot_listen = |e: io::Error| match e.kind() {
-            io::ErrorKind::AddrInUse => Error::config(
-                "CONFIG_ADDRESS_IN_USE",
+            io::ErrorKind::AddrInUse => Error::new(
+                ErrorCode::ConfigAddressInUse,
                 format!(
                     "the address {listen} is already in use by this process or another one; stop \
                      that listener, or choose another port in listen"
@@ -90,8 +90,8 @@ impl Server {
             _ if Cause::of(&e) == Cause::TooManyFiles => {
                 disk::too_many_files(format!("cannot listen at {listen} ({e})"))
             }
-            _ => Error::config(
-                "CONFIG_ADDRESS",
+            _ => Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "cannot listen at {listen} ({e}); listen takes an address of this machine and \
                      a free port, such as \"127.0.0.1:7001\""
@@ -401,11 +401,7 @@ impl Requests {
     }
 
     async fn refuse(&self, id: u64) {
-        let error = Error::new(
-            ErrorKind::Unavailable,
-            "SHUTTING_DOWN",
-            "the node is shutting down; try another node",
-        );
+        let error = Error::new(ErrorCode::NotReady, "the node is shutting down; try another node");
         let _ = self.outbox.push(Frame::refused(id, &error)).await;
     }
 }
@@ -419,8 +415,7 @@ struct Slot {
 
 fn panicked() -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "INTERNAL",
+        ErrorCode::Internal,
         "the node failed while it handled the request; please report this with its log",
     )
     .with_effect(Effect::Unknown)
@@ -429,8 +424,7 @@ fn panicked() -> Error {
 
 fn response_too_large(bytes: usize, max: usize) -> Error {
     Error::new(
-        ErrorKind::Busy,
-        "MESSAGE_TOO_LARGE",
+        ErrorCode::BusyCommandTooLarge,
         format!("the response of {bytes} bytes exceeds the limit of {max} bytes; request less"),
     )
     .with_retryable(false)

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use quorumlite_base::address::split_address;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ResolvesServerCertUsingSni};
 use rustls::{AlertDescription, ClientConfig, ServerConfig};
@@ -55,14 +55,16 @@ impl Tls {
                 configs: secret::configs(secret, accepted)?,
                 token: TokenKey::new(secret),
                 accepted: accepted.iter().map(|secret| TokenKey::new(secret)).collect(),
-                refusing: refusing().map_err(|e| Error::config("CONFIG_SECRET", e.to_string()))?,
+                refusing: refusing()
+                    .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?,
             },
             Security::Certificates { ca, cert, key } => {
                 Source::Certificates(Certificates::load(ca, cert, key)?)
             }
             Security::Token(token) => Source::Device {
                 client: DeviceClient::new(token.parse()?)?,
-                refusing: refusing().map_err(|e| Error::config("CONFIG_TOKEN", e.to_string()))?,
+                refusing: refusing()
+                    .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?,
             },
         };
         Ok(Some(Arc::new(Tls(source))))
@@ -76,7 +78,7 @@ impl Tls {
     /// What a new token needs to authenticate this cluster's members.
     ///
     /// # Errors
-    /// `CONFIG_TOKEN` if there are too many authorities.
+    /// `CONFIG_INVALID` if there are too many authorities.
     pub fn trust(&self) -> Result<Trust> {
         let authorities = self.authorities();
         if authorities.len() > MAX_AUTHORITIES {
@@ -84,7 +86,7 @@ impl Tls {
                 "a token can name at most {MAX_AUTHORITIES} certificate authorities: remove unused \
                  ones from ca or accepted_secrets"
             );
-            return Err(Error::config("CONFIG_TOKEN", message));
+            return Err(Error::new(ErrorCode::ConfigInvalid, message));
         }
         Ok(Trust { authorities, host_names: matches!(self.0, Source::Certificates(_)) })
     }
@@ -165,8 +167,8 @@ impl Tls {
             }
         };
         ServerName::try_from(name.to_owned()).map_err(|_| {
-            Error::config(
-                "CONFIG_ADDRESS",
+            Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "{address:?} is not a valid address: use host:port, such as \
                      \"db1.example:7001\""
@@ -187,8 +189,7 @@ impl Tls {
         Some(match &self.0 {
             Source::Secret { .. } => wrong_secret(peer),
             Source::Device { .. } => Error::new(
-                ErrorKind::Forbidden,
-                "FORBIDDEN_TOKEN",
+                ErrorCode::ForbiddenToken,
                 format!(
                     "the token does not trust the peer at {peer} ({error}), and was not sent. \
                      Check the address. If the cluster's secret or ca was replaced while this \
@@ -196,8 +197,7 @@ impl Tls {
                 ),
             ),
             Source::Certificates(_) => Error::new(
-                ErrorKind::Forbidden,
-                "FORBIDDEN_CERTIFICATE",
+                ErrorCode::ForbiddenCredentials,
                 match error {
                     rustls::Error::AlertReceived(alert) => format!(
                         "the peer at {peer} does not accept this node's certificate ({alert:?}); \
@@ -218,8 +218,7 @@ impl Tls {
 /// The error for a peer with a different secret.
 pub(super) fn wrong_secret(peer: &str) -> Error {
     Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_SECRET",
+        ErrorCode::ForbiddenCredentials,
         format!(
             "the peer at {peer} uses another secret; give every node of the cluster the same \
              secret, or list it in accepted_secrets during a rotation"
@@ -248,7 +247,7 @@ pub(super) fn mismatch(peer: &str, we_use_tls: bool) -> Error {
              cluster's secret or certificates on this node"
         )
     };
-    Error::new(ErrorKind::Forbidden, "FORBIDDEN_TLS_MISMATCH", message)
+    Error::new(ErrorCode::ForbiddenCredentials, message)
 }
 
 /// Whether the peer answered with something that is not TLS at all.

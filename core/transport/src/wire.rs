@@ -8,7 +8,7 @@ use std::mem;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorumlite_base::error::{Effect, Error, ErrorKind};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind};
 
 /// The newest protocol version that this build speaks.
 pub(super) const VERSION: u32 = 2;
@@ -86,7 +86,7 @@ impl From<&Error> for WireError {
     fn from(error: &Error) -> Self {
         WireError {
             kind: error.kind().as_str().to_owned(),
-            code: truncate(error.code(), 128),
+            code: error.code().to_string(),
             message: truncate(error.message(), MAX_TEXT),
             retryable: error.retryable(),
             leader: error.leader().map(|leader| truncate(leader, 128)),
@@ -101,7 +101,7 @@ impl From<WireError> for Error {
     fn from(wire: WireError) -> Self {
         // A newer node may send an unknown kind; the code still identifies the error.
         let kind = ErrorKind::from_name(&wire.kind).unwrap_or(ErrorKind::Unavailable);
-        let mut error = Error::new(kind, wire.code, wire.message)
+        let mut error = Error::of_kind(kind, ErrorCode::from_name(&wire.code), wire.message)
             .with_retryable(wire.retryable)
             .with_leader(wire.leader);
         if let Some(code) = wire.sqlite_code {

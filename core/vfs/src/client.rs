@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 
@@ -30,8 +30,7 @@ impl Client {
     ) -> Result<()> {
         if self.link.is_none() {
             self.link = Some(connect().map_err(|cause| match cause.kind() {
-                std::io::ErrorKind::PermissionDenied => Error::config(
-                    "CONFIG_DATABASES",
+                std::io::ErrorKind::PermissionDenied => Error::new(ErrorCode::ConfigDatabases,
                     "this user may not use the node's data directory: start `quorumlite run` as the \
                      user of the application, and do not let the application change its user",
                 ),
@@ -49,7 +48,11 @@ impl Client {
     /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its reply.
     pub(crate) fn call(&mut self, call: Call, timeout: Duration) -> Result<Reply> {
         if self.never_blocks {
-            return Err(Error::new(ErrorKind::Busy, "SQLITE_BUSY", "the call would have to wait"));
+            return Err(Error::of_kind(
+                ErrorKind::Busy,
+                ErrorCode::SQLITE_BUSY,
+                "the call would have to wait",
+            ));
         }
         let commits = matches!(&call, Call::Commit(it) if it.change.iter().any(|it| !it.is_chunk));
         let reply = self.send(call, timeout)?.receive().map_err(|cause| {
@@ -79,7 +82,7 @@ pub(crate) fn should_retry(
     deadline: &mut Option<Instant>,
     timeout: Duration,
 ) -> bool {
-    let retries = matches!(error.code(), "NODE_UNREACHABLE" | "CLOSED")
+    let retries = matches!(error.code(), ErrorCode::NodeUnreachable | ErrorCode::Closed)
         && error.effect() == Effect::None
         && env::now() < *deadline.get_or_insert_with(|| env::now() + timeout);
     if retries {
@@ -93,5 +96,5 @@ fn node_gone(cause: &dyn std::fmt::Display) -> Error {
         "cannot reach the node that replicates this database ({cause}): check that its process, \
          such as `quorumlite run`, is running"
     );
-    Error::new(ErrorKind::Unavailable, "NODE_UNREACHABLE", message)
+    Error::new(ErrorCode::NodeUnreachable, message)
 }

@@ -10,7 +10,7 @@
 
 use std::ffi::{CString, c_char, c_int, c_void};
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::proto::Condition;
 use rusqlite::ffi::{self, sqlite3, sqlite3_module, sqlite3_value, sqlite3_vtab};
 
@@ -83,7 +83,7 @@ impl Table {
 
     fn add(&mut self, condition: Option<Condition>) -> Result<()> {
         let misuse =
-            |message| Error::config("CONFIG_LOCK", format!("{CONDITIONS_TABLE} {message}"));
+            |message| Error::new(ErrorCode::ConfigInvalid, format!("{CONDITIONS_TABLE} {message}"));
         let condition = condition
             .ok_or_else(|| misuse("takes only the statements that a lock or a feed provides"))?;
         let repeats =
@@ -93,9 +93,7 @@ impl Table {
                 "cannot acknowledge position {position} of the feed {:?}: it is already acknowledged",
                 condition.name
             );
-            return Err(
-                Error::new(ErrorKind::Conflict, "CONFLICT_FEED", message).with_retryable(false)
-            );
+            return Err(Error::new(ErrorCode::ConflictFeed, message).with_retryable(false));
         }
         let connection =
             self.connection().ok_or_else(|| misuse("needs a replicated main database"))?;

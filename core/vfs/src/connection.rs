@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
@@ -272,7 +272,7 @@ impl Connection {
         } else if self.id != 0 && self.id != opened.id {
             let message = "the database was deleted or replaced after this connection had opened it: \
                            open a new connection";
-            return Err(Error::new(ErrorKind::Conflict, "DATABASE_REPLACED", message));
+            return Err(Error::new(ErrorCode::DatabaseReplaced, message));
         }
         self.id = opened.id;
         Ok(opened)
@@ -370,8 +370,7 @@ impl Connection {
             (self.snapshot.state, self.has_lost_snapshot) = (state, true);
             begun?;
             return Err(Error::new(
-                ErrorKind::Conflict,
-                "SNAPSHOT_LOST",
+                ErrorCode::SnapshotLost,
                 "the transaction has lost its snapshot: run it again",
             ));
         }
@@ -418,7 +417,7 @@ impl Connection {
                  and errors may be wrong: run it again. That commit failed with: {}",
                 cause.message()
             );
-            Error::new(ErrorKind::Conflict, "COMMIT_CONFLICT", message)
+            Error::new(ErrorCode::CommitConflict, message)
         })?;
         self.is_settled = true;
         Ok(())
@@ -542,7 +541,7 @@ impl Connection {
         let encoded =
             ChangeEncoder { database: &self.name, base, shape }.encode(old, numbers, read, send);
         let change = encoded.inspect_err(|error| {
-            if error.code() == "CORRUPTION_PAGES" {
+            if error.code() == ErrorCode::CorruptionPages {
                 _ = self.open(true);
             }
         })?;
@@ -613,7 +612,7 @@ impl Connection {
     pub(crate) fn checkpoint(&mut self, truncates: bool) -> Result<bool> {
         self.peek(0, &mut [])?;
         match self.call(Call::Checkpoint(truncates)) {
-            Err(error) if error.code() == "SQLITE_BUSY" => Ok(false),
+            Err(error) if error.code() == ErrorCode::SQLITE_BUSY => Ok(false),
             result => result.map(|_| true),
         }
     }

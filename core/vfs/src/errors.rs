@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error};
+use quorumlite_base::error::{Effect, Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
@@ -41,9 +41,9 @@ pub(crate) fn capture(error: &Error) -> bool {
 pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     let code = match error.code() {
         _ if error.effect() == Effect::Unknown => SQLITE_IOERR_COMMIT_UNKNOWN,
-        "SQLITE_NOTADB" => return ffi::SQLITE_NOTADB,
-        "SQLITE_FULL" => ffi::SQLITE_FULL,
-        "CORRUPTION_PAGES" => ffi::SQLITE_IOERR_DATA,
+        ErrorCode::SQLITE_NOTADB => return ffi::SQLITE_NOTADB,
+        ErrorCode::SQLITE_FULL => ffi::SQLITE_FULL,
+        ErrorCode::CorruptionPages => ffi::SQLITE_IOERR_DATA,
         _ => otherwise,
     };
     if capture(error) {
@@ -59,14 +59,14 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
 pub(crate) fn exclusive_mode() -> Error {
     let message = "SQLite has stopped asking for locks: do not use PRAGMA locking_mode=EXCLUSIVE on a \
                    connection that attaches a replicated database";
-    Error::config("CONFIG_DATABASES", message)
+    Error::new(ErrorCode::ConfigDatabases, message)
 }
 
 /// The node must be able to read the header, to keep the file in WAL mode.
 pub(crate) fn encrypted() -> Error {
     let message = "an encrypted database, such as SQLCipher's, cannot be replicated: remove the key and \
                    encrypt the disk instead, or use the HTTP API";
-    Error::config("CONFIG_DATABASES", message)
+    Error::new(ErrorCode::ConfigDatabases, message)
 }
 
 fn print(line: String) {

@@ -10,7 +10,7 @@ use std::ptr::null_mut;
 use libloading::os::unix::Library;
 #[cfg(windows)]
 use libloading::os::windows::Library;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::resolve;
 use rusqlite::ffi::{self, sqlite3};
 
@@ -71,7 +71,7 @@ unsafe extern "C" fn init_default(
         // SAFETY: SQLite calls this as an entry point.
         let api = unsafe { Api::from_table(table) }.ok_or_else(|| {
             let message = "this SQLite is older than 3.32, or was built without extensions: use another, or the HTTP API";
-            report("".as_ref(), &Error::config("CONFIG_DATABASES", message), ffi::SQLITE_ERROR)
+            report("".as_ref(), &Error::new(ErrorCode::ConfigDatabases, message), ffi::SQLITE_ERROR)
         })?;
         // SAFETY: as above, so `db` is open and `message` is valid for writes.
         Mount::prepare_extension().and_then(|()| unsafe { check_connection(&api, db) }).map_err(
@@ -109,7 +109,7 @@ unsafe fn check_connection(api: &Api, db: *mut sqlite3) -> Result<()> {
          extension on a connection to :memory:, and then open the file",
         path.display()
     );
-    Err(Error::config("CONFIG_DATABASES", message))
+    Err(Error::new(ErrorCode::ConfigDatabases, message))
 }
 
 unsafe extern "C" fn init_in_place(
@@ -226,7 +226,10 @@ impl Exports {
             code
         };
         let failed = || {
-            Error::config("CONFIG_DATABASES", format!("SQLite has refused the VFS (code {code})"))
+            Error::new(
+                ErrorCode::ConfigDatabases,
+                format!("SQLite has refused the VFS (code {code})"),
+            )
         };
         (code == ffi::SQLITE_OK).then_some(()).ok_or_else(failed)
     }

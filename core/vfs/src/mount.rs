@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::fork::{self, ForkGuard};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::{Mutex, RwLock};
@@ -209,7 +209,7 @@ impl Mount {
                 "{DIRECTORY_VARIABLE} must name the data directory of a node that this user can read, but is {}",
                 dir.display()
             );
-            return Err(Error::config("CONFIG_DATABASES", message));
+            return Err(Error::new(ErrorCode::ConfigDatabases, message));
         }
         Mount::open(&dir).map(Some)
     }

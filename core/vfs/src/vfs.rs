@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::host::disk;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_pages::resolve;
@@ -330,7 +330,7 @@ fn open_database(
         let message = "a replicated database needs SQLite's locks: remove nolock from its URI";
         return Err(report(
             &path,
-            &Error::config("CONFIG_DATABASES", message),
+            &Error::new(ErrorCode::ConfigDatabases, message),
             ffi::SQLITE_CANTOPEN,
         ));
     }

@@ -68,7 +68,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
 
         Raises:
             ConfigError: The target is not a voter, is unreachable, or lags behind.
-            UnavailableError: The target did not take over (``TRANSFER_FAILED``).
+            UnavailableError: The target did not take over (``NOT_READY``).
         """
         await run(self._native.admin, "transfer_leadership", {"node_id": node_id}, timeout)
 
@@ -163,7 +163,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
             timeout: In seconds.
 
         Raises:
-            ConfigError: The values are invalid (``CONFIG_VOTERS``).
+            ConfigError: The values are invalid (``CONFIG_QUORUM``).
         """
         await run(self._native.keep_voters, voters, replace_after, remove_after, timeout)
 
@@ -173,6 +173,6 @@ class AsyncClusterMethods(Handle[NativeNode]):
         ``timeout`` is in seconds.
 
         Raises:
-            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
+            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_INVALID``).
         """
         await run(self._native.admin, "reset_clock", {}, timeout)

@@ -62,8 +62,8 @@ class AsyncDatabaseMethods(Handle[NativeNode]):
             migrations: A folder as for ``migrate``. They run in the transaction that creates it.
 
         Raises:
-            ConfigError: It exists (``CONFIG_DATABASE_EXISTS``), or the name is invalid
-                (``CONFIG_DATABASE_NAME``).
+            ConfigError: It exists (``CONFIG_EXISTS``), or the name is invalid
+                (``CONFIG_INVALID``).
             Error: A migration fails. Nothing is created.
         """
         native = await run(_quorumlite.create_database, self._native, name, migrations)
@@ -74,7 +74,7 @@ class AsyncDatabaseMethods(Handle[NativeNode]):
 
         Raises:
             ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``), or it is ``main``
-                (``CONFIG_DATABASE_NAME``).
+                (``CONFIG_INVALID``).
         """
         await run(self._native.admin, "drop_database", {"node_id": name}, None)
 

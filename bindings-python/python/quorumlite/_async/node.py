@@ -518,8 +518,8 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             timeout: Seconds to wait for the lock.
 
         Raises:
-            TimeoutError: The lock was not acquired in time (``TIMEOUT_LOCK``).
-            ConfigError: The name or the time to live is out of range (``CONFIG_LOCK``).
+            TimeoutError: The lock was not acquired in time (``TIMEOUT``).
+            ConfigError: The name or the time to live is out of range (``CONFIG_INVALID``).
 
         Examples:
             >>> async with node.lock("cleanup", ttl=30) as lock:
@@ -542,7 +542,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         ``ttl`` and ``timeout`` are in seconds.
 
         Raises:
-            ConfigError: The name or the time to live is out of range (``CONFIG_LOCK``).
+            ConfigError: The name or the time to live is out of range (``CONFIG_INVALID``).
             TimeoutError: The cluster did not answer in time.
         """
         native = await run(_quorumlite.take_lock, self._native, name, ttl, timeout, False)
@@ -552,7 +552,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         """Return a lock's holder at the node's consistency level, or ``None`` if it is free.
 
         Raises:
-            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_LOCK``).
+            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_INVALID``).
         """
         fields = await run(_quorumlite.lock_holder, self._native, name)
         return None if fields is None else LockHolder(*fields)
@@ -563,7 +563,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         A holder that releases the lock quickly may be skipped.
 
         Raises:
-            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_LOCK``).
+            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_INVALID``).
         """
         holder = await self.lock_holder(name)
         while True:
@@ -593,7 +593,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         Raises:
             ConfigError: The migrations are unreadable, an applied one was changed or removed, or a
                 new one precedes an applied one.
-            TimeoutError: Another caller is still migrating (``TIMEOUT_LOCK``).
+            TimeoutError: Another caller is still migrating (``TIMEOUT``).
             Error: A migration fails. Earlier ones stay applied, and retrying is safe.
 
         Examples:
@@ -632,7 +632,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
 
         Raises:
             TimeoutError: The node closed, but its queued writes did not finish within 5 seconds
-                (``QUEUE_NOT_WRITTEN``).
+                (``TIMEOUT_MAYBE_APPLIED``).
         """
         await run(self._native.close, even_if_cancelled=True)
 

@@ -29,7 +29,7 @@ class AsyncOutbox(Handle[NativeNode]):
 
         Raises:
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
-            UnavailableError: The disk is full or has failed (``OUTBOX_STORAGE``).
+            UnavailableError: The disk is full or has failed (``DISK_ERROR``).
 
         Examples:
             >>> write_id = await node.outbox.add("INSERT INTO person(name) VALUES (?)", ["bob"])
@@ -43,7 +43,7 @@ class AsyncOutbox(Handle[NativeNode]):
         """Like ``add``, for several statements that are applied or rejected together.
 
         Raises:
-            ConfigError: There is no statement (``CONFIG_OUTBOX``).
+            ConfigError: There is no statement (``CONFIG_INVALID``).
             Error: As for ``add``.
         """
         return await run(_quorumlite.outbox_add, self._native, statements)
@@ -54,7 +54,7 @@ class AsyncOutbox(Handle[NativeNode]):
         An applied write stays in this list until local reads show it.
 
         Raises:
-            UnavailableError: The outbox cannot be read (``OUTBOX_STORAGE``).
+            UnavailableError: The outbox cannot be read (``DISK_ERROR``).
         """
         writes = await run(_quorumlite.outbox_list, self._native, False)
         return [OutboxWrite(*fields) for fields in writes]
@@ -63,7 +63,7 @@ class AsyncOutbox(Handle[NativeNode]):
         """Return the rejected writes, oldest first. They stay on disk until they are dismissed.
 
         Raises:
-            UnavailableError: The outbox cannot be read (``OUTBOX_STORAGE``).
+            UnavailableError: The outbox cannot be read (``DISK_ERROR``).
         """
         writes = await run(_quorumlite.outbox_list, self._native, True)
         return [OutboxWrite(*fields) for fields in writes]

@@ -39,7 +39,7 @@ class AsyncTokenMethods(Handle[NativeNode]):
 
         Raises:
             ConfigError: An argument is invalid, or the node has no secret or certificates
-                (``CONFIG_TOKEN``).
+                (``CONFIG_INVALID``).
         """
         seconds = expires.total_seconds() if isinstance(expires, timedelta) else expires
         return await run(_quorumlite.issue_token, self._native, name, rights, seconds, databases)
@@ -48,7 +48,7 @@ class AsyncTokenMethods(Handle[NativeNode]):
         """Revoke a token and disconnect its device, which keeps the data that it has.
 
         Raises:
-            ConfigError: There is no such token (``CONFIG_TOKEN_UNKNOWN``).
+            ConfigError: There is no such token (``CONFIG_INVALID``).
         """
         await run(_quorumlite.revoke_token, self._native, name)
 

@@ -96,7 +96,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         The transaction continues if the exception is caught. Savepoints must nest, not overlap.
 
         Raises:
-            ConfigError: Savepoints overlap instead of nesting (``CONFIG_SAVEPOINT``).
+            ConfigError: Savepoints overlap instead of nesting (``CONFIG_INVALID``).
         """
         number = await run(self._native.begin_savepoint)
         try:

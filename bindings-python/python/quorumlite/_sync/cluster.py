@@ -67,7 +67,7 @@ class ClusterMethods(Handle[NativeNode]):
 
         Raises:
             ConfigError: The target is not a voter, is unreachable, or lags behind.
-            UnavailableError: The target did not take over (``TRANSFER_FAILED``).
+            UnavailableError: The target did not take over (``NOT_READY``).
         """
         self._native.admin("transfer_leadership", {"node_id": node_id}, timeout).wait()
 
@@ -158,7 +158,7 @@ class ClusterMethods(Handle[NativeNode]):
             timeout: In seconds.
 
         Raises:
-            ConfigError: The values are invalid (``CONFIG_VOTERS``).
+            ConfigError: The values are invalid (``CONFIG_QUORUM``).
         """
         self._native.keep_voters(voters, replace_after, remove_after, timeout).wait()
 
@@ -168,6 +168,6 @@ class ClusterMethods(Handle[NativeNode]):
         ``timeout`` is in seconds.
 
         Raises:
-            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
+            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_INVALID``).
         """
         self._native.admin("reset_clock", {}, timeout).wait()

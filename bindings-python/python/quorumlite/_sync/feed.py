@@ -128,7 +128,7 @@ class FeedMethods(Handle[NativeNode]):
 
         Raises:
             ConfigError: An argument is invalid (``CONFIG_FEED``), or the feed exists with another
-                definition (``CONFIG_FEED_EXISTS``).
+                definition (``CONFIG_EXISTS``).
         """
         if isinstance(tables, str):
             raise TypeError(f"tables must be a list of names, such as [{tables!r}]")

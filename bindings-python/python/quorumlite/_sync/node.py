@@ -508,8 +508,8 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             timeout: Seconds to wait for the lock.
 
         Raises:
-            TimeoutError: The lock was not acquired in time (``TIMEOUT_LOCK``).
-            ConfigError: The name or the time to live is out of range (``CONFIG_LOCK``).
+            TimeoutError: The lock was not acquired in time (``TIMEOUT``).
+            ConfigError: The name or the time to live is out of range (``CONFIG_INVALID``).
 
         Examples:
             >>> with node.lock("cleanup", ttl=30) as lock:
@@ -532,7 +532,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         ``ttl`` and ``timeout`` are in seconds.
 
         Raises:
-            ConfigError: The name or the time to live is out of range (``CONFIG_LOCK``).
+            ConfigError: The name or the time to live is out of range (``CONFIG_INVALID``).
             TimeoutError: The cluster did not answer in time.
         """
         native = _quorumlite.take_lock(self._native, name, ttl, timeout, False).wait()
@@ -542,7 +542,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         """Return a lock's holder at the node's consistency level, or ``None`` if it is free.
 
         Raises:
-            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_LOCK``).
+            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_INVALID``).
         """
         fields = _quorumlite.lock_holder(self._native, name).wait()
         return None if fields is None else LockHolder(*fields)
@@ -553,7 +553,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         A holder that releases the lock quickly may be skipped.
 
         Raises:
-            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_LOCK``).
+            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_INVALID``).
         """
         holder = self.lock_holder(name)
         while True:
@@ -583,7 +583,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         Raises:
             ConfigError: The migrations are unreadable, an applied one was changed or removed, or a
                 new one precedes an applied one.
-            TimeoutError: Another caller is still migrating (``TIMEOUT_LOCK``).
+            TimeoutError: Another caller is still migrating (``TIMEOUT``).
             Error: A migration fails. Earlier ones stay applied, and retrying is safe.
 
         Examples:
@@ -617,7 +617,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
 
         Raises:
             TimeoutError: The node closed, but its queued writes did not finish within 5 seconds
-                (``QUEUE_NOT_WRITTEN``).
+                (``TIMEOUT_MAYBE_APPLIED``).
         """
         self._native.close().wait()
 

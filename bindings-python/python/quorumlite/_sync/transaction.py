@@ -91,7 +91,7 @@ class Transaction(Handle[NativeTransaction]):
         The transaction continues if the exception is caught. Savepoints must nest, not overlap.
 
         Raises:
-            ConfigError: Savepoints overlap instead of nesting (``CONFIG_SAVEPOINT``).
+            ConfigError: Savepoints overlap instead of nesting (``CONFIG_INVALID``).
         """
         number = self._native.begin_savepoint().wait()
         try:

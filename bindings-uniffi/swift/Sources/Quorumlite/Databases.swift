@@ -23,8 +23,8 @@ extension Node {
     /// - Parameters:
     ///   - name: 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
     ///   - migrations: A folder as for `migrate`. They run in the transaction that creates it.
-    /// - Throws: `config` if it exists (`CONFIG_DATABASE_EXISTS`) or the name is invalid
-    ///   (`CONFIG_DATABASE_NAME`), or the error of a migration. Nothing is created then.
+    /// - Throws: `config` if it exists (`CONFIG_EXISTS`) or the name is invalid
+    ///   (`CONFIG_INVALID`), or the error of a migration. Nothing is created then.
     @discardableResult
     public func createDatabase(_ name: String, migrations: String? = nil) async throws -> Node {
         let handle = try await detachable { [native] in
@@ -36,7 +36,7 @@ extension Node {
     /// Deletes a database on all nodes and devices, with its feeds and keys.
     ///
     /// - Throws: `config` if there is none (`CONFIG_DATABASE_UNKNOWN`), or for `main`
-    ///   (`CONFIG_DATABASE_NAME`).
+    ///   (`CONFIG_INVALID`).
     public func dropDatabase(_ name: String) async throws {
         try await detachable { [native] in try await native.dropDatabase(name: name) }
     }

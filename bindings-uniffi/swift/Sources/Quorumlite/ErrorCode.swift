@@ -3,17 +3,12 @@
 
 /// The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well.
 public enum ErrorCode {
-    /// Two columns of an associative HTTP result have the same name.
-    public static let `sqlDuplicateColumns` = "SQL_DUPLICATE_COLUMNS"
+    /// The text has several statements or a NUL character, a script misplaces BEGIN or COMMIT,
+    /// an associative HTTP result has two columns of one name, or a statement from the network
+    /// needs more than 256 MiB.
+    public static let `sqlInvalid` = "SQL_INVALID"
     /// The text, or every item of the batch, has no statement.
     public static let `sqlEmpty` = "SQL_EMPTY"
-    /// The text has more than one statement.
-    public static let `sqlMultipleStatements` = "SQL_MULTIPLE_STATEMENTS"
-    /// A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends
-    /// inside a transaction.
-    public static let `sqlScript` = "SQL_SCRIPT"
-    /// The statement contains a NUL character, at which SQLite would stop reading.
-    public static let `sqlNul` = "SQL_NUL"
     /// The number or names of the parameters do not match the statement.
     public static let `sqlParameters` = "SQL_PARAMETERS"
     /// A TEXT value in the result is not UTF-8.
@@ -22,9 +17,6 @@ public enum ErrorCode {
     /// table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
     /// space to open or for a temporary file, or the leader is waiting for space.
     public static let `sqliteFull` = "SQLITE_FULL"
-    /// A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
-    /// deeply nested views.
-    public static let `sqlTooMuchMemory` = "SQL_TOO_MUCH_MEMORY"
     /// Two data directories with one `node_id` are joining at the same time.
     public static let `memberReplaced` = "MEMBER_REPLACED"
     /// A concurrent write changed a result that the transaction had read, its node lost the
@@ -51,9 +43,6 @@ public enum ErrorCode {
     public static let `databaseReplaced` = "DATABASE_REPLACED"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
-    /// A snapshot was offered to a node that is already ahead of it; only other nodes see this
-    /// error.
-    public static let `imageTooOld` = "IMAGE_TOO_OLD"
     /// No leader was elected before the deadline; a majority of the voters must be running and
     /// connected.
     public static let `noLeader` = "NO_LEADER"
@@ -61,28 +50,26 @@ public enum ErrorCode {
     public static let `offline` = "OFFLINE"
     /// The leader changed during the call, and the new leader was not reached in time.
     public static let `leaderChanged` = "LEADER_CHANGED"
-    /// The leader changed during the call, and the new leader was not reached in time.
-    public static let `notLeader` = "NOT_LEADER"
-    /// The leader cannot reach a majority of the voters.
+    /// The leader cannot reach a majority of the voters, or `quorumlite health --can-stop`
+    /// found that it could not without this node.
     public static let `noQuorum` = "NO_QUORUM"
-    /// Another membership change is in progress.
-    public static let `membershipChanging` = "MEMBERSHIP_CHANGING"
+    /// A node is starting, closing or catching up, or the cluster is in the middle of another
+    /// change. Health checks report this too.
+    public static let `notReady` = "NOT_READY"
     /// A file is locked by another program, cannot be opened, or is being copied.
     public static let `databaseUnavailable` = "DATABASE_UNAVAILABLE"
     /// The process that holds the node is gone.
     public static let `nodeUnreachable` = "NODE_UNREACHABLE"
-    /// This node stopped after a local error.
+    /// This node stopped after a local error, to protect its data.
     public static let `nodeStopped` = "NODE_STOPPED"
     /// This node's system database is damaged, and the node is quarantined until it has
     /// repaired itself.
     public static let `replicaDamaged` = "REPLICA_DAMAGED"
     /// This node stopped during the write, which may still be applied; the message says why.
     public static let `stoppedMaybeApplied` = "STOPPED_MAYBE_APPLIED"
-    /// The files of the outbox cannot be read or written.
-    public static let `outboxStorage` = "OUTBOX_STORAGE"
-    /// A disk operation failed and this node has stopped, or the disk is too full to open it.
+    /// A disk operation failed, and this node has stopped.
     public static let `storageFailed` = "STORAGE_FAILED"
-    /// A disk operation failed and this node has stopped, or the disk is too full to open it.
+    /// The system database, the outbox or a script cannot be read or written.
     public static let `diskError` = "DISK_ERROR"
     /// The data directory or one of its files was removed, moved or replaced while the node was
     /// open, or other code closed one of the node's file descriptors; files that still exist
@@ -93,84 +80,35 @@ public enum ErrorCode {
     public static let `notAMember` = "NOT_A_MEMBER"
     /// The call needs another node, and this node is suspended.
     public static let `suspended` = "SUSPENDED"
-    /// No address in `join` reached a member in time.
+    /// No address in `join` reached a member in time, some nodes in `peers` did not connect or
+    /// have a different list, or two nodes have the same `node_id`.
     public static let `joinFailed` = "JOIN_FAILED"
-    /// The cluster could not be bootstrapped because some nodes in `peers` did not connect in
-    /// time or have a different list; the message names them.
-    public static let `peersMissing` = "PEERS_MISSING"
-    /// An address in `join` belongs to this node, or to another with the same `node_id`.
-    public static let `sameNodeId` = "SAME_NODE_ID"
     /// This node's data is older than `max_staleness`, because it has not heard from a leader
     /// or has entries left to apply.
     public static let `stale` = "STALE"
-    /// The target of a leadership transfer did not take over in time.
-    public static let `transferFailed` = "TRANSFER_FAILED"
-    /// The contacted node is starting or stopping, or too far behind to check a token.
-    public static let `starting` = "STARTING"
-    /// The node cannot start.
-    public static let `startFailed` = "START_FAILED"
-    /// The contacted node is closing.
-    public static let `shuttingDown` = "SHUTTING_DOWN"
-    /// This node cannot connect to another node.
+    /// The connection to another node cannot be made, has broken, or is overloaded.
     public static let `peerUnreachable` = "PEER_UNREACHABLE"
-    /// `quorumlite health --can-stop` found that no majority of the voters works without this
-    /// node.
-    public static let `noFailover` = "NO_FAILOVER"
-    /// `quorumlite health` or `move` found no running node, or one that cannot serve writes or
-    /// start the application.
-    public static let `unhealthy` = "UNHEALTHY"
     /// The command line tool cannot connect to the node or lost its connection: the process has
     /// ended or is suspended, or cannot create a socket in its directory.
     public static let `attachFailed` = "ATTACH_FAILED"
-    /// A backup could not be written because the disk is full or has failed; any existing file
-    /// is unchanged.
+    /// A backup could not be written, because its disk or its store is full, has failed or is
+    /// unreachable. Any existing backup is unchanged.
     public static let `backupFailed` = "BACKUP_FAILED"
-    /// The backup store is unreachable, timed out, is full or has no such bucket; the message
-    /// includes its response.
-    public static let `storeFailed` = "STORE_FAILED"
-    /// A script cannot be read; the message gives the operating system's reason.
-    public static let `scriptRead` = "SCRIPT_READ"
-    /// The connection to another node broke or is overloaded.
-    public static let `peerLost` = "PEER_LOST"
-    /// The connection to another node broke or is overloaded.
-    public static let `peerSlow` = "PEER_SLOW"
-    /// An unexpected node responds at a member's address.
-    public static let `peerOtherNode` = "PEER_OTHER_NODE"
-    /// A snapshot transfer between nodes was delayed or interrupted.
-    public static let `snapshotNotReady` = "SNAPSHOT_NOT_READY"
-    /// A snapshot transfer between nodes was delayed or interrupted.
-    public static let `snapshotDamaged` = "SNAPSHOT_DAMAGED"
-    /// A snapshot transfer between nodes was delayed or interrupted.
+    /// A snapshot transfer between nodes was interrupted.
     public static let `snapshotReplaced` = "SNAPSHOT_REPLACED"
-    /// A snapshot transfer between nodes was delayed or interrupted.
-    public static let `snapshotInstalling` = "SNAPSHOT_INSTALLING"
-    /// The process has reached its limit on open files and connections; a node whose log or
-    /// database was affected has stopped.
-    public static let `tooManyOpenFiles` = "TOO_MANY_OPEN_FILES"
-    /// The operating system refused to start a thread.
-    public static let `internalThreads` = "INTERNAL_THREADS"
-    /// The operating system's random number generator failed.
-    public static let `noRandomness` = "NO_RANDOMNESS"
-    /// This node detected a bug in Quorumlite and stopped to protect its data.
-    public static let `applyOutOfOrder` = "APPLY_OUT_OF_ORDER"
-    /// The contacted node failed unexpectedly.
+    /// The process cannot open another file or start another thread. A node whose log was
+    /// affected has stopped.
+    public static let `outOfResources` = "OUT_OF_RESOURCES"
+    /// A node failed unexpectedly, or could not start.
     public static let `internal` = "INTERNAL"
-    /// `/readyz` found that the node does not serve writes.
-    public static let `httpNotReady` = "HTTP_NOT_READY"
-    /// A read or a stream's next batch timed out, or a write timed out before it was proposed
-    /// and has no effect.
+    /// A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
+    /// effect.
     public static let `timeout` = "TIMEOUT"
     /// The caller has cancelled the read, or closed the stream.
     public static let `cancelled` = "CANCELLED"
-    /// A write timed out and may still be applied.
+    /// A write timed out, or was still queued when the node closed. It may have been applied,
+    /// or may be applied later.
     public static let `timeoutMaybeApplied` = "TIMEOUT_MAYBE_APPLIED"
-    /// A lock was not acquired in time, because it is held or the cluster did not respond.
-    public static let `timeoutLock` = "TIMEOUT_LOCK"
-    /// `flush` timed out; the remaining queued writes continue.
-    public static let `timeoutQueue` = "TIMEOUT_QUEUE"
-    /// The node closed, but some queued writes did not finish within 5 seconds; the message
-    /// counts those not sent and those that may be applied.
-    public static let `queueNotWritten` = "QUEUE_NOT_WRITTEN"
     /// Another node did not answer in time; a write may still be applied.
     public static let `peerTimeout` = "PEER_TIMEOUT"
     /// A retried write arrived after its request ID had expired, so the retry was not applied.
@@ -181,20 +119,13 @@ public enum ErrorCode {
     /// A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing
     /// was written.
     public static let `busyResultTooLarge` = "BUSY_RESULT_TOO_LARGE"
-    /// A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements.
+    /// A single write or a device's transaction exceeds 16 MiB or 100,000 statements, or a
+    /// message exceeds the maximum size.
     public static let `busyCommandTooLarge` = "BUSY_COMMAND_TOO_LARGE"
-    /// A read timed out waiting to start; a process runs four reads per core, and at least 16.
-    public static let `busyReadQueue` = "BUSY_READ_QUEUE"
-    /// The process that owns the node has 512 clients, or one client has 10,000 locks, or
-    /// 100,000 running calls or event streams.
-    public static let `busyAttached` = "BUSY_ATTACHED"
-    /// A stream was not read within its `idle_timeout` (5 minutes by default); rows already
-    /// returned are correct but incomplete.
-    public static let `busyStreamIdle` = "BUSY_STREAM_IDLE"
-    /// A transaction or stream timed out waiting to start; a process runs 256 at once.
-    public static let `busyTransactions` = "BUSY_TRANSACTIONS"
-    /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
-    /// snapshot.
+    /// The call has met one of the limits on concurrent work. Nothing was applied.
+    public static let `busyLimit` = "BUSY_LIMIT"
+    /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
+    /// its `idle_timeout` (5 minutes), and lost its snapshot.
     public static let `busyTransactionTime` = "BUSY_TRANSACTION_TIME"
     /// "database is locked": the write lock did not become free in time, and nothing was
     /// applied. `status().write_lock_holder` names the node that holds it.
@@ -202,54 +133,23 @@ public enum ErrorCode {
     /// A transaction lost the write lock: it exceeded its `total_timeout`, or its
     /// `idle_timeout` while others waited. Nothing was applied.
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
-    /// The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
-    /// not queued.
-    public static let `busyQueue` = "BUSY_QUEUE"
-    /// A token has used up its share of the write lock, a quarter of the time; or the leader
-    /// refuses writes from devices and HTTP, because three earlier writes have not stopped at
-    /// their timeout. Nothing was applied.
-    public static let `busyWriteLimit` = "BUSY_WRITE_LIMIT"
-    /// The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
-    /// 10 minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes.
-    /// Nothing was written.
-    public static let `busyKeys` = "BUSY_KEYS"
-    /// The system database changed while a snapshot transfer or a backup was copying it.
-    public static let `busyImage` = "BUSY_IMAGE"
-    /// A write or a forwarded result exceeds the maximum message size.
-    public static let `messageTooLarge` = "MESSAGE_TOO_LARGE"
-    /// A node has reached its connection limit, or too many processes write with one token.
-    public static let `tooManyConnections` = "TOO_MANY_CONNECTIONS"
-    /// The data directory or one of its parents is a file, its path is too long for SQLite, or
-    /// it is otherwise unusable.
-    public static let `configDirectory` = "CONFIG_DIRECTORY"
+    /// An option or an argument is invalid, or cannot be combined with another.
+    public static let `configInvalid` = "CONFIG_INVALID"
     /// A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
     /// for a feed with a webhook.
     public static let `configFeed` = "CONFIG_FEED"
-    /// A feed with this name exists and has other options.
-    public static let `configFeedExists` = "CONFIG_FEED_EXISTS"
+    /// The database or the backup file already exists, or a feed with this name has other
+    /// options.
+    public static let `configExists` = "CONFIG_EXISTS"
     /// The feed does not exist, or was dropped while it was open.
     public static let `configFeedUnknown` = "CONFIG_FEED_UNKNOWN"
     /// The feed exceeded its size limit, and its changes were discarded.
     public static let `configFeedLost` = "CONFIG_FEED_LOST"
-    /// This build lacks a cargo feature that the call needs.
-    public static let `configFeature` = "CONFIG_FEATURE"
-    /// A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day.
-    public static let `configLock` = "CONFIG_LOCK"
-    /// The migrations are missing or unreadable, a version is missing or duplicated, or a
-    /// migration ends its own transaction.
+    /// The migrations are unreadable, have a missing or duplicated version, or differ from
+    /// those that were applied.
     public static let `configMigration` = "CONFIG_MIGRATION"
-    /// The text or name of an applied migration has changed.
-    public static let `configMigrationChanged` = "CONFIG_MIGRATION_CHANGED"
-    /// The program lacks an applied migration, although it has later ones.
-    public static let `configMigrationMissing` = "CONFIG_MIGRATION_MISSING"
-    /// A migration is not applied, but a later one is.
-    public static let `configMigrationOrder` = "CONFIG_MIGRATION_ORDER"
-    /// This user may not read and write the data directory, or attach to another user's node.
+    /// This user may not read and write the data directory, or its file system is read-only.
     public static let `configPermission` = "CONFIG_PERMISSION"
-    /// This user may not read and write the data directory, or attach to another user's node.
-    public static let `dataDirectory` = "DATA_DIRECTORY"
-    /// The data directory is on a file system that is mounted read-only.
-    public static let `configReadOnly` = "CONFIG_READ_ONLY"
     /// Another SQLite library, in this process or another one, has the system database open.
     public static let `configDatabaseInUse` = "CONFIG_DATABASE_IN_USE"
     /// The process that owns the node runs a version that does not support this client or this
@@ -258,68 +158,12 @@ public enum ErrorCode {
     /// The command line tool or its shell was used incorrectly, or a variable of `run` is
     /// invalid.
     public static let `configCommand` = "CONFIG_COMMAND"
-    /// The data directory is already open and cannot be shared. This call is `exclusive`; one
-    /// side has no `socket`, or is a check or a recovery; the `token` differs; or, within one
-    /// process, `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
+    /// The data directory is already open and cannot be shared: the call is `exclusive`, or its
+    /// options differ from the owner's. Or this process was forked from the owner, which is
+    /// gone.
     public static let `configInUse` = "CONFIG_IN_USE"
-    /// This process was forked from the directory's owner, so it can only be a client, and no
-    /// owner is running; or it was forked during an operation that the fork could not wait for.
-    public static let `configForked` = "CONFIG_FORKED"
-    /// The log level is unknown, or the Rust program that loads the library already has a
-    /// `tracing` subscriber.
-    public static let `configLogging` = "CONFIG_LOGGING"
-    /// A driver named an administrative command that the core does not have.
-    public static let `configDriver` = "CONFIG_DRIVER"
-    /// A `quorumlite:` URL has a host, a fragment or an invalid option.
-    public static let `configUrl` = "CONFIG_URL"
-    /// The node did not finish joining a cluster.
-    public static let `configNeedsJoin` = "CONFIG_NEEDS_JOIN"
-    /// `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another
-    /// node.
-    public static let `configNodeId` = "CONFIG_NODE_ID"
-    /// An address is not `host:port`, or cannot be bound.
-    public static let `configAddress` = "CONFIG_ADDRESS"
     /// Another program listens at this address.
     public static let `configAddressInUse` = "CONFIG_ADDRESS_IN_USE"
-    /// `peers` lists only this node, contains a service name, or is combined with `join` or the
-    /// learner role.
-    public static let `configPeers` = "CONFIG_PEERS"
-    /// `join` names only this node itself.
-    public static let `configJoin` = "CONFIG_JOIN"
-    /// `advertise` is a wildcard address, or `listen` is one and `advertise` is not set.
-    public static let `configAdvertise` = "CONFIG_ADVERTISE"
-    /// `listen`, `join` or `peers` is set for an in-memory node, which is always standalone.
-    public static let `configMemory` = "CONFIG_MEMORY"
-    /// A cluster option is set without `listen`.
-    public static let `configNeedsListen` = "CONFIG_NEEDS_LISTEN"
-    /// An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
-    /// used.
-    public static let `configHttp` = "CONFIG_HTTP"
-    /// The node is reachable from other machines, but has no secret or certificates; or its
-    /// HTTP server is, but has no users.
-    public static let `configInsecure` = "CONFIG_INSECURE"
-    /// A device token is missing, is malformed or does not fit the other options; or it cannot
-    /// be issued with these arguments, or without TLS.
-    public static let `configToken` = "CONFIG_TOKEN"
-    /// There is no token with this name.
-    public static let `configTokenUnknown` = "CONFIG_TOKEN_UNKNOWN"
-    /// The secret is empty, or a webhook credential is malformed.
-    public static let `configSecret` = "CONFIG_SECRET"
-    /// A certificate or key cannot be read or used.
-    public static let `configCertificate` = "CONFIG_CERTIFICATE"
-    /// `ca`, `cert` and `key` are incomplete, or are combined with `secret`.
-    public static let `configCertificates` = "CONFIG_CERTIFICATES"
-    /// A timeout is not positive, or exceeds one day.
-    public static let `configTimeout` = "CONFIG_TIMEOUT"
-    /// The consistency level is unknown.
-    public static let `configConsistency` = "CONFIG_CONSISTENCY"
-    /// The role is unknown, or the first node of a cluster is a learner.
-    public static let `configRole` = "CONFIG_ROLE"
-    /// An empty batch was added to the outbox, a pending write was dismissed, or the active
-    /// instance of `quorumlite run` used the outbox.
-    public static let `configOutbox` = "CONFIG_OUTBOX"
-    /// An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it.
-    public static let `configKey` = "CONFIG_KEY"
     /// The idempotency key belongs to an applied write with different SQL or parameters; this
     /// write was not applied.
     public static let `configKeyReused` = "CONFIG_KEY_REUSED"
@@ -328,40 +172,12 @@ public enum ErrorCode {
     public static let `configKeyCommitted` = "CONFIG_KEY_COMMITTED"
     /// A transaction or one of its streams was used after the commit or rollback.
     public static let `configTransactionOver` = "CONFIG_TRANSACTION_OVER"
-    /// The transaction mode is unknown.
-    public static let `configTransactionMode` = "CONFIG_TRANSACTION_MODE"
-    /// The savepoint does not exist, or a later one is still open.
-    public static let `configSavepoint` = "CONFIG_SAVEPOINT"
-    /// An option is outside its allowed range.
-    public static let `configLimit` = "CONFIG_LIMIT"
-    /// The backup's target file already exists.
-    public static let `configBackupExists` = "CONFIG_BACKUP_EXISTS"
-    /// The backup's path is a directory, is inside a data directory, has no parent, is not
-    /// writable, is in use by another backup, or collides with another database's files.
-    public static let `configBackupPath` = "CONFIG_BACKUP_PATH"
-    /// The backup format is unknown, or tables were selected for the `sqlite` format.
-    public static let `configBackupFormat` = "CONFIG_BACKUP_FORMAT"
-    /// The URL, a store option, the key or a number in `backups` or `restore` is invalid.
-    public static let `configStore` = "CONFIG_STORE"
-    /// In `backup_error`: a copy, a predecessor or a replacement of this database backs up to
-    /// the same prefix.
-    public static let `configBackupClash` = "CONFIG_BACKUP_CLASH"
-    /// In `backup_error`: other members have the option `backups`, but the leader does not, so
-    /// nothing is backed up.
-    public static let `configBackupLeader` = "CONFIG_BACKUP_LEADER"
     /// The store has no backup, none for that index or time, or backups of several clusters or
     /// of a drill; or `restore` is combined with `boot`, `join` or the learner role.
     public static let `configRestore` = "CONFIG_RESTORE"
-    /// A backup was encrypted with another key, or with none.
-    public static let `configBackupKey` = "CONFIG_BACKUP_KEY"
-    /// The SQLite file given to `load` or `boot` is unreadable, is damaged, or has another text
-    /// encoding than the database.
+    /// The SQLite file given to `load`, `boot` or `import_file` is unreadable or damaged, or
+    /// has changed since its import.
     public static let `configLoad` = "CONFIG_LOAD"
-    /// `import_file` is not a readable SQLite database, or was written during the import.
-    public static let `configImport` = "CONFIG_IMPORT"
-    /// `import_file` changed after the import, or differs from the file that the cluster
-    /// started from.
-    public static let `configImportDiffers` = "CONFIG_IMPORT_DIFFERS"
     /// A `--database` of `run` is invalid or differs from the running node's, the extension is
     /// missing, the application's SQLite cannot use it or encrypts the file, or its user is not
     /// that of `run`.
@@ -369,86 +185,49 @@ public enum ErrorCode {
     /// The node has no database of this name, or none was named and it has only others than
     /// `main`.
     public static let `configDatabaseUnknown` = "CONFIG_DATABASE_UNKNOWN"
-    /// `create_database` was given the name of an existing database.
-    public static let `configDatabaseExists` = "CONFIG_DATABASE_EXISTS"
-    /// The name for a new database is invalid, or `main` was to be dropped.
-    public static let `configDatabaseName` = "CONFIG_DATABASE_NAME"
-    /// `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
-    /// combined with `join`, `peers` or the learner role.
-    public static let `configBoot` = "CONFIG_BOOT"
     /// `recover_lost_quorum` was interrupted in this directory, there is nothing in it to
     /// recover, or a database is ahead of its log.
     public static let `configRecovery` = "CONFIG_RECOVERY"
-    /// `reset_clock` was called, but the last command's time is not ahead of the leader's
-    /// clock.
-    public static let `configClock` = "CONFIG_CLOCK"
-    /// The last voter cannot be removed or demoted.
-    public static let `configLastVoter` = "CONFIG_LAST_VOTER"
     /// No member has this ID.
     public static let `configMember` = "CONFIG_MEMBER"
-    /// The change would leave too few reachable voters for a quorum, or the learner to promote
-    /// is unreachable; the message names the nodes.
+    /// The change would leave too few reachable voters, or more than the cluster maintains; or
+    /// the member cannot become a voter or the leader yet.
     public static let `configQuorum` = "CONFIG_QUORUM"
-    /// The member cannot become leader: it is a learner, unreachable or behind.
-    public static let `configTransfer` = "CONFIG_TRANSFER"
-    /// The voter policy is invalid (the count must be 3, 5, 7 or 9), or a promotion would
-    /// exceed the count that the cluster maintains.
-    public static let `configVoters` = "CONFIG_VOTERS"
     /// A newer release wrote the database or the log, or the cluster uses a feature version
     /// that this release does not support.
     public static let `formatTooNew` = "FORMAT_TOO_NEW"
     /// The directory or backup is from version 0.2, or uses a feature version that this release
     /// no longer supports.
     public static let `formatTooOld` = "FORMAT_TOO_OLD"
-    /// Another version wrote the log, in a format that this one does not read.
-    public static let `logVersion` = "LOG_VERSION"
-    /// The file of one write in the outbox is damaged; it is listed as rejected, without
-    /// statements. It may have been applied before.
-    public static let `corruptionOutbox` = "CORRUPTION_OUTBOX"
+    /// The directory's identity file or a write in its outbox is damaged, or its files were
+    /// copied or restored without each other.
+    public static let `corruptionDirectory` = "CORRUPTION_DIRECTORY"
     /// The log on disk is damaged before its last synced record, or is missing.
     public static let `corruptionLog` = "CORRUPTION_LOG"
     /// `check` or `backup` found damaged database pages, or the WAL has lost synced frames.
     public static let `corruptionDatabase` = "CORRUPTION_DATABASE"
-    /// An object in the backup store was modified, truncated or renamed; nothing was restored.
+    /// An object in the backup store was modified, truncated or renamed, or `quorumlite verify`
+    /// found that the backups lack some writes.
     public static let `corruptionBackup` = "CORRUPTION_BACKUP"
-    /// `quorumlite verify` found that the cluster had writes that the backups lack, because its
-    /// leader had no `backups` option.
-    public static let `corruptionBackupIncomplete` = "CORRUPTION_BACKUP_INCOMPLETE"
-    /// The startup consistency check failed: the log, the database or the file `node` was
-    /// copied or restored without the others.
-    public static let `corruptionStartupCheck` = "CORRUPTION_STARTUP_CHECK"
     /// This node has applied writes that its cluster lacks, usually because members were
     /// restored from older copies.
     public static let `corruptionHistory` = "CORRUPTION_HISTORY"
-    /// The directory's identity file is damaged, missing or from a newer release.
-    public static let `corruptionIdentity` = "CORRUPTION_IDENTITY"
     /// A file is damaged, missing, or was changed by another program. The other databases
     /// continue.
     public static let `corruptionPages` = "CORRUPTION_PAGES"
-    /// A received snapshot is damaged; the node keeps its old state.
-    public static let `corruptionSnapshot` = "CORRUPTION_SNAPSHOT"
-    /// A received snapshot is damaged; the node keeps its old state.
-    public static let `badImage` = "BAD_IMAGE"
-    /// A stored record or another node's message cannot be decoded.
+    /// A stored record, a snapshot or another node's message cannot be decoded.
     public static let `malformedMessage` = "MALFORMED_MESSAGE"
     /// A statement that writes was passed to `query` or `watch`.
     public static let `forbiddenWriteInQuery` = "FORBIDDEN_WRITE_IN_QUERY"
-    /// BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call.
-    public static let `forbiddenTransactionControl` = "FORBIDDEN_TRANSACTION_CONTROL"
-    /// ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
-    /// INTO.
-    public static let `forbiddenAttach` = "FORBIDDEN_ATTACH"
     /// The PRAGMA would change a shared connection, or is not allowed from the network.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
-    /// The statement uses a temporary object outside a session, or a device with a token
-    /// combines one with replicated tables in a transaction that writes.
-    public static let `forbiddenTemp` = "FORBIDDEN_TEMP"
-    /// SQL called `load_extension()`.
-    public static let `forbiddenFunction` = "FORBIDDEN_FUNCTION"
-    /// SQL from the network used `sqlite_dbpage`, a lock's guard or a feed's acknowledgement.
+    /// The statement is not allowed in this call. BEGIN, ATTACH and temporary tables need a
+    /// session, `load_extension()` needs a driver, and SQL from the network may not use them,
+    /// VACUUM INTO or `sqlite_dbpage`.
     public static let `forbiddenStatement` = "FORBIDDEN_STATEMENT"
-    /// The contacted node runs an older version, which does not know the request.
-    public static let `unknownMethod` = "UNKNOWN_METHOD"
+    /// The program at a member's address belongs to another cluster, or does not support this
+    /// node's protocol or request.
+    public static let `forbiddenPeer` = "FORBIDDEN_PEER"
     /// The device's token was revoked or replaced, has expired, or does not match the contacted
     /// cluster. Local reads still work.
     public static let `forbiddenToken` = "FORBIDDEN_TOKEN"
@@ -456,14 +235,9 @@ public enum ErrorCode {
     public static let `forbiddenRights` = "FORBIDDEN_RIGHTS"
     /// The device's token does not name this database, or the database was dropped.
     public static let `forbiddenDatabase` = "FORBIDDEN_DATABASE"
-    /// The peer has a different secret.
-    public static let `forbiddenSecret` = "FORBIDDEN_SECRET"
-    /// The backup store rejected the credentials or denied access.
-    public static let `forbiddenStore` = "FORBIDDEN_STORE"
-    /// The peer's certificate has the wrong authority or host name.
-    public static let `forbiddenCertificate` = "FORBIDDEN_CERTIFICATE"
-    /// One side uses TLS, the other does not.
-    public static let `forbiddenTlsMismatch` = "FORBIDDEN_TLS_MISMATCH"
+    /// Another node has a different secret or certificate authority, only one side uses TLS, or
+    /// the backup store rejected the credentials.
+    public static let `forbiddenCredentials` = "FORBIDDEN_CREDENTIALS"
     /// The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
     /// directory while its old cluster still expects it.
     public static let `forbiddenCluster` = "FORBIDDEN_CLUSTER"
@@ -475,39 +249,22 @@ public enum ErrorCode {
     /// A node does not support the cluster's feature version, so it does not replicate; reads
     /// at `none` and `session` still work.
     public static let `forbiddenVersion` = "FORBIDDEN_VERSION"
-    /// A member's address now belongs to a node of another cluster, or the member lost its
-    /// directory and bootstrapped a new cluster.
-    public static let `forbiddenOtherNode` = "FORBIDDEN_OTHER_NODE"
-    /// The peer does not use a version of Quorumlite's protocol that this node supports.
-    public static let `forbiddenProtocol` = "FORBIDDEN_PROTOCOL"
     /// The node was closed.
     public static let `closed` = "CLOSED"
-    /// The query string or the body of an HTTP request is malformed.
+    /// The request is malformed (400), has an unknown path (404), arrived too slowly (408) or
+    /// is too large (413).
     public static let `httpBadRequest` = "HTTP_BAD_REQUEST"
-    /// The HTTP credentials are missing or wrong, or the user lacks a permission.
+    /// The credentials are missing or wrong, or the user lacks a permission (401); or the
+    /// origin or the host name is not allowed (403).
     public static let `httpUnauthorized` = "HTTP_UNAUTHORIZED"
-    /// A page of another web site made the HTTP request.
-    public static let `httpOrigin` = "HTTP_ORIGIN"
-    /// The HTTP server does not know the name in the `Host` header.
-    public static let `httpHost` = "HTTP_HOST"
-    /// The HTTP server has no such path or resource.
-    public static let `httpNotFound` = "HTTP_NOT_FOUND"
-    /// The body of an HTTP request arrived too slowly.
-    public static let `httpTooSlow` = "HTTP_TOO_SLOW"
-    /// The body of an HTTP request exceeds its limit.
-    public static let `httpTooLarge` = "HTTP_TOO_LARGE"
-    /// Too many wrong passwords for this HTTP user came from the client's address. The request
-    /// did not run.
-    public static let `httpTooManyGuesses` = "HTTP_TOO_MANY_GUESSES"
-    /// The HTTP server has reached a limit, and did not run the request.
+    /// The server has reached a limit (503), or the client has sent too many wrong passwords
+    /// (429). The request did not run.
     public static let `httpOverloaded` = "HTTP_OVERLOADED"
     /// The process was forked after `open`.
     public static let `forked` = "FORKED"
     /// `quorumlite.aio` was called outside asyncio and trio; nothing was done.
     public static let `noEventLoop` = "NO_EVENT_LOOP"
-    /// Other code in the process closed all file descriptors (`os.closerange()`); a write in
-    /// progress may be applied.
-    public static let `internalDescriptors` = "INTERNAL_DESCRIPTORS"
-    /// A bug in Quorumlite ended the call; a write may have been applied.
+    /// A bug in Quorumlite ended the call, or other code in the process closed all file
+    /// descriptors. A write may have been applied.
     public static let `internalPanic` = "INTERNAL_PANIC"
 }

@@ -119,7 +119,7 @@ extension Node {
     ///     is lost.
     ///   - webhook: Where the cluster sends the changes. Without it, consume them with `feed`.
     /// - Throws: `config` if the definition is invalid (`CONFIG_FEED`) or differs from the existing
-    ///   one (`CONFIG_FEED_EXISTS`).
+    ///   one (`CONFIG_EXISTS`).
     public func createFeed(
         _ name: String,
         tables: [String]? = nil,

@@ -227,7 +227,7 @@ public struct Config: Sendable, Hashable {
     /// The SQLite file that an application has used so far. The node that creates the cluster
     /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
     /// the file may be missing or empty. If it holds other data than was imported, opening
-    /// fails with `CONFIG_IMPORT_DIFFERS`.
+    /// fails with `CONFIG_LOAD`.
     public var importFile: String?
     /// A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
     /// `join` and the learner role, and excludes `listen`.

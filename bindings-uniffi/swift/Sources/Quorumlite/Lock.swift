@@ -105,10 +105,10 @@ extension Node {
     ///
     /// - Parameters:
     ///   - ttl: How long the lock stays held after its last renewal; 15 seconds by default.
-    ///   - timeout: How long to wait before failing with `TIMEOUT_LOCK`.
+    ///   - timeout: How long to wait before failing with `TIMEOUT`.
     /// - Throws: `QuorumliteError`:
-    ///   - `timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
-    ///   - `config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+    ///   - `timeout` if the lock was not acquired in time (`TIMEOUT`).
+    ///   - `config` if the name or the time to live is out of range (`CONFIG_INVALID`).
     public func lock(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil
     ) async throws -> Lock {
@@ -121,7 +121,7 @@ extension Node {
     /// Like `lock`, but returns nil if the lock is held.
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+    ///   - `config` if the name or the time to live is out of range (`CONFIG_INVALID`).
     ///   - `timeout` if the cluster did not answer in time.
     public func tryLock(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil
@@ -132,7 +132,7 @@ extension Node {
     /// Runs `body` under a `lock` and always releases it.
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
+    ///   - `timeout` if the lock was not acquired in time (`TIMEOUT`).
     ///   - `conflict` if the lock was lost before the work ended (`LOCK_LOST`).
     @discardableResult
     public func withLock<T: Sendable>(
@@ -154,14 +154,14 @@ extension Node {
 
     /// Returns a lock's holder at the node's consistency level, or `nil` if it is free.
     ///
-    /// - Throws: `config` if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
+    /// - Throws: `config` if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
     public func lockHolder(_ name: String) async throws -> LockHolder? {
         LockHolder(try await detachable { [native] in try await native.lockHolder(name: name) })
     }
 
     /// Streams a lock's holder and each change until the node closes. Brief holders may be missed.
     ///
-    /// The iteration throws `config` if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
+    /// The iteration throws `config` if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
     public func watchLock(_ name: String) -> LockHolders { LockHolders(node: self, name: name) }
 
     private func acquire(

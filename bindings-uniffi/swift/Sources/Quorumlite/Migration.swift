@@ -59,7 +59,7 @@ extension Node {
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the migrations are unreadable, an applied one was changed or removed, or a
     ///     new one precedes an applied one.
-    ///   - `timeout` if another caller is still migrating (`TIMEOUT_LOCK`).
+    ///   - `timeout` if another caller is still migrating (`TIMEOUT`).
     ///   - Other errors if a migration fails. Earlier ones stay applied, and retrying is safe.
     @discardableResult
     public func migrate(

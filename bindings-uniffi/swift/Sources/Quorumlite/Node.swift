@@ -420,7 +420,7 @@ public final class Node: Sendable {
     /// Runs a script file of any size.
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `unavailable` if the file cannot be read (`SCRIPT_READ`).
+    ///   - `unavailable` if the file cannot be read (`DISK_ERROR`).
     ///   - Other errors as for `executeScript`.
     @discardableResult
     public func executeScriptFile(
@@ -442,7 +442,7 @@ public final class Node: Sendable {
     /// ```
     ///
     /// - Parameters:
-    ///   - overwrite: Replaces an existing file instead of failing with `CONFIG_BACKUP_EXISTS`.
+    ///   - overwrite: Replaces an existing file instead of failing with `CONFIG_EXISTS`.
     ///   - vacuum: Omits free pages, at the cost of a second pass.
     ///   - compress: Uses gzip, which `load`, `boot` and `executeScriptFile` accept.
     ///   - after: The lowest log index that the backup must include.
@@ -564,7 +564,7 @@ public final class Node: Sendable {
     ///
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the target is not a voter, is unreachable, or lags behind.
-    ///   - `unavailable` if the target did not take over (`TRANSFER_FAILED`).
+    ///   - `unavailable` if the target did not take over (`NOT_READY`).
     public func transferLeadership(to nodeId: String, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in
             try await native.transferLeadership(nodeId: nodeId, timeout: timeout)
@@ -638,7 +638,7 @@ public final class Node: Sendable {
     /// seconds by default), until that voter has been back for as long. A learner that is down for
     /// `removeAfter` is removed; by default, never.
     ///
-    /// - Throws: `config` if the values are invalid (`CONFIG_VOTERS`).
+    /// - Throws: `config` if the values are invalid (`CONFIG_QUORUM`).
     public func keepVoters(
         _ voters: UInt32?, replaceAfter: TimeInterval? = nil, removeAfter: TimeInterval? = nil,
         timeout: TimeInterval? = nil
@@ -653,7 +653,7 @@ public final class Node: Sendable {
     /// Resets the log's time, by which keys and tokens expire, to the leader's clock if ahead.
     ///
     /// - Throws: `config` if the cluster's time is not ahead of the leader's clock
-    ///   (`CONFIG_CLOCK`).
+    ///   (`CONFIG_INVALID`).
     public func resetClock(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.resetClock(timeout: timeout) }
     }
@@ -666,7 +666,7 @@ public final class Node: Sendable {
     /// Stops the node and releases its directory. Idempotent. Other handles on the same directory
     /// keep working.
     ///
-    /// - Throws: `timeout` (`QUEUE_NOT_WRITTEN`) if the node closed with unfinished queued writes.
+    /// - Throws: `timeout` (`TIMEOUT_MAYBE_APPLIED`) if the node closed with unfinished queued writes.
     public func shutdown() async throws {
         // A new task, so that this runs even after cancellation.
         try await Task { [native] in

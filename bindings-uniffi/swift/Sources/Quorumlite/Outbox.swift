@@ -22,7 +22,7 @@ public struct Outbox: Sendable {
     ///
     /// - Throws: `QuorumliteError`:
     ///   - `forbidden` if the statement needs a session, as BEGIN and ATTACH do.
-    ///   - `unavailable` if the disk is full or has failed (`OUTBOX_STORAGE`).
+    ///   - `unavailable` if the disk is full or has failed (`DISK_ERROR`).
     @discardableResult
     public func add(_ sql: String, _ params: Params = []) async throws -> UInt64 {
         try await addBatch([Statement(sql, params)])
@@ -31,7 +31,7 @@ public struct Outbox: Sendable {
     /// Like `add`, for several statements that are applied or rejected together.
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `config` if there is no statement (`CONFIG_OUTBOX`).
+    ///   - `config` if there is no statement (`CONFIG_INVALID`).
     ///   - Other errors as for `add`.
     @discardableResult
     public func addBatch(_ statements: [Statement]) async throws -> UInt64 {
@@ -43,14 +43,14 @@ public struct Outbox: Sendable {
     /// The writes without a known outcome, oldest first. An applied write stays until local reads
     /// show it.
     ///
-    /// - Throws: `unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
+    /// - Throws: `unavailable` if the outbox cannot be read (`DISK_ERROR`).
     public func pending() async throws -> [OutboxWrite] {
         try await list(rejected: false)
     }
 
     /// The rejected writes, oldest first. They stay on disk until they are dismissed.
     ///
-    /// - Throws: `unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
+    /// - Throws: `unavailable` if the outbox cannot be read (`DISK_ERROR`).
     public func rejected() async throws -> [OutboxWrite] {
         try await list(rejected: true)
     }

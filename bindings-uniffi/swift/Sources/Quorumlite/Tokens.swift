@@ -25,7 +25,7 @@ extension Node {
 
     /// Revokes a token and disconnects its device.
     ///
-    /// - Throws: `config` if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
+    /// - Throws: `config` if there is no such token (`CONFIG_INVALID`).
     public func revokeToken(_ name: String) async throws {
         try await detachable { [native] in try await native.revokeToken(name: name) }
     }

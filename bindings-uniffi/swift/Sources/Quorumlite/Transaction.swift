@@ -81,7 +81,7 @@ public final class Transaction: Sendable {
     /// the savepoint and is rethrown; catch it to continue the transaction. Savepoints may nest but
     /// must not run concurrently.
     ///
-    /// - Throws: `config` if savepoints overlap instead of nesting (`CONFIG_SAVEPOINT`).
+    /// - Throws: `config` if savepoints overlap instead of nesting (`CONFIG_INVALID`).
     @discardableResult
     public func inSavepoint<T: Sendable>(
         isolation: isolated (any Actor)? = #isolation,

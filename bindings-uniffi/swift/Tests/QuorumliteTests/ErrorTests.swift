@@ -31,12 +31,12 @@ final class ErrorTests: NodeTestCase {
         try await fails("INSERT INTO t VALUES (1)", "Constraint", "SQLITE_CONSTRAINT_UNIQUE")
         try await fails("INSERT INTO t VALUES (NULL)", "Constraint", "SQLITE_CONSTRAINT_NOTNULL")
         try await fails("", "Sql", "SQL_EMPTY")
-        try await fails("SELECT 1\0", "Sql", "SQL_NUL")
+        try await fails("SELECT 1\0", "Sql", "SQL_INVALID")
         try await assertFails("Forbidden") { try await node.execute("ATTACH 'x' AS y") }
-        try await assertFails("Config", "CONFIG_TIMEOUT") {
+        try await assertFails("Config", "CONFIG_INVALID") {
             try await node.query("SELECT 1", maxStaleness: .nan)
         }
-        try await assertFails("Config", "CONFIG_TIMEOUT") {
+        try await assertFails("Config", "CONFIG_INVALID") {
             try await node.execute("SELECT 1", timeout: -1)
         }
         try await assertFails("Timeout") {

@@ -39,7 +39,7 @@ final class FeedTests: NodeTestCase {
         let info = try await node.feeds().first
         XCTAssertEqual(info?.maxBytes, 5_000_000)
         XCTAssertEqual(info?.webhookUrl, webhook.url)
-        try await assertFails("Config", "CONFIG_FEED_EXISTS") {
+        try await assertFails("Config", "CONFIG_EXISTS") {
             try await node.createFeed("f", maxBytes: 5_000_000, webhook: Webhook(url: webhook.url))
         }
     }

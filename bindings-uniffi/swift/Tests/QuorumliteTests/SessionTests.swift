@@ -100,7 +100,7 @@ final class SessionTests: NodeTestCase {
         try await assertFails("Sql") { try await node.executeScriptFile(path, timeout: 30) }
         let left = try await values(node)
         XCTAssertEqual(left.count, 3)
-        try await assertFails("Unavailable", "SCRIPT_READ") {
+        try await assertFails("Unavailable", "DISK_ERROR") {
             try await node.executeScriptFile(folder + "/none.sql")
         }
     }
@@ -144,7 +144,7 @@ final class SessionTests: NodeTestCase {
         let kept = try await values(again)
         XCTAssertEqual(kept.count, 1)
         try await again.shutdown()
-        try await assertFails("Config", "CONFIG_BACKUP_EXISTS") { try await node.backup(path) }
+        try await assertFails("Config", "CONFIG_EXISTS") { try await node.backup(path) }
         try await node.backup(path, format: .sql, overwrite: true)
         try await node.execute("DROP TABLE t")
         try await node.executeScriptFile(path)

@@ -211,12 +211,12 @@ final class StreamTests: NodeTestCase {
         try await assertFails("Timeout", "TIMEOUT") {
             try await read(node.queryStream(endless, timeout: 0.2))
         }
-        try await assertFails("Config", "CONFIG_TIMEOUT") {
+        try await assertFails("Config", "CONFIG_INVALID") {
             try await read(node.queryStream("SELECT 1", idleTimeout: -1))
         }
         let large =
             "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT zeroblob(1000000) FROM c"
-        try await assertFails("Busy", "BUSY_STREAM_IDLE") {
+        try await assertFails("Busy", "BUSY_TRANSACTION_TIME") {
             try await read(node.queryStream(large, idleTimeout: 0.05))
         }
         try await assertPermitsFree(node)

@@ -91,8 +91,8 @@ impl Deref for Runtime {
 /// blocks: do not make it from async code.
 ///
 /// # Errors
-/// `Unavailable` if the OS refuses threads (`INTERNAL_THREADS`) or descriptors
-/// (`TOO_MANY_OPEN_FILES`). Nothing is leaked.
+/// `Unavailable` if the OS refuses threads (`OUT_OF_RESOURCES`) or descriptors
+/// (`OUT_OF_RESOURCES`). Nothing is leaked.
 pub fn runtime() -> Result<Runtime> {
     start().map_err(|e| match Cause::of(&e) {
         Cause::TooManyFiles => too_many_files("cannot start the async runtime"),

@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 #[cfg(windows)]
 pub(super) use windows::SignalsBlocked;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCode};
 use crate::host::floats::StandardFloats;
 
 /// Synchronous signals. Blocking these would make a fault kill the process silently.
@@ -45,7 +45,7 @@ pub fn spawn<T: Send + 'static>(
 /// As `spawn`, for the threads of the language bindings.
 ///
 /// # Errors
-/// `Unavailable` (`INTERNAL_THREADS`).
+/// `Unavailable` (`OUT_OF_RESOURCES`).
 pub fn start<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -79,8 +79,7 @@ pub fn with_signals_blocked<T>(start: impl FnOnce() -> T) -> T {
 /// Converts an error from [`spawn`].
 pub fn spawn_error(e: io::Error) -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "INTERNAL_THREADS",
+        ErrorCode::OutOfResources,
         format!(
             "this process cannot create more threads ({e}): raise its limit (ulimit -u, or that \
              of its container), or use fewer threads"

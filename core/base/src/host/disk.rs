@@ -5,7 +5,7 @@ use std::io::{Error as IoError, ErrorKind as IoKind};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCode};
 
 /// Replaces every measurement in a simulation.
 pub(crate) static SIMULATED: OnceLock<fn() -> (u64, u64)> = OnceLock::new();
@@ -101,9 +101,9 @@ pub fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
     match cause {
         Cause::TooManyFiles => too_many_files(text),
         Cause::ReadOnly | Cause::Permission | Cause::NoDirectory => {
-            Error::config("CONFIG_BACKUP_PATH", text)
+            Error::new(ErrorCode::ConfigInvalid, text)
         }
-        _ => Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", text),
+        _ => Error::new(ErrorCode::BackupFailed, text),
     }
     .with_source(e)
 }
@@ -139,10 +139,6 @@ pub fn is_too_many_files(number: i32) -> bool {
 
 /// The error for an operation (`what`) that reached the open file limit.
 pub fn too_many_files(what: impl Display) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "TOO_MANY_OPEN_FILES",
-        format!("{what}: {}", Cause::TooManyFiles.advice()),
-    )
-    .with_retryable(false)
+    Error::new(ErrorCode::OutOfResources, format!("{what}: {}", Cause::TooManyFiles.advice()))
+        .with_retryable(false)
 }

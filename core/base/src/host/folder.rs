@@ -30,7 +30,7 @@ use super::owner;
 use super::system;
 #[cfg(unix)]
 use super::system::open_dir;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCode};
 
 /// A path together with the ID of the file or directory that it must keep referring to.
 #[derive(Debug)]
@@ -168,9 +168,7 @@ fn check(found: io::Result<FileId>, id: FileId, path: &Path) -> io::Result<()> {
 
 /// The error for a file that was removed, moved or replaced while in use, so that writes would be lost.
 pub fn replaced(path: &Path) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "STORAGE_REPLACED",
+    Error::new(ErrorCode::StorageReplaced,
         format!(
             "{} was removed, moved or replaced while the node was open. No more writes are \
              acknowledged: close the node, restore the data directory (or use its new path), and \
@@ -191,8 +189,7 @@ pub fn check_descriptor(file: &File, id: FileId, path: &Path) -> io::Result<()> 
 /// The error for a descriptor that other code closed. Writes would be lost or corrupt another file.
 pub fn descriptor_lost(path: &Path) -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "STORAGE_REPLACED",
+        ErrorCode::StorageReplaced,
         format!(
             "other code in this process has closed the descriptor that the node uses for {}, or \
              redirected it elsewhere. No more writes are acknowledged: restart the process, and \
@@ -207,7 +204,7 @@ pub fn descriptor_lost(path: &Path) -> Error {
 /// Extracts a [`replaced`] error from `e`.
 pub fn as_replaced(e: &io::Error) -> Option<Error> {
     let error = e.get_ref()?.downcast_ref::<Error>()?;
-    (error.code() == "STORAGE_REPLACED").then(|| error.clone())
+    (error.code() == ErrorCode::StorageReplaced).then(|| error.clone())
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use std::time::Duration;
 use super::descriptors::{above_standard, is_above_standard};
 use super::file_id::FileId;
 use crate::clock;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::sync::Mutex;
 
 /// How long a fork waits, at most.
@@ -186,7 +186,7 @@ impl Drop for OpenDirectory {
 }
 
 /// # Errors
-/// `CONFIG_FORKED` if this process was forked from the directory's owner, or as
+/// `CONFIG_IN_USE` if this process was forked from the directory's owner, or as
 /// [`check_clean_fork`].
 pub fn check_may_own(directory: FileId) -> Result<()> {
     check_clean_fork()?;
@@ -202,7 +202,7 @@ pub fn check_may_own(directory: FileId) -> Result<()> {
 }
 
 /// # Errors
-/// `CONFIG_FORKED` if this process was forked while a guard or lock was held.
+/// `CONFIG_IN_USE` if this process was forked while a guard or lock was held.
 pub fn check_clean_fork() -> Result<()> {
     if UNCLEAN_FORK.load(Ordering::Relaxed) {
         return Err(forked("while another thread held a lock that every node needs"));
@@ -215,7 +215,7 @@ fn forked(when: &str) -> Error {
         "this process was forked {when}: fork before anything is opened, or start a fresh process \
          (exec; in Python multiprocessing's \"spawn\" method)"
     );
-    Error::config("CONFIG_FORKED", message)
+    Error::new(ErrorCode::ConfigInUse, message)
 }
 
 static FORKS: AtomicU64 = AtomicU64::new(0);

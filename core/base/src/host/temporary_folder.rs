@@ -8,7 +8,7 @@ use std::{fs, io, process};
 
 use super::fork::{self, ForkGuard};
 use super::{private, system};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::sync::Mutex;
 
 /// The start of each folder's name, by which any process recognizes its files.
@@ -52,7 +52,7 @@ impl TemporaryFolder {
     /// Creates an empty folder. Its path is absolute and has no symbolic links.
     ///
     /// # Errors
-    /// `CONFIG_DIRECTORY`; `CONFIG_FORKED`: see [`fork::check_clean_fork`].
+    /// `CONFIG_INVALID`; `CONFIG_IN_USE`: see [`fork::check_clean_fork`].
     pub fn new() -> Result<Arc<TemporaryFolder>> {
         fork::check_clean_fork()?;
         let create = || {
@@ -67,7 +67,7 @@ impl TemporaryFolder {
                 "cannot create a temporary folder in {}: {error}; set TMPDIR to a writable folder",
                 std::env::temp_dir().display()
             );
-            Error::config("CONFIG_DIRECTORY", message).with_source(error)
+            Error::new(ErrorCode::ConfigInvalid, message).with_source(error)
         })?;
         let folder = Arc::new(TemporaryFolder { path, creator: process::id() });
         let _no_fork = ForkGuard::new();

@@ -48,7 +48,7 @@ fn mutated_pages_give_a_result_or_an_error() {
                 }
             }
             if let Err(error) = follow(&old, &new, pick(rng, &[MEMORY, 0])) {
-                assert_eq!(error.code(), "CORRUPTION_PAGES");
+                assert_eq!(error.code().as_str(), "CORRUPTION_PAGES");
                 errors += 1;
             }
         }
@@ -71,7 +71,7 @@ fn hostile_trees_are_refused() {
     let old = Source::new("PRAGMA page_size = 512; CREATE TABLE t(v)").image;
     let with = |pages: &[Vec<u8>]| {
         let new = Image { bytes: [&old.bytes[..PAGE], &pages.concat()].concat(), ..old.clone() };
-        follow(&old, &new, MEMORY).map_err(|error| error.code().to_owned())
+        follow(&old, &new, MEMORY).map_err(|error| error.code().as_str().to_owned())
     };
     let leaf = node(0, 1, &[2, 1, 2, 9]);
     assert_eq!(with(&[node(3, 0, &[]), leaf.clone()]), Ok(()));

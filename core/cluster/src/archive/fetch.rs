@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, threads};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 use tokio::sync::{mpsc, oneshot};
@@ -98,8 +98,8 @@ impl Restore {
     /// Lists the full backups of all clusters at [`url`](Restore::url), oldest first. Needs no key.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_STORE`) for invalid options; `Forbidden` (`FORBIDDEN_STORE`) or
-    /// `Unavailable` (`STORE_FAILED`) if the store cannot be listed.
+    /// `Config` (`CONFIG_INVALID`) for invalid options; `Forbidden` (`FORBIDDEN_CREDENTIALS`) or
+    /// `Unavailable` (`BACKUP_FAILED`) if the store cannot be listed.
     pub async fn list(&self) -> Result<Vec<StoredBackup>> {
         let restore = Restore { or_empty: true, ..self.clone() }.anchored();
         boxed(async move {
@@ -122,7 +122,7 @@ impl Restore {
 /// return, also after an error. The marker begins the restored cluster's timeline.
 ///
 /// # Errors
-/// `CONFIG_RESTORE`, `CONFIG_BACKUP_KEY`, `CORRUPTION_BACKUP`; store and disk errors; cancellation.
+/// `CONFIG_RESTORE`, `CONFIG_INVALID`, `CORRUPTION_BACKUP`; store and disk errors; cancellation.
 pub(crate) async fn fetch(
     archive: &Archive,
     catalog: Catalog,
@@ -176,7 +176,7 @@ fn plan_around(
     plan: &[Object],
     goal: Goal,
 ) -> Option<Vec<Object>> {
-    let message = (error.code() == "CORRUPTION_BACKUP").then_some(error.message())?;
+    let message = (error.code() == ErrorCode::CorruptionBackup).then_some(error.message())?;
     let (damaged, last) = (plan.iter().find(|o| message.starts_with(&o.key))?, plan.last()?);
     catalog.objects.retain(|object| object != damaged);
     let other = catalog.plan(goal).ok()?;
@@ -228,10 +228,6 @@ async fn download(
     run_blocking(move || Ok(thread.join().is_ok())).await?;
     fetched?;
     outcome.unwrap_or_else(|_| {
-        Err(Error::new(
-            ErrorKind::Unavailable,
-            "START_FAILED",
-            "the restore thread failed unexpectedly",
-        ))
+        Err(Error::new(ErrorCode::Internal, "the restore thread failed unexpectedly"))
     })
 }

@@ -12,7 +12,7 @@
 //! without one it is the beginning of a SHA-256.
 
 use hkdf::Hkdf;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{Context, Digest, SHA256, digest};
 use sha2::Sha256;
@@ -44,8 +44,8 @@ impl Header<'_> {
         let whole = bytes.get(FIXED - 1).and_then(|name| bytes.get(..FIXED + usize::from(*name)));
         match whole.filter(|header| header.starts_with(MAGIC)) {
             Some(header) if header[8] <= VERSION => Ok(Header(header)),
-            Some(_) => Err(Error::config(
-                "FORMAT_TOO_NEW",
+            Some(_) => Err(Error::new(
+                ErrorCode::FormatTooNew,
                 format!("{key} was written by a newer version of quorumlite: upgrade this one"),
             )),
             None if bytes.iter().zip(MAGIC).all(|(a, b)| a == b) => Err(damaged(key, TRUNCATED)),
@@ -58,7 +58,7 @@ impl Header<'_> {
     }
 
     /// # Errors
-    /// `CONFIG_BACKUP_KEY` if it was not written with `secret`; `FORMAT_TOO_OLD`.
+    /// `CONFIG_INVALID` if it was not written with `secret`; `FORMAT_TOO_OLD`.
     pub(super) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
         if self.0[8] < VERSION {
             let message = format!(
@@ -66,7 +66,7 @@ impl Header<'_> {
                  with 0.2, write a plain backup there (`quorumlite backup`), and load that file or \
                  pass it as boot"
             );
-            return Err(Error::config("FORMAT_TOO_OLD", message));
+            return Err(Error::new(ErrorCode::FormatTooOld, message));
         }
         let derived = secret.map(|secret| derive(secret, &self.0[10..42])).transpose()?;
         let reason = match (derived, self.0[9] != 0) {
@@ -81,7 +81,7 @@ impl Header<'_> {
             // Anyone with write access to the store could have forged it.
             (Some(_), false) => "is not encrypted: leave the key out, if that is expected",
         };
-        Err(Error::config("CONFIG_BACKUP_KEY", format!("{key} {reason}")))
+        Err(Error::new(ErrorCode::ConfigInvalid, format!("{key} {reason}")))
     }
 }
 
@@ -244,8 +244,7 @@ impl Decoder {
 
 pub(super) fn damaged(key: &str, reason: &str) -> Error {
     Error::new(
-        ErrorKind::Corruption,
-        "CORRUPTION_BACKUP",
+        ErrorCode::CorruptionBackup,
         format!(
             "{key} is damaged: {reason}. Restore to an index before it; or, if it is a full backup, delete it from the store"
         ),
@@ -253,7 +252,7 @@ pub(super) fn damaged(key: &str, reason: &str) -> Error {
 }
 
 fn no_cipher() -> Error {
-    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", "the backup cannot be encrypted")
+    Error::new(ErrorCode::BackupFailed, "the backup cannot be encrypted")
 }
 
 #[cfg(test)]

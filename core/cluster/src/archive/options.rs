@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host;
 
 /// A key is not stretched: it must be too long to guess.
@@ -182,11 +182,11 @@ fn check_location(url: &str, key: Option<&str>) -> Result<()> {
 }
 
 pub(super) fn invalid_store(message: impl Into<String>) -> Error {
-    Error::config("CONFIG_STORE", message)
+    Error::new(ErrorCode::ConfigInvalid, message)
 }
 
 pub(super) fn not_restored(reason: impl fmt::Display) -> Error {
-    Error::config("CONFIG_RESTORE", format!("cannot restore: {reason}"))
+    Error::new(ErrorCode::ConfigRestore, format!("cannot restore: {reason}"))
 }
 
 fn redacted(url: &str) -> &str {

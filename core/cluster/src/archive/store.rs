@@ -18,7 +18,7 @@ use object_store::{
     ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, ObjectStoreScheme, RetryConfig,
 };
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use url::Url;
 
 use super::folder;
@@ -69,7 +69,7 @@ impl Store {
     /// Sends no request, but blocks to read certificates and credentials.
     ///
     /// # Errors
-    /// `CONFIG_STORE`.
+    /// `CONFIG_INVALID`.
     pub(super) fn open(url: &str, options: &BTreeMap<String, String>) -> Result<Store> {
         let secrets = Secrets::of(options);
         let unusable = |reason: &dyn std::fmt::Display| {
@@ -212,7 +212,7 @@ impl Store {
             _ => {
                 let text =
                     format!("the server at {} does not behave like an object store", self.url);
-                let error = Error::new(ErrorKind::Unavailable, "STORE_FAILED", text);
+                let error = Error::new(ErrorCode::BackupFailed, text);
                 Err(error.with_advice("check the endpoint and its port, and any proxy"))
             }
         }
@@ -264,7 +264,7 @@ impl Store {
         if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| detail.contains(status)) {
             let advice =
                 "check the credentials, and that they may list, read, write and delete there";
-            return Error::new(ErrorKind::Forbidden, "FORBIDDEN_STORE", text).with_advice(advice);
+            return Error::new(ErrorCode::ForbiddenCredentials, text).with_advice(advice);
         }
         let advice = if detail.contains(PLAIN_HTTP) {
             "to use an http:// endpoint, set AWS_ALLOW_HTTP=true for S3, or the store option \
@@ -274,7 +274,7 @@ impl Store {
         } else {
             "check that the bucket or folder exists, has free space and is reachable"
         };
-        Error::new(ErrorKind::Unavailable, "STORE_FAILED", text).with_advice(advice)
+        Error::new(ErrorCode::BackupFailed, text).with_advice(advice)
     }
 }
 

@@ -40,7 +40,7 @@ impl Archive {
     /// Sends no request.
     ///
     /// # Errors
-    /// `CONFIG_STORE`.
+    /// `CONFIG_INVALID`.
     pub async fn open(
         url: &str,
         options: &BTreeMap<String, String>,

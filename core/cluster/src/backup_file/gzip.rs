@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 
 use super::target::ThrottledFile;
@@ -60,7 +60,7 @@ pub fn with_decompressed<T>(
         let file = file.display();
         let message =
             format!("{file} cannot be loaded: its gzip data is truncated or damaged: {e}");
-        Error::config("CONFIG_LOAD", message)
+        Error::new(ErrorCode::ConfigLoad, message)
     };
     let failed = |e| backup_failed("write", &plain, e);
     copy(gzip, ThrottledFile::create(&plain)?, cancel, damaged, failed, |_| {})?;

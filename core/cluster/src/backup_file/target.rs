@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind as IoKind, Write};
 use std::path::{Path, PathBuf};
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::disk::{backup_failed, check_free_space};
 #[cfg(unix)]
@@ -39,7 +39,7 @@ impl Target {
     /// Validates `path` and creates the temporary folder.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_BACKUP_PATH`, `CONFIG_BACKUP_EXISTS`); `BACKUP_FAILED`.
+    /// `Config` (`CONFIG_INVALID`, `CONFIG_EXISTS`); `BACKUP_FAILED`.
     pub fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
         let absolute = std::path::absolute(path).map_err(|e| invalid_path(path, e))?;
         let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
@@ -260,13 +260,13 @@ fn is_link_to_file(path: &Path) -> bool {
 }
 
 fn exists(path: &Path) -> Error {
-    Error::config(
-        "CONFIG_BACKUP_EXISTS",
+    Error::new(
+        ErrorCode::ConfigExists,
         format!("{} already exists: choose another name, or set overwrite", path.display()),
     )
 }
 
 fn invalid_path(path: &Path, reason: impl std::fmt::Display) -> Error {
     let message = format!("cannot write a backup to {}: {reason}", path.display());
-    Error::config("CONFIG_BACKUP_PATH", message)
+    Error::new(ErrorCode::ConfigInvalid, message)
 }

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
@@ -41,7 +41,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
             "initializing {} was interrupted: open it with boot, restore or import_file again, or remove it",
             path.display()
         );
-        return Err(Error::config("CONFIG_BOOT", message));
+        return Err(Error::new(ErrorCode::ConfigInvalid, message));
     }
     remove(&made)?;
     remove(&path.join(STAGING_DIR))?;
@@ -60,7 +60,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
 /// Initializes an empty `directory` from `file`, unless the node will join a cluster. Blocks.
 ///
 /// # Errors
-/// As [`boot`], and `CONFIG_IMPORT` if the file changes meanwhile.
+/// As [`boot`], and `CONFIG_LOAD` if the file changes meanwhile.
 pub(crate) fn import(directory: &DataDirectory, config: &Config, file: &ImportFile) -> Result<()> {
     // Startup reports this, and the data must not be mistaken for stray files.
     let lost_identity = directory.identity()?.is_none() && directory.path().join("state").exists();
@@ -101,7 +101,7 @@ pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>
             "{} already exists: boot and restore need an empty directory, so move its contents away",
             other.display()
         );
-        return Err(Error::config("CONFIG_BOOT", message));
+        return Err(Error::new(ErrorCode::ConfigInvalid, message));
     }
     Ok(Some(stored))
 }
@@ -181,7 +181,7 @@ pub(crate) fn accept_import(file: &ImportFile, replica: &Replica) -> Result<()> 
 /// Checks the `import_file` of a client against the one that the owner has accepted.
 ///
 /// # Errors
-/// `CONFIG_IMPORT`, `CONFIG_IMPORT_DIFFERS`.
+/// `CONFIG_LOAD`.
 pub async fn check_import_file(config: &Config) -> Result<()> {
     quorumlite_sqlite::initialize()?;
     match ImportFile::inspect(config.import_file.clone(), &config.dir).await? {

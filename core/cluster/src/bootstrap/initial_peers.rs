@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::Local;
 use sha2::{Digest, Sha256};
@@ -42,8 +42,8 @@ impl Bootstrap {
     /// Creates a cluster with the nodes at `peers`, or joins the one that they have.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_PEERS`) if the list names no other node, `Forbidden` if a peer rejects
-    /// this node permanently, `Unavailable` (`PEERS_MISSING`) at the deadline. `CONFIG_RESTORE`
+    /// `Config` (`CONFIG_INVALID`) if the list names no other node, `Forbidden` if a peer rejects
+    /// this node permanently, `Unavailable` (`JOIN_FAILED`) at the deadline. `CONFIG_RESTORE`
     /// tells the caller to restore or import into this directory and start again.
     pub(super) async fn bootstrap_or_join(
         &self,
@@ -66,10 +66,13 @@ impl Bootstrap {
                         "the peers {one:?} and {other:?} have different SQLite files to import: keep \
                          the one that the cluster should start from, and move the others away"
                     );
-                    return Err(Error::config("CONFIG_IMPORT_DIFFERS", message));
+                    return Err(Error::new(ErrorCode::ConfigLoad, message));
                 }
                 Discovery::Complete { first: true } if config.has_initial_data() => {
-                    return Err(Error::config("CONFIG_RESTORE", "this peer must restore first"));
+                    return Err(Error::new(
+                        ErrorCode::ConfigRestore,
+                        "this peer must restore first",
+                    ));
                 }
                 Discovery::Complete { first: true } => {
                     self.bootstrap(wanted, deadline).await?;
@@ -205,7 +208,7 @@ fn distinct(peers: &[String]) -> BTreeSet<String> {
 }
 
 /// # Errors
-/// `Config` (`CONFIG_PEERS`) if a name resolves to several machines, which could create separate
+/// `Config` (`CONFIG_INVALID`) if a name resolves to several machines, which could create separate
 /// clusters.
 pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
     for peer in peers {
@@ -214,8 +217,8 @@ pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
         let found: BTreeSet<_> = found.collect();
         let v4 = found.iter().filter(|address| address.is_ipv4()).count();
         if v4.max(found.len() - v4) > 1 {
-            return Err(Error::config(
-                "CONFIG_PEERS",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "{peer} resolves to several machines ({} addresses): peers needs one name or \
                      address for each node; use shared names only in join",
@@ -228,8 +231,8 @@ pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
 }
 
 fn only_itself() -> Error {
-    Error::config(
-        "CONFIG_PEERS",
+    Error::new(
+        ErrorCode::ConfigInvalid,
         "peers lists only this node itself: give every node the same list of all nodes, or omit \
          peers for a single-node cluster",
     )
@@ -237,8 +240,7 @@ fn only_itself() -> Error {
 
 fn peers_missing(reason: &str) -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "PEERS_MISSING",
+        ErrorCode::JoinFailed,
         format!("timed out waiting for all nodes in peers to bootstrap the cluster: {reason}"),
     )
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::{CallError, Lane, Local, Peer};
 
@@ -54,7 +54,7 @@ impl Bootstrap {
     /// # Errors
     /// `Forbidden` if a configured peer, or every known one, rejects this node permanently (wrong
     /// secret or cluster). `Config` if the request is rejected or there is no address
-    /// (`CONFIG_JOIN`). `Unavailable` (`JOIN_FAILED`) at the deadline.
+    /// (`CONFIG_INVALID`). `Unavailable` (`JOIN_FAILED`) at the deadline.
     pub(crate) async fn join(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         tokio::select! {
             joined = self.join_any(wanted, deadline) => joined,
@@ -75,8 +75,8 @@ impl Bootstrap {
 
     async fn join_any(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         if self.candidates(wanted).is_empty() {
-            return Err(Error::config(
-                "CONFIG_JOIN",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "join={:?} lists only this node itself: use the address of a member, or omit \
                      join to start a new cluster",
@@ -102,12 +102,18 @@ impl Bootstrap {
                 match joined {
                     Ok(index) => return self.replica.wait_caught_up(index, deadline).await,
                     // A member that is updated before the others waits for them.
-                    Err(e) if e.code() == "FORBIDDEN_VERSION" && !self.consensus.is_fresh() => {
+                    Err(e)
+                        if e.code() == ErrorCode::ForbiddenVersion
+                            && !self.consensus.is_fresh() =>
+                    {
                         (last, is_open) = (Some(e.context(address)), true);
                     }
                     Err(e)
                         if matches!(e.kind(), ErrorKind::Forbidden | ErrorKind::Config)
-                            || matches!(e.code(), "CORRUPTION_HISTORY" | "CORRUPTION_LOG") =>
+                            || matches!(
+                                e.code(),
+                                ErrorCode::CorruptionHistory | ErrorCode::CorruptionLog
+                            ) =>
                     {
                         // Another one may belong to the right cluster.
                         let e = e.context(format!("cannot join through {address}"));
@@ -132,8 +138,7 @@ impl Bootstrap {
             if env::now() + pause >= deadline {
                 let last = last.map_or_else(String::new, |e| format!(" (last: {e})"));
                 return Err(Error::new(
-                    ErrorKind::Unavailable,
-                    "JOIN_FAILED",
+                    ErrorCode::JoinFailed,
                     format!(
                         "could not join through {} in time{last}; check that a member is running \
                          there. Open the first node of a cluster with listen and without join",
@@ -158,7 +163,7 @@ impl Bootstrap {
     ) -> Result<()> {
         for (address, hello) in self.peers.handshakes(self.candidates(wanted), deadline).await {
             match hello {
-                Err(e) if e.code() == "FORBIDDEN_CLUSTER" => {
+                Err(e) if e.code() == ErrorCode::ForbiddenCluster => {
                     return Err(e.context(format!("cannot join through {address}")));
                 }
                 Err(e) => {
@@ -187,10 +192,12 @@ impl Bootstrap {
             .await
             .into_iter()
             .filter_map(|(address, hello)| Some((address, hello.err()?)))
-            .filter(|(_, e)| e.kind() == ErrorKind::Forbidden && e.code() != "FORBIDDEN_VERSION")
+            .filter(|(_, e)| {
+                e.kind() == ErrorKind::Forbidden && e.code() != ErrorCode::ForbiddenVersion
+            })
             .collect();
         // A member with a new cluster ID was recovered without this node.
-        let recovered = refusals.iter().position(|(_, e)| e.code() == "FORBIDDEN_CLUSTER");
+        let recovered = refusals.iter().position(|(_, e)| e.code() == ErrorCode::ForbiddenCluster);
         if let Some(recovered) = recovered {
             let (address, e) = refusals.swap_remove(recovered);
             return Err(e.context(format!(
@@ -242,8 +249,7 @@ impl Bootstrap {
     ) -> Result<u64> {
         if peer.node_id == self.consensus.node_id() {
             return Err(Error::new(
-                ErrorKind::Unavailable,
-                "SAME_NODE_ID",
+                ErrorCode::JoinFailed,
                 format!(
                     "{address} is this node itself, or another one with the same node_id {:?}",
                     peer.node_id
@@ -252,8 +258,7 @@ impl Bootstrap {
         }
         let Some(cluster) = peer.cluster_id else {
             return Err(Error::new(
-                ErrorKind::Unavailable,
-                "NOT_A_MEMBER",
+                ErrorCode::NotAMember,
                 format!("the node at {address} has not joined a cluster yet"),
             ));
         };
@@ -264,14 +269,14 @@ impl Bootstrap {
         }
         match self.send_join(address, self.join_request(wanted, deadline), deadline).await {
             Ok(joined) => Ok(joined.index),
-            Err(e) if e.code() != "MEMBER_REPLACED" => Err(e),
+            Err(e) if e.code() != ErrorCode::MemberReplaced => Err(e),
             Err(e) if self.consensus.is_fresh() => {
                 // A late request of an earlier directory came in between.
                 self.take_over_name(address, wanted, deadline).await?;
                 Err(e)
             }
-            Err(_) => Err(Error::config(
-                "CONFIG_NODE_ID",
+            Err(_) => Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "another data directory has joined the cluster as {:?} since this one was removed: remove \
                      that member first, or let this node join with an empty directory and another node_id",
@@ -311,8 +316,7 @@ impl Bootstrap {
                 // Another directory took the name meanwhile. The next attempt replaces that one.
                 Some(_) if replaces.is_some() => {
                     return Err(Error::new(
-                        ErrorKind::Conflict,
-                        "MEMBER_REPLACED",
+                        ErrorCode::MemberReplaced,
                         "another node with the same node_id is joining",
                     ));
                 }
@@ -366,7 +370,7 @@ impl Bootstrap {
     /// taken for the same voter.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_NODE_ID`).
+    /// `Config` (`CONFIG_INVALID`).
     pub(crate) async fn refuse_if_running_elsewhere(&self, wanted: &JoinOptions) -> Result<()> {
         let me = self
             .consensus

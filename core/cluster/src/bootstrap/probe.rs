@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_transport::srv::is_service;
 use quorumlite_transport::{Client, Tls};
 
@@ -36,5 +36,5 @@ pub async fn check_same_cluster(config: &Config, cluster_id: &str) -> Result<()>
     let answers = join_all(hellos).await;
     client.shutdown().await;
     let mut errors = answers.into_iter().filter_map(|answer| Some(answer.err()?.into_error()));
-    errors.find(|error| error.code() == "FORBIDDEN_CLUSTER").map_or(Ok(()), Err)
+    errors.find(|error| error.code() == ErrorCode::ForbiddenCluster).map_or(Ok(()), Err)
 }

@@ -12,7 +12,7 @@ use std::{fs, io};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::role::Role;
 use quorumlite_system::Database;
@@ -237,8 +237,8 @@ impl Rejoin {
 
 /// Mismatched parts, a diverged history and newer formats need an operator instead.
 fn is_damage(error: &Error) -> bool {
-    matches!(error.code(), "CORRUPTION_LOG" | "CORRUPTION_DATABASE")
-        || error.kind() == ErrorKind::Corruption && error.code().starts_with("SQLITE_")
+    matches!(error.code(), ErrorCode::CorruptionLog | ErrorCode::CorruptionDatabase)
+        || error.kind() == ErrorKind::Corruption && matches!(error.code(), ErrorCode::Sqlite(_))
 }
 
 /// The members, if the leader is behind `address`. It first confirms a quorum, and this node answers

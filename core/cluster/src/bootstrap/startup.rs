@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_transport::Local;
@@ -34,8 +34,8 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 impl Bootstrap {
     pub(crate) async fn enter_cluster(&self, config: &Config, deadline: Instant) -> Result<()> {
         if self.consensus.has_dialled_out() {
-            return Err(Error::config(
-                "CONFIG_NEEDS_JOIN",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "this directory is a dial-out replica: open it with role=\"learner\" and join, and \
                  without listen. A member needs an empty directory",
             ));
@@ -97,8 +97,8 @@ impl Bootstrap {
         }
         if self.replica.address.is_none() {
             let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
-            return Err(Error::config(
-                "CONFIG_NEEDS_LISTEN",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "this directory belongs to a cluster with the members {}; open it with listen \
                      and the cluster's secret",
@@ -131,8 +131,8 @@ impl Bootstrap {
     /// An empty directory without `join` becomes a cluster of its own.
     pub(super) async fn bootstrap(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         if wanted.role == Role::Learner {
-            return Err(Error::config(
-                "CONFIG_ROLE",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "the first node of a cluster cannot be a learner; set join, or omit role",
             ));
         }
@@ -221,7 +221,7 @@ impl Bootstrap {
                 return self.restart_single_node(wanted, deadline).await;
             }
             return match self.join(wanted, deadline).await {
-                Err(e) if e.code() == "FORBIDDEN_REMOVED" => Err(not_a_member()),
+                Err(e) if e.code() == ErrorCode::ForbiddenRemoved => Err(not_a_member()),
                 joined => joined,
             };
         }
@@ -282,7 +282,7 @@ impl Bootstrap {
         for _ in 0..2 {
             if let Err(e) = &ready
                 && e.retryable()
-                && (e.code() == "NO_LEADER"
+                && (e.code() == ErrorCode::NoLeader
                     || !self.consensus.apply.is_applying()
                     || !self.consensus.database().applied().has_feature_version())
             {
@@ -317,8 +317,8 @@ impl Bootstrap {
 }
 
 fn needs_join() -> Error {
-    Error::config(
-        "CONFIG_NEEDS_JOIN",
+    Error::new(
+        ErrorCode::ConfigInvalid,
         "this node did not finish joining a cluster: open it with join, or delete its directory, \
          which holds no data, and start again",
     )

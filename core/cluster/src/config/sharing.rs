@@ -1,6 +1,6 @@
 //! How a [`Config`] applies when several processes share a node, and when one takes it over.
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 
 use super::Config;
@@ -59,7 +59,7 @@ impl Config {
              those in connection pools and other processes",
             self.dir().display()
         );
-        Err(Error::config("CONFIG_IN_USE", message))
+        Err(Error::new(ErrorCode::ConfigInUse, message))
     }
 
     /// The address to bind for HTTP.

@@ -1,7 +1,7 @@
 //! Checks the options of a [`Config`], and hashes them for comparison with those of other processes.
 
 use quorumlite_base::address::{split_address, validate_node_id};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
@@ -24,7 +24,7 @@ impl Config {
     /// How connections are protected.
     ///
     /// # Errors
-    /// `CONFIG_CERTIFICATES` if `ca`, `cert` and `key` are incomplete or combined with a secret.
+    /// `CONFIG_INVALID` if `ca`, `cert` and `key` are incomplete or combined with a secret.
     pub(crate) fn security(&self) -> Result<Security> {
         let message = match (&self.security, self.ca.clone(), self.cert.clone(), self.key.clone()) {
             (Security::Secret(secret, _), None, None, None) => {
@@ -41,11 +41,11 @@ impl Config {
             }
             _ => "ca, cert and key must be set together; set all three, or use a secret instead",
         };
-        Err(Error::config("CONFIG_CERTIFICATES", message))
+        Err(Error::new(ErrorCode::ConfigInvalid, message))
     }
 
     /// # Errors
-    /// `CONFIG_TOKEN` if the token is malformed or does not fit the other options.
+    /// `CONFIG_INVALID` if the token is malformed or does not fit the other options.
     pub(crate) fn parsed_token(&self) -> Result<Option<Token>> {
         let Some(Security::Token(token)) = &self.token else { return Ok(None) };
         let message = if self.security != Security::Plain || self.ca.is_some() {
@@ -56,7 +56,7 @@ impl Config {
         } else {
             return token.parse().map(Some);
         };
-        Err(Error::config("CONFIG_TOKEN", message))
+        Err(Error::new(ErrorCode::ConfigInvalid, message))
     }
 
     /// Checks every option by itself and against the others.
@@ -67,8 +67,8 @@ impl Config {
         self.parsed_token()?;
         let security = self.security()?;
         if self.dir.as_os_str().is_empty() {
-            return Err(Error::config(
-                "CONFIG_DIRECTORY",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "the path of the data directory is empty; pass a path such as \"data/n1\"",
             ));
         }
@@ -76,8 +76,8 @@ impl Config {
             validate_node_id(id)?;
         }
         if self.timeout.is_zero() || self.timeout.as_secs_f64() > MAX_TIMEOUT_SECONDS {
-            return Err(Error::config(
-                "CONFIG_TIMEOUT",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "timeout must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not {}",
                     self.timeout.as_secs_f64()
@@ -85,14 +85,14 @@ impl Config {
             ));
         }
         if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64()) {
-            return Err(Error::config(
-                "CONFIG_LIMIT",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"),
             ));
         }
         if self.max_log_bytes < 1024 * 1024 {
-            return Err(Error::config(
-                "CONFIG_LIMIT",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("max_log_bytes must be at least 1048576, not {}", self.max_log_bytes),
             ));
         }
@@ -100,16 +100,16 @@ impl Config {
             Security::Secret(s, accepted)
                 if s.is_empty() || accepted.iter().any(String::is_empty) =>
             {
-                return Err(Error::config(
-                    "CONFIG_SECRET",
+                return Err(Error::new(
+                    ErrorCode::ConfigInvalid,
                     "the secret is empty; use the same long random string on every node",
                 ));
             }
             Security::Plain | Security::Certificates { .. } | Security::Token(_)
                 if !self.accepted_secrets.0.is_empty() =>
             {
-                return Err(Error::config(
-                    "CONFIG_SECRET",
+                return Err(Error::new(
+                    ErrorCode::ConfigInvalid,
                     "accepted_secrets requires secret: set both",
                 ));
             }
@@ -118,8 +118,8 @@ impl Config {
         if self.boot.is_some()
             && (!self.join.is_empty() || !self.peers.is_empty() || self.role == Role::Learner)
         {
-            return Err(Error::config(
-                "CONFIG_BOOT",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "boot is for the first node of a new cluster only: leave out join, peers and \
                  role, and let the others join it",
             ));
@@ -131,8 +131,8 @@ impl Config {
         self.restore.iter().try_for_each(Restore::validate)?;
         let is_first = self.join.is_empty() && self.role == Role::Voter;
         if self.restore.is_some() && (self.boot.is_some() || !is_first) {
-            return Err(Error::config(
-                "CONFIG_RESTORE",
+            return Err(Error::new(
+                ErrorCode::ConfigRestore,
                 "restore creates a new cluster: leave out boot, join and role, and either use \
                  peers or let the others join this node",
             ));
@@ -141,8 +141,8 @@ impl Config {
             VoterPolicy::new(count).validate()?;
         }
         if self.failure_domain.len() > MAX_LABEL {
-            return Err(Error::config(
-                "CONFIG_LIMIT",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!("failure_domain must be at most {MAX_LABEL} bytes long"),
             ));
         }
@@ -153,8 +153,8 @@ impl Config {
     fn validate_network(&self, security: Security) -> Result<()> {
         let has_others = self.listen.is_some() || !self.join.is_empty() || !self.peers.is_empty();
         if has_others && TemporaryFolder::is_named(&self.dir) {
-            return Err(Error::config(
-                "CONFIG_MEMORY",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "an in-memory node must be standalone, because cluster members need durable \
                  storage: leave out listen, join and peers, or use a data directory (for a test, \
                  a temporary one)",
@@ -174,8 +174,8 @@ impl Config {
                 (self.voters.is_some(), "voters"),
             ] {
                 if given {
-                    return Err(Error::config(
-                        "CONFIG_NEEDS_LISTEN",
+                    return Err(Error::new(
+                        ErrorCode::ConfigInvalid,
                         format!(
                             "{name} requires listen; add listen=\"127.0.0.1:7001\" (an address of \
                              this machine) to take part in a cluster"
@@ -192,8 +192,8 @@ impl Config {
         if let Some(advertise) = &self.advertise {
             validate_address("advertise", advertise, false)?;
             if split_address(advertise).is_some_and(|(host, _)| is_wildcard(host)) {
-                return Err(Error::config(
-                    "CONFIG_ADVERTISE",
+                return Err(Error::new(
+                    ErrorCode::ConfigInvalid,
                     format!(
                         "advertise={advertise:?} is a wildcard address, which other nodes cannot \
                          connect to; use the address at which they reach this node"
@@ -207,8 +207,8 @@ impl Config {
                     false => validate_address(option, address, false)?,
                     true if option == "join" => {}
                     true => {
-                        return Err(Error::config(
-                            "CONFIG_PEERS",
+                        return Err(Error::new(
+                            ErrorCode::ConfigInvalid,
                             format!(
                                 "{address} resolves to several nodes, and DNS may give each a different \
                                  answer: peers needs one address for each node; use service names only in join"
@@ -219,23 +219,23 @@ impl Config {
             }
         }
         if self.role == Role::Learner && !self.peers.is_empty() {
-            return Err(Error::config(
-                "CONFIG_PEERS",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "a learner can only join an existing cluster: set join instead of peers, and \
                  remove its address from peers on the other nodes",
             ));
         }
         if !self.join.is_empty() && !self.peers.is_empty() {
-            return Err(Error::config(
-                "CONFIG_PEERS",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "join and peers cannot be combined: set the same peers on the nodes that \
                  bootstrap a cluster, and join on nodes added later",
             ));
         }
         let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
         if local_network && security == Security::Plain {
-            return Err(Error::config(
-                "CONFIG_INSECURE",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "discovery on the local network requires authentication, because any host can \
                  respond: add secret=\"a long random string\" (the same on every node) or ca, \
                  cert and key",
@@ -243,8 +243,8 @@ impl Config {
         }
         let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
         if self.advertise.is_none() && is_wildcard(host) {
-            return Err(Error::config(
-                "CONFIG_ADVERTISE",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "listen={listen:?} is a wildcard address, which other nodes cannot connect \
                      to; add advertise=\"host:port\" with the address at which they reach this \
@@ -253,8 +253,8 @@ impl Config {
             ));
         }
         if security == Security::Plain && !self.insecure && !is_loopback(host) {
-            return Err(Error::config(
-                "CONFIG_INSECURE",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "listen={listen:?} is reachable from other machines without authentication or \
                      encryption; add secret=\"a long random string\" (the same on every node) or \
@@ -273,8 +273,8 @@ impl Config {
         let is_trusted = (self.insecure && !is_local_network(address))
             || split_address(address).is_some_and(|(host, _)| is_loopback(host));
         if *security == Security::Plain && !is_trusted {
-            return Err(Error::config(
-                "CONFIG_INSECURE",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 format!(
                     "the connection to {address} would have no authentication or encryption; add \
                      the credentials for that cluster, or set insecure=True if the network itself \
@@ -343,8 +343,8 @@ fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Resul
         Some(_) => return Ok(()),
         None => {}
     }
-    Err(Error::config(
-        "CONFIG_ADDRESS",
+    Err(Error::new(
+        ErrorCode::ConfigInvalid,
         format!(
             "{option}={address:?} is not a valid address: use host:port, such as \
              \"127.0.0.1:7001\""

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_system::CommandResult;
 
 use super::codec;
@@ -26,13 +26,13 @@ impl Consensus {
     /// Sets the log time back to this node's clock, and returns the log index. Leader only.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_CLOCK`) if the log time is not ahead of the clock.
+    /// `Config` (`CONFIG_INVALID`) if the log time is not ahead of the clock.
     pub(crate) async fn reset_clock(&self) -> Result<u64> {
         let recorded = self.database.timestamp_us();
         let now = self.clock.stamp_us(recorded);
         if recorded <= now {
-            return Err(Error::config(
-                "CONFIG_CLOCK",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "the time of the last write is not ahead of the leader's clock: there is nothing \
                  to reset. If that clock is wrong, correct it first, or transfer leadership to \
                  another node",
@@ -55,7 +55,7 @@ impl Consensus {
     /// is a command, unless applying was paused meanwhile.
     ///
     /// # Errors
-    /// `SQLITE_FULL`, `NOT_LEADER`, or one whose effect is unknown.
+    /// `SQLITE_FULL`, `LEADER_CHANGED`, or one whose effect is unknown.
     pub(crate) async fn append(
         &self,
         term: u64,
@@ -101,7 +101,7 @@ fn not_written(error: &ClientWriteError<TypeConfig>) -> Error {
         ClientWriteError::LogEntryDiscarded(to) => to.leader_id.as_ref().map(ToString::to_string),
         _ => None,
     };
-    Error::new(ErrorKind::Unavailable, "LEADER_CHANGED", "the leader changed during the write")
+    Error::new(ErrorCode::LeaderChanged, "the leader changed during the write")
         .with_effect(Effect::Unknown)
         .with_leader(leader)
 }

@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind};
+use quorumlite_base::error::{Effect, Error, ErrorCode};
 use quorumlite_log::Log;
 use quorumlite_pages::store::Store;
 use quorumlite_system::Database;
@@ -137,8 +137,7 @@ async fn is_set(mut cause: watch::Receiver<Option<Error>>) -> bool {
 /// The error for a node stopped by an internal fault.
 pub(super) fn stopped(reason: impl std::fmt::Display) -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "NODE_STOPPED",
+        ErrorCode::NodeStopped,
         format!("this node has stopped ({reason}); close it and open its directory again"),
     )
     .with_retryable(false)
@@ -154,8 +153,7 @@ pub(super) fn panicked(what: &str, panic: &(dyn Any + Send)) -> Error {
 /// The error for a write in flight when this node stopped. Other nodes may still commit it.
 pub fn stopped_maybe_applied(cause: &Error) -> Error {
     let e = Error::new(
-        ErrorKind::Unavailable,
-        "STOPPED_MAYBE_APPLIED",
+        ErrorCode::StoppedMaybeApplied,
         format!(
             "this node stopped while the write was in flight, and it may be applied: check after \
              reopening this node, or on another node. It stopped because of {}: {}",

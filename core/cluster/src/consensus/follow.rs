@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_system::FIRST_FEATURE_VERSION;
 
 use super::snapshot::io::blocking;
@@ -145,5 +145,5 @@ pub(crate) fn other_history(index: u64) -> Error {
          have been restored from older copies. Local reads still work. To follow the cluster \
          again, move this replica's directory away"
     );
-    Error::new(ErrorKind::Corruption, "CORRUPTION_HISTORY", message)
+    Error::new(ErrorCode::CorruptionHistory, message)
 }

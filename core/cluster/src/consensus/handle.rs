@@ -5,7 +5,7 @@ use std::ops::Deref;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 
 use super::failure::{Failure, stopped};
 use super::member::DirectoryId;
@@ -30,7 +30,7 @@ impl Deref for RaftHandle {
 }
 
 impl RaftHandle {
-    /// The term in which this node leads, or else `NOT_LEADER`.
+    /// The term in which this node leads, or else `LEADER_CHANGED`.
     pub(crate) fn leading_term(&self) -> Result<u64, Error> {
         let metrics = self.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -60,13 +60,12 @@ impl RaftHandle {
                 }
                 ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::EmptyMembership(_),
-                ) => Error::config(
-                    "CONFIG_LAST_VOTER",
+                ) => Error::new(
+                    ErrorCode::ConfigQuorum,
                     "this is the last voter of the cluster and cannot be removed",
                 ),
                 e => Error::new(
-                    ErrorKind::Unavailable,
-                    "MEMBERSHIP_CHANGING",
+                    ErrorCode::NotReady,
                     format!("the membership cannot be changed now: {e}"),
                 ),
             },
@@ -75,6 +74,6 @@ impl RaftHandle {
 }
 
 pub(crate) fn not_leader(leader: Option<NodeId>) -> Error {
-    Error::new(ErrorKind::Unavailable, "NOT_LEADER", "this node is not the leader")
+    Error::new(ErrorCode::LeaderChanged, "this node is not the leader")
         .with_leader(leader.map(|id| id.as_str().to_owned()))
 }

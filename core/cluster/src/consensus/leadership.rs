@@ -13,7 +13,7 @@ use openraft::raft::TransferLeaderRequest;
 use openraft::type_config::alias::{SerdeInstantOf, WatchReceiverOf};
 use openraft::{Instant as _, ServerState};
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_system::{Database, Health};
 use quorumlite_transport::{Client, Lane};
@@ -219,7 +219,7 @@ impl Leadership {
     }
 
     /// # Errors
-    /// `Unavailable` (`NOT_LEADER`) if another node leads, or none.
+    /// `Unavailable` (`LEADER_CHANGED`) if another node leads, or none.
     pub(crate) fn check_leader(&self) -> Result<()> {
         if self.is_leader() {
             return Ok(());
@@ -236,7 +236,7 @@ impl Leadership {
     /// Transfers leadership to the voter `to`. Leader only.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_TRANSFER`) if `to` does not catch up soon, because the transfer would
+    /// `Config` (`CONFIG_QUORUM`) if `to` does not catch up soon, because the transfer would
     /// block writes.
     pub async fn transfer_leadership(&self, to: &str) -> Result<()> {
         self.check_leader()?;
@@ -247,7 +247,7 @@ impl Leadership {
         }
         if let Some(reason) = self.unfit.lock().get(&id) {
             let message = format!("{to:?} cannot become the leader {reason}");
-            return Err(Error::config("CONFIG_TRANSFER", message));
+            return Err(Error::new(ErrorCode::ConfigQuorum, message));
         }
         let end = self.raft.metrics().borrow_watched().last_log_index;
         let stored = |m: &Metrics| {
@@ -268,8 +268,8 @@ impl Leadership {
             let missing = end
                 .unwrap_or(0)
                 .saturating_sub(stored(&self.raft.metrics().borrow_watched()).unwrap_or(0));
-            return Err(Error::config(
-                "CONFIG_TRANSFER",
+            return Err(Error::new(
+                ErrorCode::ConfigQuorum,
                 format!(
                     "{to:?} cannot become the leader now: it is about {missing} log entries \
                      behind. Wait until it has caught up, or choose another voter"

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_system::{Database, no_space};
 
@@ -97,7 +97,11 @@ impl SpaceCheck {
         }
         voters.wanted = Some(voters.wanted.map_or(bytes, |wanted| wanted.min(bytes)));
         database.space_task().notify_one();
-        Error::new(ErrorKind::Unavailable, "SQLITE_FULL", "the leader is waiting for disk space")
+        Error::of_kind(
+            ErrorKind::Unavailable,
+            ErrorCode::SQLITE_FULL,
+            "the leader is waiting for disk space",
+        )
     }
 }
 

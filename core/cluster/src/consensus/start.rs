@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use openraft::SnapshotPolicy;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use super::network::client::Network;
 use super::storage::log_store::LogStore;
@@ -37,8 +37,7 @@ pub(super) async fn start_raft(
 }
 
 pub(super) fn start_failed(e: &dyn std::fmt::Display) -> Error {
-    Error::new(ErrorKind::Unavailable, "START_FAILED", format!("the node cannot start: {e}"))
-        .with_retryable(false)
+    Error::new(ErrorCode::Internal, format!("the node cannot start: {e}")).with_retryable(false)
 }
 
 fn raft_config() -> Result<Arc<openraft::Config>> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_changes::TableMap;
 use quorumlite_pages::proto::{Change, Condition, State};
@@ -63,7 +63,7 @@ impl Decider {
     /// Appends the commits or refuses them, and waits until that may be acknowledged.
     ///
     /// # Errors
-    /// `NOT_LEADER`, `SQLITE_FULL`, `BUSY_KEYS`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
+    /// `LEADER_CHANGED`, `SQLITE_FULL`, `BUSY_LIMIT`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
     pub(crate) async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let (consensus, read_lease) = (&self.replica.consensus, request.read_lease);
         let (skips_read_leases, ends_lease) = (request.skips_read_leases, request.ends_lease);
@@ -90,7 +90,7 @@ impl Decider {
                     let index = self.confirm(term).await?;
                     // A conflict has no cause that the caller could read.
                     let is_complete =
-                        refusal.code() == "COMMIT_CONFLICT" || refusal.index().is_some();
+                        refusal.code() == ErrorCode::CommitConflict || refusal.index().is_some();
                     let refusal = if is_complete { refusal } else { refusal.with_index(index) };
                     Ok(CommitResponse { index, refusal: Some(refusal.into()) })
                 }
@@ -308,5 +308,5 @@ fn follow(base: State, database: &str, changes: &[Change]) -> Option<State> {
 pub(super) fn conflict() -> Error {
     let message = "the transaction was not committed, because it has lost the write lock or a commit \
                    before it has failed: run it again";
-    Error::new(ErrorKind::Conflict, "COMMIT_CONFLICT", message)
+    Error::new(ErrorCode::CommitConflict, message)
 }

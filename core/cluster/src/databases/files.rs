@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::ChangeEncoder;
 use quorumlite_pages::proto::{Change, Commit, FetchRequest, Opened};
 use quorumlite_pages::store::{Found, Store};
@@ -79,7 +79,7 @@ impl Databases {
                 }
                 Err(e)
                     if e.retryable()
-                        && e.code() != "TOO_MANY_OPEN_FILES"
+                        && e.code() != ErrorCode::OutOfResources
                         && env::now() < deadline =>
                 {
                     env::sleep(RETRY_INTERVAL).await
@@ -135,8 +135,10 @@ impl Databases {
                         match with_callback(adopt, commit).await {
                             Err(e)
                                 if checks
-                                    && matches!(e.code(), "CORRUPTION_PAGES" | "SQLITE_NOTADB") => {
-                            }
+                                    && matches!(
+                                        e.code(),
+                                        ErrorCode::CorruptionPages | ErrorCode::SQLITE_NOTADB
+                                    ) => {}
                             adopted => return adopted,
                         }
                     }
@@ -326,5 +328,5 @@ impl Databases {
 
 /// Whether the file system has refused an operation. A file that is locked or being copied has no such cause.
 fn is_disk_error(error: &Error) -> bool {
-    error.code() == "DATABASE_UNAVAILABLE" && std::error::Error::source(error).is_some()
+    error.code() == ErrorCode::DatabaseUnavailable && std::error::Error::source(error).is_some()
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind};
 
 use super::Databases;
 
@@ -41,7 +41,8 @@ impl Databases {
 
     /// Makes the failure of a write retryable if it is this leader's own, and another voter can take over.
     pub(crate) fn retry_elsewhere(&self, error: Error) -> Error {
-        let is_about_file = error.code() == "SQLITE_FULL" || error.kind() == ErrorKind::Corruption;
+        let is_about_file =
+            error.code() == ErrorCode::SQLITE_FULL || error.kind() == ErrorKind::Corruption;
         if !is_about_file || !self.has_fault() || self.peers.sound_voter().is_none() {
             return error;
         }
@@ -49,8 +50,7 @@ impl Databases {
             "the leader cannot use a database, and is handing over: retry later ({})",
             error.message()
         );
-        Error::new(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", message)
-            .with_effect(error.effect())
+        Error::new(ErrorCode::DatabaseUnavailable, message).with_effect(error.effect())
     }
 
     pub(super) fn leads_other_voters(&self) -> bool {

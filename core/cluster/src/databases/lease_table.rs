@@ -96,7 +96,7 @@ impl LeaseTable {
     /// Replaces the leases of the sender, and waits briefly for their status to change.
     ///
     /// # Errors
-    /// `NOT_LEADER`.
+    /// `LEADER_CHANGED`.
     pub(crate) async fn handle(&self, request: &LeasesRequest) -> Result<LeasesResponse> {
         let consensus = &self.replica.consensus;
         let (term, deadline) = (consensus.leadership.leading_term()?, env::now() + RENEW_INTERVAL);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{
@@ -114,7 +114,7 @@ impl Databases {
             (Lock { is_early: false, wait_us }, (self.locks.next_number(), None));
         let ticket = self.lock(name, place, request, (deadline, deadline)).await?.ok_or_else(|| {
             let message = "database is locked: a transaction held its write lock until the timeout. Try again later";
-            Error::new(ErrorKind::Busy, "SQLITE_BUSY", message)
+            Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message)
         })?;
         if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
             _ = result_of(&predecessor).await;
@@ -336,7 +336,7 @@ impl Session {
                     databases.lock(name, (number, self.thread), request, (deadline, first)).await;
                 let may_wait = env::now() < first;
                 let ticket = match locked {
-                    Err(error) if error.code() == "NO_LEADER" && may_wait => None,
+                    Err(error) if error.code() == ErrorCode::NoLeader && may_wait => None,
                     locked => locked?,
                 };
                 let Some(ticket) = ticket else { return Ok(None) };
@@ -384,7 +384,13 @@ impl Session {
         let Some(name) = self.user.as_ref().map(|user| user.name().to_owned()) else {
             return Ok(());
         };
-        let busy = || Error::new(ErrorKind::Busy, "SQLITE_BUSY", "a reader delays the checkpoint");
+        let busy = || {
+            Error::of_kind(
+                ErrorKind::Busy,
+                ErrorCode::SQLITE_BUSY,
+                "a reader delays the checkpoint",
+            )
+        };
         let is_done = databases.on_store(move |store| store.checkpoint(&name, truncates)).await??;
         is_done.then_some(()).ok_or_else(busy)
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_base::token::Device;
 use quorumlite_system::tokens::{self, StoredToken};
@@ -54,14 +54,14 @@ impl DeviceAccess {
     pub(crate) fn authenticate(&self, credential: &Credential) -> Result<Device> {
         if self.replica.identity.cluster_id().is_some_and(|id| credential.cluster_id != id) {
             let message = "the token is for another cluster: check the addresses in join";
-            return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TOKEN", message));
+            return Err(Error::new(ErrorCode::ForbiddenToken, message));
         }
         // A restarted member may also have yet to replay a revocation.
         if self.replica.consensus.database().applied_index() < credential.index
             || self.replica.is_behind()
         {
             let message = "the member is too far behind to check the token; try again";
-            return Err(Error::new(ErrorKind::Unavailable, "STARTING", message));
+            return Err(Error::new(ErrorCode::NotReady, message));
         }
         let (name, key_hash) = (credential.name.clone(), credential.key_hash());
         Ok(Device { id: self.token(&name, &key_hash)?.device_id, name, key_hash })
@@ -125,7 +125,7 @@ impl DeviceAccess {
             let message = format!(
                 "more than {MAX_CLIENTS} processes have written with this token in a minute; try again later"
             );
-            return Err(Error::new(ErrorKind::Busy, "TOO_MANY_CONNECTIONS", message));
+            return Err(Error::new(ErrorCode::BusyLimit, message));
         }
         clients.insert(client);
         Ok(())

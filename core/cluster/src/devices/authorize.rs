@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 use quorumlite_pages::proto::FetchRequest;
 use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
@@ -173,10 +173,10 @@ fn decode_writes(body: Bytes) -> Result<proto::ExecuteRequest> {
 /// The error for a write with a token that only allows reading.
 pub(crate) fn read_only_token() -> Error {
     let message = "this device's token only allows reading: issue it with rights=\"write\"";
-    Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message)
+    Error::new(ErrorCode::ForbiddenRights, message)
 }
 
 fn denied(what: &str) -> Error {
     let message = format!("a device token does not allow {what}: use a member of the cluster");
-    Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message)
+    Error::new(ErrorCode::ForbiddenRights, message)
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::address::validate_node_id;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_base::token::{Rights, TokenInfo};
 use quorumlite_system::Action;
@@ -117,5 +117,5 @@ fn check_name(name: &str) -> Result<()> {
 }
 
 fn invalid(message: &str) -> Error {
-    Error::config("CONFIG_TOKEN", message)
+    Error::new(ErrorCode::ConfigInvalid, message)
 }

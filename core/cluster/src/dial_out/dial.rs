@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::{CallError, Link, resolve_service};
 
@@ -23,7 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Whether a member has refused this replica for a reason that retrying does not remove.
 pub(super) fn is_refusal(error: &Error) -> bool {
-    error.kind() == ErrorKind::Forbidden || error.code() == "CORRUPTION_HISTORY"
+    error.kind() == ErrorKind::Forbidden || error.code() == ErrorCode::CorruptionHistory
 }
 
 /// Connects to the first member that has a leader, among `join` and then the last known members.
@@ -59,11 +59,11 @@ pub(super) async fn dial(
 /// Orders the errors of one round, the most informative first.
 fn rank(error: Error, is_configured: bool) -> (u8, Error) {
     match error.code() {
-        "NO_LEADER" => (0, error),
-        "FORBIDDEN_VERSION" | "CORRUPTION_HISTORY" => (1, error),
+        ErrorCode::NoLeader => (0, error),
+        ErrorCode::ForbiddenVersion | ErrorCode::CorruptionHistory => (1, error),
         // Anything may answer at an address that was discovered, or that a member once had.
         _ if is_configured && is_refusal(&error) => (1, error),
-        "PEER_UNREACHABLE" => (3, offline(error.message())),
+        ErrorCode::PeerUnreachable => (3, offline(error.message())),
         _ => (2, offline(error.message())),
     }
 }
@@ -123,5 +123,5 @@ pub(super) fn leaderless(link: &Link) -> Error {
          other; retry later",
         link.peer.node_id
     );
-    Error::new(ErrorKind::Unavailable, "NO_LEADER", message)
+    Error::new(ErrorCode::NoLeader, message)
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_transport::Local;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -32,7 +32,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Starts following. Returns at once if the directory has data, and otherwise after the first copy.
 ///
 /// # Errors
-/// `CONFIG_NEEDS_LISTEN` for a member's directory; a member's refusal; `JOIN_FAILED` if the first
+/// `CONFIG_INVALID` for a member's directory; a member's refusal; `JOIN_FAILED` if the first
 /// copy makes no progress for `config.timeout`.
 pub(crate) async fn enter(
     replica: &Arc<Replica>,
@@ -44,8 +44,8 @@ pub(crate) async fn enter(
 ) -> Result<()> {
     let (consensus, database) = (&replica.consensus, replica.consensus.database());
     if !consensus.is_fresh() && !consensus.has_dialled_out() {
-        return Err(Error::config(
-            "CONFIG_NEEDS_LISTEN",
+        return Err(Error::new(
+            ErrorCode::ConfigInvalid,
             "this directory belongs to a member or a standalone node: open it as before, or give \
              the dial-out replica an empty directory",
         ));
@@ -109,7 +109,7 @@ async fn first_copy(
                     "timed out while this new replica was waiting for its first copy of the \
                      database. Open it again to continue. Last error: {reason}"
                 );
-                return Err(Error::new(ErrorKind::Unavailable, "JOIN_FAILED", message));
+                return Err(Error::new(ErrorCode::JoinFailed, message));
             }
         }
         uplink.wanted.notify_waiters();
@@ -156,7 +156,7 @@ impl Follower {
             failures = failures.saturating_add(1);
             match dialled {
                 Ok((connection, first)) => self.serve(connection, first, &mut failures).await,
-                Err(e) if e.code() == "NO_LEADER" => self.disconnect(e, None).await,
+                Err(e) if e.code() == ErrorCode::NoLeader => self.disconnect(e, None).await,
                 Err(e) => self.disconnect(e, Some(began)).await,
             }
             // Randomized, so that the replicas of a failed member do not return together.
@@ -192,7 +192,8 @@ impl Follower {
         if env::since(began) > LEADER_WAIT && !self.uplink.state.borrow().is_copying {
             *failures = 0;
         }
-        let is_specific = is_refusal(&error) || matches!(error.code(), "OFFLINE" | "NO_LEADER");
+        let is_specific =
+            is_refusal(&error) || matches!(error.code(), ErrorCode::Offline | ErrorCode::NoLeader);
         self.disconnect(if is_specific { error } else { offline(error.message()) }, None).await;
     }
 
@@ -268,7 +269,7 @@ impl Follower {
                 }
             };
             match pulled {
-                Err(e) if e.code() == "SNAPSHOT_REPLACED" => {}
+                Err(e) if e.code() == ErrorCode::SnapshotReplaced => {}
                 pulled => break pulled?,
             }
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_system::Image;
 use tokio::sync::{Notify, Semaphore};
@@ -91,8 +91,7 @@ impl Images {
             }
             _ => {
                 return Err(Error::new(
-                    ErrorKind::Unavailable,
-                    "SNAPSHOT_REPLACED",
+                    ErrorCode::SnapshotReplaced,
                     "the member has released this snapshot",
                 ));
             }

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 use quorumlite_transport::{Peer, recheck_compatible};
 use tokio_util::sync::CancellationToken;
@@ -75,10 +75,13 @@ impl Source {
         let answer = self.stopped.run_until_cancelled(answer).await;
         let answer =
             answer.unwrap_or_else(|| Err(Error::closed())).map_err(|e| match e.code() {
-                "CORRUPTION_HISTORY" | "FORBIDDEN_TOKEN" | "NO_LEADER" | "SNAPSHOT_REPLACED" => e,
+                ErrorCode::CorruptionHistory
+                | ErrorCode::ForbiddenToken
+                | ErrorCode::NoLeader
+                | ErrorCode::SnapshotReplaced => e,
                 // The advice in these messages is for this member's application.
-                "NOT_A_MEMBER" => self.unavailable("it is no longer in the cluster"),
-                "CLOSED" => self.unavailable("it is closing"),
+                ErrorCode::NotAMember => self.unavailable("it is no longer in the cluster"),
+                ErrorCode::Closed => self.unavailable("it is closing"),
                 _ => self.unavailable(e.message()),
             })?;
         // The answer may contain a feature version that was raised meanwhile.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
 use quorumlite_system::verify_image;
@@ -59,7 +59,7 @@ impl BackupWriter {
             return self.check_sound();
         }
         let message = "this node is no longer the leader, or has not applied all committed entries";
-        Err(Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message))
+        Err(Error::new(ErrorCode::BackupFailed, message))
     }
 
     pub(super) fn check_sound(&self) -> Result<()> {
@@ -291,7 +291,7 @@ impl Drop for TempCopy {
 
 /// The error for a second writer under the same prefix.
 pub(super) fn clash(description: String) -> Error {
-    Error::config("CONFIG_BACKUP_CLASH", description).with_advice(
+    Error::new(ErrorCode::ConfigInvalid, description).with_advice(
         "stop the unwanted node or give it another url, then remove its backups from the store",
     )
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, blocking};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::sync::Mutex;
 use tokio_util::task::TaskTracker;
@@ -151,7 +151,7 @@ impl BackupService {
                 "the leader {leader} has no backups option, so nothing is backed up: transfer the \
                  leadership to another voter, and restart {leader} with the option"
             );
-            describe(&Error::config("CONFIG_BACKUP_LEADER", message))
+            describe(&Error::new(ErrorCode::ConfigInvalid, message))
         });
         let (now, progress) = (self.now(), self.progress.lock());
         Some(BackupReport {
@@ -283,5 +283,5 @@ fn describe(error: &Error) -> String {
 pub(super) fn task_failed() -> Error {
     let message =
         "a backup task failed unexpectedly: check the credentials and the options of the store";
-    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
+    Error::new(ErrorCode::BackupFailed, message)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -123,6 +123,6 @@ impl Repair {
                 break "it does not respond";
             }
         };
-        Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", reason)
+        Error::new(ErrorCode::NotReady, reason)
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::events::{Event, EventKind};
 use tokio::task::JoinHandle;
 use tracing::Instrument;
@@ -228,7 +228,7 @@ impl Shipper {
         let latest = expected.map_or_else(|| catalog.latest(), |end| catalog.chain_to(end));
         if catalog.has_gap() || (expected.is_some() && latest.is_empty()) {
             let message = "a part of the latest backup is missing from the store";
-            self.start_over(Error::new(ErrorKind::Unavailable, "STORE_FAILED", message));
+            self.start_over(Error::new(ErrorCode::BackupFailed, message));
             return Ok(true);
         }
         let (mut base, mut tip) = (None, None);

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::Local;
 
@@ -25,7 +25,7 @@ impl MembershipService {
     /// while this one catches up.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_NODE_ID`) if the name belongs to another node that is alive, `Conflict`
+    /// `Config` (`CONFIG_INVALID`) if the name belongs to another node that is alive, `Conflict`
     /// (`MEMBER_REPLACED`) if it belongs to another directory by now, `Forbidden` (`FORBIDDEN_REMOVED`)
     /// where the node was removed, `Corruption` if its data is not that of the cluster.
     pub(crate) async fn handle_join(
@@ -206,12 +206,11 @@ impl MembershipService {
         match self.peers.try_ping(&request.address, &request.node_id, CONNECT_TIMEOUT).await {
             Ok(pong) if pong.instance == request.instance => return Ok(()),
             // The error names the node that must be upgraded.
-            Err(e) if e.code() == "FORBIDDEN_VERSION" => return Err(e),
+            Err(e) if e.code() == ErrorCode::ForbiddenVersion => return Err(e),
             _ => {}
         }
         Err(Error::new(
-            ErrorKind::Unavailable,
-            "PEER_UNREACHABLE",
+            ErrorCode::PeerUnreachable,
             format!(
                 "the leader, {:?}, cannot reach {:?} at {}: check its advertise address and any \
                  firewall",
@@ -227,8 +226,7 @@ impl MembershipService {
         match request.applied {
             Some(end) if !self.consensus.has_committed(end.term, end.index, committed) => {
                 Err(Error::new(
-                    ErrorKind::Corruption,
-                    "CORRUPTION_HISTORY",
+                    ErrorCode::CorruptionHistory,
                     format!(
                         "{:?} has applied entry {} of term {}, which the cluster does not have: \
                          its data differs. Move its directory away and let it join again",
@@ -275,8 +273,7 @@ fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberI
     let directory = directory_from_proto(&request.directory)?;
     if member.info.directory.is_some_and(|id| directory != Some(id)) {
         return Err(Error::new(
-            ErrorKind::Conflict,
-            "MEMBER_REPLACED",
+            ErrorCode::MemberReplaced,
             format!(
                 "node_id {:?} now belongs to a member with a different data directory",
                 member.node_id
@@ -306,8 +303,7 @@ fn role(request: &proto::JoinRequest) -> Role {
 
 fn removed(node_id: &str) -> Error {
     Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_REMOVED",
+        ErrorCode::ForbiddenRemoved,
         format!(
             "{node_id:?} was removed from the cluster: open it with join=[the address of a member] to let it \
              join again"

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
@@ -22,7 +22,7 @@ impl MembershipService {
     ///
     /// # Errors
     /// `Config`: `CONFIG_MEMBER` if there is no such member, `CONFIG_QUORUM` if too few voters would
-    /// answer then, `CONFIG_LAST_VOTER`, `CONFIG_VOTERS` if the cluster has as many as it keeps.
+    /// answer then, `CONFIG_QUORUM` if the cluster has as many as it keeps.
     pub async fn change_member(
         &self,
         method: Method,
@@ -210,8 +210,8 @@ fn check_voter_slot(seen: &CurrentMembership) -> Result<()> {
     if has_voter_slot(seen) {
         return Ok(());
     }
-    Err(Error::config(
-        "CONFIG_VOTERS",
+    Err(Error::new(
+        ErrorCode::ConfigQuorum,
         format!(
             "the cluster already has its target of {} voters: demote another one first, or raise \
              the target (keep_voters)",
@@ -221,8 +221,8 @@ fn check_voter_slot(seen: &CurrentMembership) -> Result<()> {
 }
 
 fn unreachable_learner(node_id: &str) -> Error {
-    Error::config(
-        "CONFIG_QUORUM",
+    Error::new(
+        ErrorCode::ConfigQuorum,
         format!(
             "{node_id:?} is unreachable, and as a voter it would count towards the majority that \
              every write needs: start it first"

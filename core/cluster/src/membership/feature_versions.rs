@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
@@ -117,8 +117,7 @@ impl VersionUpgrade {
 /// The error for a new cluster that has no feature version yet.
 pub(crate) fn no_feature_version_yet() -> Error {
     Error::new(
-        ErrorKind::Unavailable,
-        "STARTING",
+        ErrorCode::NotReady,
         "the cluster is bootstrapping and has no feature version yet; try again",
     )
 }

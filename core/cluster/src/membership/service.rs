@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 
 use crate::consensus::{Consensus, CurrentMembership, MemberEntry};
@@ -35,7 +35,7 @@ impl MembershipService {
     /// Whether a majority of the voters that are left without `node_id` answers now.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_QUORUM`, `CONFIG_LAST_VOTER`).
+    /// `Config` (`CONFIG_QUORUM`).
     pub(super) async fn check_quorum_without(
         &self,
         node_id: &str,
@@ -47,8 +47,8 @@ impl MembershipService {
             .filter(|m| m.role == Role::Voter && m.node_id != node_id)
             .collect();
         if left.is_empty() {
-            return Err(Error::config(
-                "CONFIG_LAST_VOTER",
+            return Err(Error::new(
+                ErrorCode::ConfigQuorum,
                 "this is the last voter of the cluster and cannot be removed or become a learner: promote \
                  another member first. To give up the cluster, save its data with `quorumlite backup`, \
                  and then remove its directory",
@@ -65,8 +65,8 @@ impl MembershipService {
         if left.len() - silent.len() > left.len() / 2 {
             return Ok(());
         }
-        Err(Error::config(
-            "CONFIG_QUORUM",
+        Err(Error::new(
+            ErrorCode::ConfigQuorum,
             format!(
                 "without {node_id:?}, {} voters would remain, and {} of them ({}) are \
                  unreachable, so no majority could acknowledge a write. Start them first, or \
@@ -87,8 +87,8 @@ pub(crate) fn has_voter_slot(seen: &CurrentMembership) -> bool {
 
 pub(crate) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
     let names: Vec<_> = members.iter().map(|m| m.node_id.as_str()).collect();
-    Error::config(
-        "CONFIG_MEMBER",
+    Error::new(
+        ErrorCode::ConfigMember,
         format!(
             "{node_id:?} is not a member of this cluster; its members are {}",
             names.join(", ")
@@ -97,8 +97,8 @@ pub(crate) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
 }
 
 pub(crate) fn belongs_to(member: &MemberEntry) -> Error {
-    Error::config(
-        "CONFIG_NODE_ID",
+    Error::new(
+        ErrorCode::ConfigInvalid,
         format!(
             "node_id {:?} belongs to the node at {}, which is running; give each node its own \
              node_id",

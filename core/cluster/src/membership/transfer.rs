@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 
 use super::service::{MembershipService, unknown_member};
@@ -18,8 +18,8 @@ impl MembershipService {
     /// Hands leadership over and waits until the new leader is known. It is asked for once.
     ///
     /// # Errors
-    /// `Config` if the voter cannot lead now (`CONFIG_TRANSFER`) or there is no such member
-    /// (`CONFIG_MEMBER`), `Unavailable` (`TRANSFER_FAILED`) if it did not take over.
+    /// `Config` if the voter cannot lead now (`CONFIG_QUORUM`) or there is no such member
+    /// (`CONFIG_MEMBER`), `Unavailable` (`NOT_READY`) if it did not take over.
     pub async fn transfer_leadership(&self, node_id: &str, deadline: Instant) -> Result<()> {
         let request = proto::MemberRequest {
             node_id: node_id.to_owned(),
@@ -44,8 +44,7 @@ impl MembershipService {
                 }
             };
             return Err(Error::new(
-                ErrorKind::Unavailable,
-                "TRANSFER_FAILED",
+                ErrorCode::NotReady,
                 format!("the leadership transfer to {node_id} failed: {reason}"),
             ));
         }
@@ -71,5 +70,8 @@ impl MembershipService {
 }
 
 fn refused(node_id: &str, reason: &str) -> Error {
-    Error::config("CONFIG_TRANSFER", format!("{node_id:?} cannot become the leader now: {reason}"))
+    Error::new(
+        ErrorCode::ConfigQuorum,
+        format!("{node_id:?} cannot become the leader now: {reason}"),
+    )
 }

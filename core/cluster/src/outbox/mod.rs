@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use quorumlite_base::env::{self, blocking};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
@@ -93,7 +93,10 @@ impl Outbox {
     pub async fn add(self: &Arc<Self>, database: &str, statements: &[Statement]) -> Result<u64> {
         check_name(database)?;
         if statements.is_empty() {
-            return Err(Error::config("CONFIG_OUTBOX", "a write needs at least one statement"));
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
+                "a write needs at least one statement",
+            ));
         }
         let token = self.replica.identity.token();
         if token.is_some_and(|token| token.rights != Rights::Write) {
@@ -152,7 +155,7 @@ impl Outbox {
             "the outbox still has pending writes{}; they will be sent when possible",
             cause.unwrap_or_default()
         );
-        Err(Error::new(ErrorKind::Timeout, "TIMEOUT_QUEUE", message))
+        Err(Error::new(ErrorCode::Timeout, message))
     }
 
     /// Runs `work` on a blocking thread. Once started, it finishes even if the caller leaves.
@@ -168,7 +171,7 @@ impl Outbox {
         let done = blocking::run(move || {
             if !replica.identity.is_in_place() {
                 let message = format!("{} was moved or removed while it was open", dir.display());
-                return Err(Error::config("CONFIG_DIRECTORY", message));
+                return Err(Error::new(ErrorCode::ConfigInvalid, message));
             }
             let store = slot.take().map_or_else(|| Store::open(&dir), Ok)?;
             work(slot.insert(store))

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_system::CommandResult;
 use quorumlite_system::proto::{OutboxPosition, Receipt};
 
@@ -64,7 +64,11 @@ impl Outbox {
         // The writes of a group may fit one by one.
         let limit = match &sent {
             Ok(_) => self.group_limit.load(Ordering::Relaxed).saturating_mul(2),
-            Err(error) if matches!(error.code(), "SQLITE_FULL" | "OUTBOX_ORDER") => 1,
+            Err(error)
+                if matches!(error.code(), ErrorCode::SQLITE_FULL | ErrorCode::OutboxOrder) =>
+            {
+                1
+            }
             Err(_) => self.group_limit.load(Ordering::Relaxed),
         };
         let was_alone = self.group_limit.swap(limit, Ordering::Relaxed) == 1;
@@ -72,7 +76,7 @@ impl Outbox {
             Ok(true) => {}
             Ok(false) => self.wake.notified().await,
             // Each attempt can pause all writers, so `add` and `flush` must not hasten the next.
-            Err(error) if was_alone && error.code() == "SQLITE_FULL" => {
+            Err(error) if was_alone && error.code() == ErrorCode::SQLITE_FULL => {
                 let backoff = backoff.max(FULL_DISK_BACKOFF);
                 env::sleep(backoff).await;
                 return (backoff * 2).min(MAX_BACKOFF);
@@ -156,9 +160,10 @@ fn outcome(result: CommandResult) -> Result<(u64, Option<Error>)> {
     };
     match (error.code(), error.index()) {
         // The database may be gone for ever, and writes to others must not wait for it.
-        ("FORBIDDEN_DATABASE", index) => Ok((index.unwrap_or(0), Some(error))),
-        ("OUTBOX_ORDER" | "EXPIRED_IDENTITY" | "FORBIDDEN_TOKEN", _) | (_, None) => Err(error),
-        ("RESULT_DROPPED", Some(index)) => Ok((index, None)),
+        (ErrorCode::ForbiddenDatabase, index) => Ok((index.unwrap_or(0), Some(error))),
+        (ErrorCode::OutboxOrder | ErrorCode::ExpiredIdentity | ErrorCode::ForbiddenToken, _)
+        | (_, None) => Err(error),
+        (ErrorCode::ResultDropped, Some(index)) => Ok((index, None)),
         (_, Some(index)) => Ok((index, Some(error))),
     }
 }

@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 
 use prost::Message;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::files;
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
@@ -136,7 +136,7 @@ impl Store {
     /// Removes pending writes, and keeps those with an error as rejected.
     pub(super) fn settle(&mut self, records: &[OutboxRecord]) -> Result<()> {
         let mut errors = records.iter().filter_map(|record| record.error.clone()).map(Error::from);
-        if errors.any(|error| error.code() == "OUTBOX_MAYBE_APPLIED") {
+        if errors.any(|error| error.code() == ErrorCode::OutboxMaybeApplied) {
             // Another copy of this directory may be in use, or have had a clock that was ahead.
             self.last = None;
             self.begin_epoch(true)?;
@@ -155,7 +155,7 @@ impl Store {
     pub(super) fn dismiss(&mut self, id: u64) -> Result<()> {
         if self.pending.contains(&id) {
             let message = format!("write {id} is pending: only a rejected write can be dismissed");
-            return Err(Error::config("CONFIG_OUTBOX", message));
+            return Err(Error::new(ErrorCode::ConfigInvalid, message));
         }
         if self.rejected.contains(&id) {
             remove(&self.path(id, true))?;
@@ -170,7 +170,7 @@ impl Store {
         let record = load(&self.path(id, rejected))?;
         Ok(record.filter(|record: &OutboxRecord| record.id() == id).unwrap_or_else(|| {
             let message = "the file of this write is damaged, so its statements are lost";
-            let error = Error::new(ErrorKind::Corruption, "CORRUPTION_OUTBOX", message);
+            let error = Error::new(ErrorCode::CorruptionDirectory, message);
             let position = Some(OutboxPosition { sequence: id, ..OutboxPosition::default() });
             OutboxRecord { position, error: Some((&error).into()), ..OutboxRecord::default() }
         }))
@@ -227,5 +227,5 @@ fn remove(path: &Path) -> Result<()> {
 fn failed(error: io::Error) -> Error {
     let advice = Cause::of(&error).advice();
     let message = format!("the outbox cannot be read or written: {error}; {advice}");
-    Error::new(ErrorKind::Unavailable, "OUTBOX_STORAGE", message).with_source(error)
+    Error::new(ErrorCode::DiskError, message).with_source(error)
 }

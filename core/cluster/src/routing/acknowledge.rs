@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_system::CommandResult;
 
 use super::deadline::{deadline, remaining_ms};
@@ -40,8 +40,7 @@ impl Acknowledger {
                  idempotency key: {}",
                 cause.message()
             );
-            Error::new(ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED", message)
-                .with_effect(Effect::Unknown)
+            Error::new(ErrorCode::TimeoutMaybeApplied, message).with_effect(Effect::Unknown)
         })
     }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 
 /// The maximum timeout of a request from another node.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -19,8 +19,7 @@ pub(crate) async fn within<T>(timeout_ms: u64, work: impl Future<Output = Result
 
 pub(crate) fn deadline_exceeded() -> Error {
     Error::new(
-        ErrorKind::Timeout,
-        "TIMEOUT_MAYBE_APPLIED",
+        ErrorCode::TimeoutMaybeApplied,
         "timed out waiting for a majority of the voters; a write may still be applied",
     )
     .with_effect(Effect::Unknown)

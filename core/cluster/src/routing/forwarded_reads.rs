@@ -121,6 +121,6 @@ mod tests {
         all.cancel(0);
         assert!(!unnamed.is_cancelled());
         all.close();
-        assert_eq!(unnamed.reason().unwrap().code(), "CLOSED");
+        assert_eq!(unnamed.reason().unwrap().code().as_str(), "CLOSED");
     }
 }

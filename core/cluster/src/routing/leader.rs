@@ -9,7 +9,7 @@ use futures_util::TryFutureExt;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::env::{Elapsed, InjectedBug};
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
 use super::deadline::remaining_ms;
@@ -349,7 +349,7 @@ pub(super) fn is_write(method: Method) -> bool {
 pub(crate) fn is_transient(e: &Error) -> bool {
     e.kind() == ErrorKind::Unavailable
         && e.retryable()
-        && !matches!(e.code(), "TOO_MANY_OPEN_FILES" | "INTERNAL_THREADS")
+        && !matches!(e.code(), ErrorCode::OutOfResources)
 }
 
 /// Turns the leader's shutdown or failure into a retryable error.
@@ -360,8 +360,7 @@ fn other_node_ended(node: &str, e: Error) -> Error {
         return e;
     }
     Error::new(
-        ErrorKind::Unavailable,
-        "LEADER_CHANGED",
+        ErrorCode::LeaderChanged,
         format!("node {node} is no longer the leader: {}", e.message()),
     )
     .with_effect(e.effect())
@@ -376,16 +375,15 @@ fn classify<T>(result: Result<T>) -> Attempt<T> {
 }
 
 pub(super) fn no_answer(node: &str) -> Error {
-    Error::new(ErrorKind::Timeout, "TIMEOUT", format!("node {node} did not respond in time"))
+    Error::new(ErrorCode::Timeout, format!("node {node} did not respond in time"))
 }
 
 pub(crate) fn maybe_applied(reason: &str) -> Error {
     Error::new(
-        ErrorKind::Timeout,
         if InjectedBug::DenyUnknownEffect.is_active() {
-            "TIMEOUT"
+            ErrorCode::Timeout
         } else {
-            "TIMEOUT_MAYBE_APPLIED"
+            ErrorCode::TimeoutMaybeApplied
         },
         format!("the call timed out, and the write may still be applied: {reason}"),
     )
@@ -431,6 +429,6 @@ impl Drop for AbandonedRead<'_> {
 }
 
 pub(crate) fn replaced() -> Error {
-    Error::new(ErrorKind::Unavailable, "LEADER_CHANGED", "the leader changed during the write")
+    Error::new(ErrorCode::LeaderChanged, "the leader changed during the write")
         .with_effect(Effect::Unknown)
 }

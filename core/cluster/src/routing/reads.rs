@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Origin, Pool, Read};
 
@@ -189,7 +189,8 @@ impl Reads {
             match env::timeout_at(deadline, self.barrier.index()).await {
                 Ok(Ok(index)) => return Ok(index),
                 Ok(Err(e))
-                    if env::now() >= deadline || matches!(e.code(), "OFFLINE" | "SUSPENDED") =>
+                    if env::now() >= deadline
+                        || matches!(e.code(), ErrorCode::Offline | ErrorCode::Suspended) =>
                 {
                     return Err(e);
                 }
@@ -204,8 +205,7 @@ impl Reads {
                 }
                 Err(_) => {
                     return Err(Error::new(
-                        ErrorKind::Timeout,
-                        "TIMEOUT",
+                        ErrorCode::Timeout,
                         "the leader could not confirm its leadership in time; it may have lost \
                          its majority",
                     ));
@@ -244,8 +244,7 @@ impl Reads {
         match self.consensus.reads.staleness() {
             Some(age) if age <= max => Ok(()),
             age => Err(Error::new(
-                ErrorKind::Unavailable,
-                "STALE",
+                ErrorCode::Stale,
                 format!(
                     "the age of this node's data is {}, max_staleness is {} s: it has lost \
                      contact with the leader or is behind in applying the log; read from another \
@@ -280,12 +279,8 @@ impl Reads {
         let statement = codec::statement_from_proto(statement)?;
         // Raft notices a failure late, or never if Raft itself failed.
         if !self.consensus.leadership.is_leader() || self.consensus.failure().is_some() {
-            return Err(Error::new(
-                ErrorKind::Unavailable,
-                "NOT_LEADER",
-                "this node is not the leader",
-            )
-            .with_leader(self.consensus.leadership.leader()));
+            return Err(Error::new(ErrorCode::LeaderChanged, "this node is not the leader")
+                .with_leader(self.consensus.leadership.leader()));
         }
         let (cancel, _registered) = self.forwarded_reads.begin(request.read);
         let deadline = deadline(request.timeout_ms);
@@ -305,11 +300,9 @@ impl Reads {
 pub(super) fn read_error(e: Error) -> Error {
     match (e.effect(), e.kind()) {
         (Effect::None, _) => e,
-        (Effect::Unknown, ErrorKind::Timeout) => Error::new(
-            ErrorKind::Timeout,
-            "TIMEOUT",
-            "timed out waiting for the leader to answer the read",
-        ),
+        (Effect::Unknown, ErrorKind::Timeout) => {
+            Error::new(ErrorCode::Timeout, "timed out waiting for the leader to answer the read")
+        }
         (Effect::Unknown, _) => {
             let cause = std::error::Error::source(&e).and_then(|e| e.downcast_ref::<Error>());
             cause.cloned().unwrap_or(e)

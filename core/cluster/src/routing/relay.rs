@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::CallError;
 
 use super::leader::{
@@ -90,7 +90,7 @@ impl Router {
 fn not_relayed(cause: &Error) -> Error {
     match cause.kind() {
         ErrorKind::Unavailable => cause.clone(),
-        _ => Error::new(ErrorKind::Unavailable, "NO_LEADER", cause.message()),
+        _ => Error::new(ErrorCode::NoLeader, cause.message()),
     }
 }
 

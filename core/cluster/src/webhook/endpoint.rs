@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::changes::{Commit, Webhook};
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use reqwest::{Client, RequestBuilder, Url, redirect};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -38,7 +38,7 @@ pub fn validate(webhook: &Webhook) -> Result<()> {
         }
         Ok(_) => return Ok(()),
     };
-    Err(Error::config("CONFIG_FEED", format!("the webhook's URL {problem}")))
+    Err(Error::new(ErrorCode::ConfigFeed, format!("the webhook's URL {problem}")))
 }
 
 /// Checks the secrets and reads the certificate files, so that `open` reports mistakes.
@@ -49,7 +49,7 @@ pub(crate) fn validate_options(options: &WebhookOptions) -> Result<()> {
     if options.ca.is_some() || options.cert.is_some() || options.key.is_some() {
         // Loading the system's authorities would be slow.
         tls(options, Some(RootCertStore::empty()))
-            .map_err(|e| Error::config("CONFIG_CERTIFICATE", e.to_string()))?;
+            .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug, threads};
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::{MAIN, check_name, names};
 use quorumlite_sqlite::PerDatabase;
@@ -77,7 +77,7 @@ impl Executor {
     /// Runs `writes` in their order, and returns when their results may be sent.
     ///
     /// # Errors
-    /// Those after which the writes should be sent again, such as `NOT_LEADER`.
+    /// Those after which the writes should be sent again, such as `LEADER_CHANGED`.
     pub(super) async fn execute(
         self: &Arc<Self>,
         database: &str,
@@ -93,15 +93,16 @@ impl Executor {
                 Err(error) => Answer { failure: Some(error), ..Answer::default() },
             };
         // A copy has waited for itself, and not for other writes.
-        let failure =
-            failure.map(|it| if is_copy && it.code() == "SQLITE_BUSY" { timed_out() } else { it });
+        let failure = failure.map(|it| {
+            if is_copy && it.code() == ErrorCode::SQLITE_BUSY { timed_out() } else { it }
+        });
         if let Some(error) = failure.map(|error| self.databases.retry_elsewhere(error)) {
             let (rest, has_effect) = (&writes[results.len()..], !results.is_empty());
             if error.effect() == Effect::Unknown
                 || is_transient(&error)
                 // Another leader can run them.
                 || error.kind() == ErrorKind::Closed
-                || error.code() == "NODE_STOPPED"
+                || error.code() == ErrorCode::NodeStopped
                 || self.replica.stopped().is_some()
             {
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 
 use super::messages::Identified;
@@ -42,7 +42,7 @@ impl Limits {
     /// Waits until `writes`, which have one sender, may join a queue.
     ///
     /// # Errors
-    /// `BUSY_WRITE_LIMIT`, at once if the wait would not end by `deadline`.
+    /// `BUSY_LIMIT`, at once if the wait would not end by `deadline`.
     pub(super) async fn admit(
         &self,
         database: &str,
@@ -82,7 +82,7 @@ impl Limits {
 }
 
 fn refused(message: String) -> Error {
-    Error::new(ErrorKind::Busy, "BUSY_WRITE_LIMIT", message)
+    Error::new(ErrorCode::BusyLimit, message)
 }
 
 #[cfg(test)]
@@ -101,7 +101,7 @@ mod tests {
         let writes = [Identified::new(receipt, Arc::new([]), Vec::new(), is_http)];
         let admitted = limits.admit("main", &writes, env::now() + Duration::from_secs(10)).await;
         admitted
-            .inspect_err(|it| assert!(it.code() == "BUSY_WRITE_LIMIT" && it.retryable()))
+            .inspect_err(|it| assert!(it.code().as_str() == "BUSY_LIMIT" && it.retryable()))
             .is_ok()
     }
 

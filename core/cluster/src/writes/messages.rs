@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Origin, Step};
@@ -95,7 +95,7 @@ pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
         "a write is limited to {MAX_COMMAND_BYTES} bytes and {MAX_STATEMENTS} statements, but this \
          one has {bytes} bytes and {statements} statements; split it into several"
     );
-    Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message).with_retryable(false))
+    Err(Error::new(ErrorCode::BusyCommandTooLarge, message).with_retryable(false))
 }
 
 /// Encodes the results of a group. Those beyond the size limit become `RESULT_DROPPED`.

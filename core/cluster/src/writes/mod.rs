@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
@@ -277,5 +277,5 @@ impl Writes {
 pub(crate) fn not_applied() -> Action {
     let message =
         "the write was not applied before its connection was lost, and never will be: run it again";
-    Action::Refuse((&Error::new(ErrorKind::Conflict, "NOT_APPLIED", message)).into())
+    Action::Refuse((&Error::new(ErrorCode::NotApplied, message)).into())
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Effect, Error, ErrorKind};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind};
 use quorumlite_base::sync::{Condvar, Mutex};
 use quorumlite_sqlite::timed_out;
 use quorumlite_system::CommandResult;
@@ -228,8 +228,7 @@ impl Queue {
             state.running.take_if(|_| !InjectedBug::KeepStuckWrite.is_active())?;
         cancel.cancel();
         let error = Error::new(
-            ErrorKind::Timeout,
-            "TIMEOUT",
+            ErrorCode::Timeout,
             "the write timed out, and was not applied: do less in it, or allow more time",
         );
         state.time_out(&item, items.len(), error);
@@ -291,8 +290,7 @@ impl Queue {
             state.generation == Some(generation) && (state.jobs.is_empty() || has_panicked);
         if retires {
             let message = "the leader's thread for writes has panicked; please report this";
-            let error = Error::new(ErrorKind::Unavailable, "NODE_STOPPED", message)
-                .with_effect(Effect::Unknown);
+            let error = Error::new(ErrorCode::NodeStopped, message).with_effect(Effect::Unknown);
             for job in state.jobs.drain(..) {
                 _ = job.reply.send(Answer { failure: Some(error.clone()), ..job.answer });
             }
@@ -379,7 +377,7 @@ fn busy() -> Error {
     const SQLITE_BUSY: i32 = 5;
     let message = "database is locked: other writes held the write lock until the timeout of this one, \
                    which was not applied. Keep transactions short, or allow more time";
-    Error::new(ErrorKind::Busy, "SQLITE_BUSY", message).with_sqlite_code(SQLITE_BUSY)
+    Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message).with_sqlite_code(SQLITE_BUSY)
 }
 
 #[cfg(test)]
@@ -419,7 +417,8 @@ mod tests {
             queue.finish(&take(&queue), Ending::Done(vec![(result, false)]));
         }
         let results = answer.try_recv().unwrap().results;
-        let errors = results.iter().map(|it| it.as_ref().err().map(|it| (it.code(), it.index())));
+        let errors =
+            results.iter().map(|it| it.as_ref().err().map(|it| (it.code().as_str(), it.index())));
         assert_eq!(
             errors.collect::<Vec<_>>(),
             [None, None, Some(("RESULT_DROPPED", Some(3))), None]

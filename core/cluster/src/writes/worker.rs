@@ -18,7 +18,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::simulation::{self, Stage};
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_sqlite::{Connection, Request};
 use quorumlite_system::proto::Receipts;
@@ -230,7 +230,7 @@ impl<'a> Worker<'a> {
                 // An outbox must not lose a write to a full disk, or to the slowness of another.
                 (None, Err(error))
                     if receipt.outbox.is_some()
-                        && (error.code() == "SQLITE_FULL"
+                        && (error.code() == ErrorCode::SQLITE_FULL
                             || error.kind() == ErrorKind::Timeout && items.len() > 1) =>
                 {
                     return Err(Ending::Blames(error.clone()));
@@ -266,11 +266,10 @@ fn ending_of(error: Error) -> Ending {
         _ if error.effect() == Effect::Unknown => Ending::Fails(error),
         // The decider has refused a condition or a receipt. The next lookup finds the latter.
         _ if error.index().is_some() => Ending::Rejects(error),
-        ("COMMIT_CONFLICT" | "SNAPSHOT_LOST" | "DATABASE_REPLACED", _) | (_, ErrorKind::Busy) => {
-            Ending::Retry(error)
-        }
+        (ErrorCode::CommitConflict | ErrorCode::SnapshotLost | ErrorCode::DatabaseReplaced, _)
+        | (_, ErrorKind::Busy) => Ending::Retry(error),
         // A write that deletes data may fit without the others.
-        ("SQLITE_FULL", ErrorKind::Sql) => Ending::Blames(error),
+        (ErrorCode::SQLITE_FULL, ErrorKind::Sql) => Ending::Blames(error),
         (_, ErrorKind::Constraint) => Ending::Rejects(error),
         _ => Ending::Fails(error),
     }

@@ -98,7 +98,9 @@ async fn run_script(upload: &Upload, flags: &Flags) -> Result<Option<Value>, Api
         Ok(summary) => Some(json!({ "rows_affected": summary.rows_affected })),
         Err(error) if is_about_content(&error) => {
             let detail = error.message();
-            Some(json!({ "error": bare_message(detail), "code": error.code(), "detail": detail }))
+            Some(
+                json!({ "error": bare_message(detail), "code": error.code().as_str(), "detail": detail }),
+            )
         }
         Err(error) => return Err(interrupted(&error)),
     })
@@ -113,7 +115,7 @@ fn is_about_content(error: &Error) -> bool {
 /// 5xx status, which could repeat a script's transactions or overwrite later writes.
 fn interrupted(error: &Error) -> ApiError {
     let message = format!("the load was interrupted and may have been applied: {error}");
-    ApiError::new(StatusCode::CONFLICT, error.code().to_owned(), message)
+    ApiError::new(StatusCode::CONFLICT, error.code(), message)
 }
 
 /// SQLite's own message, on which clients match, without the context that a script adds.

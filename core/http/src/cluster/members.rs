@@ -3,7 +3,7 @@
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use quorumlite::{Error, Member, Role};
+use quorumlite::{Error, ErrorCode, Member, Role};
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -45,7 +45,7 @@ fn successor(members: Vec<Member>, leader: &str) -> Result<String, Error> {
         .filter(|m| m.node_id != leader && m.role == Role::Voter && m.reachable == Some(true))
         .max_by_key(|member| member.applied_index)
         .map(|member| member.node_id)
-        .ok_or_else(|| Error::config("CONFIG_TRANSFER", "no other voter is reachable"))
+        .ok_or_else(|| Error::new(ErrorCode::ConfigQuorum, "no other voter is reachable"))
 }
 
 /// `DELETE /remove`. As in rqlite, it succeeds for a node that is not a member, so it can be resent.
@@ -62,7 +62,7 @@ pub async fn remove(
         return Err(ApiError::bad_request(r#"the body must name a member: {"id": "..."}"#));
     }
     match state.node.remove_member(&id, flags.has("force"), flags.duration("timeout")?).await {
-        Err(error) if error.code() != "CONFIG_MEMBER" => Err(error.into()),
+        Err(error) if error.code() != ErrorCode::ConfigMember => Err(error.into()),
         _ => Ok(().into_response()),
     }
 }

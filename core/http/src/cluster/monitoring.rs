@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use quorumlite::{Consistency, Error, Node, ReadOptions};
+use quorumlite::{Consistency, Error, ErrorCode, Node, ReadOptions};
 use serde_json::{Map, Value, json};
 
 use super::generated;
@@ -26,7 +26,7 @@ pub async fn ready(State(state): State<AppState>, flags: Flags) -> Result<&'stat
         return Ok("[+]node ok");
     }
     if let Some(reason) = status.not_serving {
-        return Err(ApiError::unavailable("HTTP_NOT_READY", format!("[-]not ready: {reason}")));
+        return Err(ApiError::unavailable(ErrorCode::NotReady, format!("[-]not ready: {reason}")));
     }
     if flags.has("sync") {
         catch_up(&state.node, &flags).await?;

@@ -1,5 +1,6 @@
 //! The status and the members in rqlite's format, from which its clients discover the cluster.
 
+use quorumlite::ErrorCode;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -77,7 +78,7 @@ pub async fn nodes(State(state): State<AppState>, flags: Flags) -> Result<Respon
 pub async fn leader(State(state): State<AppState>, flags: Flags) -> Result<Response, ApiError> {
     let status = polled_status(&state, &flags).await?;
     let leader = find_leader(&status)
-        .ok_or_else(|| ApiError::unavailable("NO_LEADER", "leader not found"))?;
+        .ok_or_else(|| ApiError::unavailable(ErrorCode::NoLeader, "leader not found"))?;
     Ok(respond(&flags, &describe(leader, &status)))
 }
 

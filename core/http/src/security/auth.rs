@@ -7,7 +7,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorumlite::http::HttpOptions;
-use quorumlite::{FeedInfo, Result};
+use quorumlite::{ErrorCode, FeedInfo, Result};
 use subtle::ConstantTimeEq;
 
 use super::guesses::{Guesses, Verdict};
@@ -111,10 +111,10 @@ impl Auth {
             true => Ok(grant),
             false if is_limited => Err(ApiError::new(
                 StatusCode::TOO_MANY_REQUESTS,
-                "HTTP_TOO_MANY_GUESSES",
+                ErrorCode::HttpOverloaded,
                 "too many wrong passwords came from this address: check the password, and retry",
             )),
-            false => Err(ApiError::new(StatusCode::UNAUTHORIZED, "HTTP_UNAUTHORIZED", "")),
+            false => Err(ApiError::new(StatusCode::UNAUTHORIZED, ErrorCode::HttpUnauthorized, "")),
         }
     }
 

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use axum::http::header::{self, HOST, ORIGIN, REFERER};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use quorumlite::http::HttpOptions;
-use quorumlite::{Error, Result};
+use quorumlite::{Error, ErrorCode, Result};
 
 use crate::error::ApiError;
 
@@ -34,7 +34,7 @@ impl BrowserPolicy {
                 let message = format!(
                     "http_origins: {origin:?} is not an origin such as \"https://app.example.com\""
                 );
-                return Err(Error::config("CONFIG_HTTP", message));
+                return Err(Error::new(ErrorCode::ConfigInvalid, message));
             }
         }
         let advertise = options.advertise.as_ref().map(normalize);
@@ -62,7 +62,7 @@ impl BrowserPolicy {
             "requests from {} are not allowed: add that origin to http_origins",
             origin.unwrap_or("another web site")
         );
-        Err(ApiError::new(StatusCode::FORBIDDEN, "HTTP_ORIGIN", message))
+        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpUnauthorized, message))
     }
 
     fn is_own(&self, origin: &str, headers: &HeaderMap) -> bool {
@@ -90,7 +90,7 @@ impl BrowserPolicy {
             return Ok(());
         }
         let message = format!("the host name {name:?} is not allowed: add it to http_hosts");
-        Err(ApiError::new(StatusCode::FORBIDDEN, "HTTP_HOST", message))
+        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpUnauthorized, message))
     }
 
     /// The CORS headers for the response, if the request's origin is listed.

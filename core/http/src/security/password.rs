@@ -6,7 +6,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Error, ErrorKind, Result};
+use quorumlite::{Error, ErrorCode, Result};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::sync::{Mutex, oneshot};
@@ -24,15 +24,14 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
 /// file. It blocks for about a quarter of a second.
 ///
 /// # Errors
-/// `Config` (`CONFIG_HTTP`) unless the password has 1 to 72 bytes, and `Unavailable`
-/// (`NO_RANDOMNESS`) if the operating system provides no salt.
+/// `Config` (`CONFIG_INVALID`) unless the password has 1 to 72 bytes, and `Unavailable`
+/// (`INTERNAL`) if the operating system provides no salt.
 pub fn hash_password(password: &str) -> Result<String> {
     if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) {
         let message = format!("a password must have 1 to {MAX_PASSWORD_BYTES} bytes");
-        return Err(Error::config("CONFIG_HTTP", message));
+        return Err(Error::new(ErrorCode::ConfigInvalid, message));
     }
-    bcrypt::hash(password, COST)
-        .map_err(|e| Error::new(ErrorKind::Unavailable, "NO_RANDOMNESS", e.to_string()))
+    bcrypt::hash(password, COST).map_err(|e| Error::new(ErrorCode::Internal, e.to_string()))
 }
 
 /// Held while bcrypt runs, so that a server computes one hash at a time.
@@ -77,7 +76,10 @@ impl Password {
         }
         let hashing = Box::pin(tokio::time::timeout(VERIFY_TIMEOUT, self.hash(attempt, lock)));
         hashing.await.ok().flatten().ok_or_else(|| {
-            ApiError::unavailable("HTTP_OVERLOADED", "too many password checks are in progress")
+            ApiError::unavailable(
+                ErrorCode::HttpOverloaded,
+                "too many password checks are in progress",
+            )
         })
     }
 

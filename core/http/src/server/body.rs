@@ -1,5 +1,6 @@
 //! Limits on the size, total memory and speed of request bodies.
 
+use quorumlite::ErrorCode;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,7 +40,7 @@ impl Budget {
     pub async fn read(&self, body: Body, limit: usize) -> Result<(Vec<u8>, Reservation), ApiError> {
         let too_large = || {
             let message = format!("the request body exceeds {limit} bytes: send less at once");
-            ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "HTTP_TOO_LARGE", message)
+            ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::HttpBadRequest, message)
         };
         if body.size_hint().lower() > limit as u64 {
             return Err(too_large());
@@ -62,7 +63,10 @@ impl Budget {
 
     fn reserve(&self, bytes: usize, held: Reservation) -> Result<OwnedSemaphorePermit, ApiError> {
         let mut permit = self.0.clone().try_acquire_many_owned(bytes as u32).map_err(|_| {
-            ApiError::unavailable("HTTP_OVERLOADED", "too many large requests are in progress")
+            ApiError::unavailable(
+                ErrorCode::HttpOverloaded,
+                "too many large requests are in progress",
+            )
         })?;
         if let Some(held) = held {
             permit.merge(held);
@@ -107,7 +111,7 @@ impl Reader {
                 self.allowance = self.allowance.saturating_sub(started.elapsed());
                 next.map_err(|_| {
                     let message = "the request body arrived too slowly";
-                    ApiError::new(StatusCode::REQUEST_TIMEOUT, "HTTP_TOO_SLOW", message)
+                    ApiError::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::HttpBadRequest, message)
                 })?
             }
         };

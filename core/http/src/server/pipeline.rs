@@ -5,7 +5,7 @@ use axum::extract::{DefaultBodyLimit, FromRequestParts, Request};
 use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use quorumlite::Error;
+use quorumlite::{Error, ErrorCode};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -107,7 +107,10 @@ impl Pipeline {
         let may_write = !is_get && route.required != QUERY;
         let admitted = Admitted { grant, may_write, _body: reservation };
         if !activity.admit(admitted) {
-            return Err(ApiError::unavailable("HTTP_OVERLOADED", "the connection is closing"));
+            return Err(ApiError::unavailable(
+                ErrorCode::HttpOverloaded,
+                "the connection is closing",
+            ));
         }
         let handler = (route.handler)(request, self.state.clone());
         match self.interrupt.run_until_cancelled(handler).await {
@@ -120,7 +123,7 @@ impl Pipeline {
 
 /// Clients would repeat the write after a closed connection or a 5xx status.
 fn interrupted_write(path: &str) -> Response {
-    let code = "TIMEOUT_MAYBE_APPLIED";
+    let code = ErrorCode::TimeoutMaybeApplied;
     let message =
         "the node closed during the request, which may have been applied in whole or in part";
     if !matches!(path, "/db/execute" | "/db/request") {

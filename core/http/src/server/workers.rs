@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use quorumlite::host::spawn_thread;
-use quorumlite::{Error, ErrorKind, Result};
+use quorumlite::{Error, ErrorCode, Result};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -30,7 +30,7 @@ impl Worker {
     fn start() -> Result<Worker> {
         let runtime = Builder::new_current_thread().enable_io().build().map_err(|error| {
             let message = format!("cannot start the HTTP server: {error}");
-            Error::new(ErrorKind::Unavailable, "TOO_MANY_OPEN_FILES", message)
+            Error::new(ErrorCode::OutOfResources, message)
         })?;
         let (stop, stopped) = oneshot::channel();
         let worker = Worker { runtime: runtime.handle().clone(), _stop: stop };

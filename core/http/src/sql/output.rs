@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Instant;
 
 use quorumlite::{
-    Error, ErrorKind, ExecuteResult, Result, RowStream, Rows, TransactionResult, Value,
+    Error, ErrorCode, ExecuteResult, Result, RowStream, Rows, TransactionResult, Value,
 };
 
 use super::response::Chunks;
@@ -247,8 +247,9 @@ impl Output {
             }
             if self.is_full() {
                 let message = "the results of the transaction exceed 64 MiB: read fewer rows in it";
-                return Err(Error::new(ErrorKind::Busy, "BUSY_RESULT_TOO_LARGE", message)
-                    .with_retryable(false));
+                return Err(
+                    Error::new(ErrorCode::BusyResultTooLarge, message).with_retryable(false)
+                );
             }
             if *count == 0 {
                 self.json.key(if associative { "rows" } else { "values" }).open(b'[');
@@ -305,7 +306,7 @@ fn check_distinct(columns: &[Column<'_>]) -> Result<()> {
         "the statement ran, but two of its columns are named {name}, which an associative result \
          cannot show: use AS or qualify_columns"
     );
-    Err(Error::new(ErrorKind::Sql, "SQL_DUPLICATE_COLUMNS", message))
+    Err(Error::new(ErrorCode::SqlInvalid, message))
 }
 
 /// A JSON writer that inserts the commas. Unlike a serializer, it can pause at any point.
@@ -355,12 +356,12 @@ impl Json {
     fn error(&mut self, error: &Error) {
         // Clients compare these messages with rqlite's.
         self.key("error").string(match error.code() {
-            "STALE" => "stale read",
-            "FORBIDDEN_WRITE_IN_QUERY" | "SQLITE_READONLY" => {
+            ErrorCode::Stale => "stale read",
+            ErrorCode::ForbiddenWriteInQuery | ErrorCode::SQLITE_READONLY => {
                 "attempt to change database via query operation"
             }
             _ => error.message(),
         });
-        self.key("code").string(error.code());
+        self.key("code").string(error.code().as_str());
     }
 }

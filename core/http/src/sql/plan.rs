@@ -6,7 +6,7 @@
 use quorumlite::driver::{
     Verb, first_keyword, first_statement, is_blank, mentions, tokens, unquote,
 };
-use quorumlite::{Error, ErrorKind, Statement};
+use quorumlite::{Error, ErrorCode, Statement};
 
 use super::body::{Element, MAX_STATEMENTS, too_large};
 use super::options::Options;
@@ -139,7 +139,7 @@ fn classify_pragma(sql: &str) -> Result<Kind, Error> {
         _ => false,
     };
     if is_refused {
-        return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_PRAGMA", "disallowed pragma"));
+        return Err(Error::new(ErrorCode::ForbiddenPragma, "disallowed pragma"));
     }
     let inspects = ["info", "_list", "integrity_check", "quick_check", "foreign_key_check"];
     let sets = has_value && !inspects.into_iter().any(|suffix| name.ends_with(suffix));

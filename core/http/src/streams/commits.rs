@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures_util::{StreamExt, stream};
-use quorumlite::{Change, Commit, Error, Node, Value};
+use quorumlite::{Change, Commit, Error, ErrorCode, Node, Value};
 use serde_json::json;
 
 use super::feeds::find;
@@ -78,7 +78,7 @@ impl Cursor {
 
     /// Moves past commits that a consumer has deleted, if they caused `error`.
     fn skip(&mut self, error: Error) -> Result<Event, Error> {
-        if !self.may_skip || error.code() != "CONFIG_FEED" {
+        if !self.may_skip || error.code() != ErrorCode::ConfigFeed {
             return Err(error);
         }
         let acknowledged = find(&self.node, &self.name)?.acknowledged;

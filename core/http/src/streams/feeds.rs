@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
-use quorumlite::{Error, FeedInfo, FeedOptions, Node, Webhook, WebhookFormat};
+use quorumlite::{Error, ErrorCode, FeedInfo, FeedOptions, Node, Webhook, WebhookFormat};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -128,7 +128,9 @@ pub async fn resume_webhook(
 pub(super) fn find(node: &Node, name: &str) -> Result<FeedInfo, Error> {
     let mut all = node.status()?.feeds.into_iter();
     let feed = all.find(|feed| feed.name == name && feed.database == node.database_name());
-    feed.ok_or_else(|| Error::config("CONFIG_FEED_UNKNOWN", format!("there is no feed {name:?}")))
+    feed.ok_or_else(|| {
+        Error::new(ErrorCode::ConfigFeedUnknown, format!("there is no feed {name:?}"))
+    })
 }
 
 fn feed_options(body: &[u8]) -> Result<FeedOptions, ApiError> {

@@ -38,7 +38,7 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<&str>, ApiErro
 
 /// It is not named `error`, because browsers use that name for a lost connection.
 pub(super) fn failure(error: &Error) -> Event {
-    let data = json!({ "error": error.message(), "code": error.code() });
+    let data = json!({ "error": error.message(), "code": error.code().as_str() });
     Event::default().event("failure").data(data.to_string())
 }
 

@@ -65,7 +65,7 @@ async fn a_listed_origin_gets_cors_headers_but_still_needs_a_user() {
     server.close().await;
 
     let no_scheme = Server::open(None, |config| config.http_origins(["app.example"])).await;
-    assert_eq!(no_scheme.err().unwrap().code(), "CONFIG_HTTP");
+    assert_eq!(no_scheme.err().unwrap().code().as_str(), "CONFIG_INVALID");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -102,7 +102,7 @@ mod slow {
             let patient = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
             for (sql, expected) in [
                 ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
-                (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_TOO_MUCH_MEMORY"),
+                (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_INVALID"),
             ] {
                 server
                     .node

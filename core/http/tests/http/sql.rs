@@ -277,7 +277,7 @@ async fn a_follower_forwards_redirects_or_reads_locally() {
         ..ReadOptions::default()
     };
     let large = follower.node.query_with("SELECT zeroblob(2000)".into(), options).await;
-    assert_eq!(large.unwrap_err().code(), "BUSY_RESULT_TOO_LARGE");
+    assert_eq!(large.unwrap_err().code().as_str(), "BUSY_RESULT_TOO_LARGE");
     for server in servers {
         server.close().await;
     }

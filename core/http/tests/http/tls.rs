@@ -80,6 +80,9 @@ async fn an_unusable_file_fails_open_and_names_its_option() {
         let opening =
             Server::open(None, |config| config.http_cert(cert).http_key(key).http_client_ca(ca));
         let error = opening.await.err().expect(option);
-        assert!(error.code() == "CONFIG_HTTP" && error.message().contains(option), "{error:?}");
+        assert!(
+            error.code().as_str() == "CONFIG_INVALID" && error.message().contains(option),
+            "{error:?}"
+        );
     }
 }

@@ -52,7 +52,7 @@ async fn an_invalid_users_file_fails_open_without_quoting_a_password() {
     let truncated_hash = ann("$2b$12$secret");
     for users in ["", "{}", r#"["secret"]"#, misspelt, truncated_hash.as_str()] {
         let error = Server::open(Some(users), |config| config).await.err().expect(users);
-        assert_eq!(error.code(), "CONFIG_HTTP");
+        assert_eq!(error.code().as_str(), "CONFIG_INVALID");
         assert!(error.message().contains("http_users") && !error.message().contains("secret"));
     }
 }

@@ -333,7 +333,7 @@ fn an_unusable_directory_gives_a_clear_error() {
     let file = dir.path().join("file");
     std::fs::write(&file, "x").unwrap();
     let error = Log::open(&file, SMALL).err().unwrap();
-    assert_eq!(error.code(), "STORAGE_FAILED");
+    assert_eq!(error.code().as_str(), "STORAGE_FAILED");
     assert!(!error.retryable());
     assert!(error.message().contains(&file.display().to_string()), "{error}");
 }

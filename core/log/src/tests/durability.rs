@@ -144,7 +144,7 @@ fn a_failed_sync_stops_the_log_permanently() {
         assert!(outcome.wait().unwrap_err().to_string().contains("injected"));
     }
     let error = log.error().unwrap();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "STORAGE_FAILED"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Unavailable, "STORAGE_FAILED"));
     assert!(!error.retryable());
 
     // The disk works again, but further writes would leave a gap in the log.

@@ -88,7 +88,7 @@ fn a_damaged_log_is_refused_or_holds_only_what_was_written() {
                 append(&log, vec![record(9, next)]);
             }
             Err(e) => assert!(
-                e.kind() == ErrorKind::Corruption || e.code() == "LOG_VERSION",
+                e.kind() == ErrorKind::Corruption || e.code().as_str() == "FORMAT_TOO_NEW",
                 "a damaged log: {e:?}"
             ),
         }

@@ -26,7 +26,11 @@ fn error_of(disk: &Disk) -> quorumlite_base::error::Error {
 
 fn assert_damaged(disk: &Disk, what: &str) {
     let error = error_of(disk);
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Corruption, "CORRUPTION_LOG"), "{what}");
+    assert_eq!(
+        (error.kind(), error.code().as_str()),
+        (ErrorKind::Corruption, "CORRUPTION_LOG"),
+        "{what}"
+    );
     assert!(error.message().contains("byte") && error.message().contains("rejoins"));
 }
 
@@ -199,7 +203,7 @@ fn a_newer_format_is_not_corruption() {
     let crc = crc32c::crc32c(&newer[12..HEADER_LEN as usize]);
     newer[8..12].copy_from_slice(&crc.to_le_bytes());
     let error = error_of(&disk.with_contents(FIRST, &newer));
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "LOG_VERSION"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use super::replay::stamp_at;
 use super::{Database, File, Store, Touch, unavailable};
@@ -65,7 +65,7 @@ impl Store {
             (Ok(()), _) => file.writer.as_mut().map_or(Ok(()), |it| it.repair_position())?,
             // A file with a position is an earlier copy, which the application may have put back.
             (Err(error), _)
-                if error.code() == "CORRUPTION_PAGES"
+                if error.code() == ErrorCode::CorruptionPages
                     && !file.is_damaged
                     && (position.is_none() || file.touched.is_some()) =>
             {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::host::private::{self, Existing};
 
 use super::replay::{create_folder, stamp_at};
@@ -203,9 +203,9 @@ impl Store {
             let error: quorumlite_base::error::Error = error.into();
             match error.code() {
                 // The files are as they were, or the next inspection finds out what has happened.
-                "SQLITE_FULL" if is_usable => return error,
+                ErrorCode::SQLITE_FULL if is_usable => return error,
                 _ if !is_in_place => return error,
-                "CORRUPTION_PAGES" => file.is_damaged = true,
+                ErrorCode::CorruptionPages => file.is_damaged = true,
                 _ => file.writer = None,
             }
             self.fail(database, error)

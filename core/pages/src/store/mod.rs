@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
@@ -348,7 +348,7 @@ impl Store {
 
     /// Makes `error` the [failure](Store::failure) of the store, if it is one that stops the node.
     fn stop_if_fatal(&self, error: &Error) {
-        if error.code() == "STORAGE_FAILED" {
+        if error.code() == ErrorCode::StorageFailed {
             _ = self.failure.set(error.clone());
         }
     }
@@ -422,9 +422,9 @@ impl Drop for Loan<'_> {
 }
 
 fn unavailable(message: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", message)
+    Error::new(ErrorCode::DatabaseUnavailable, message)
 }
 
 fn damaged(message: &str) -> Error {
-    Error::new(ErrorKind::Corruption, "CORRUPTION_PAGES", message)
+    Error::new(ErrorCode::CorruptionPages, message)
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::Path;
 
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::host::system::FileExt;
 
 use super::{Store, unavailable};
@@ -83,7 +83,7 @@ impl Store {
         };
         let result = run();
         let fault = sources.borrow_mut().fault.take();
-        if fault.as_ref().is_some_and(|fault| fault.code() == "CORRUPTION_PAGES") {
+        if fault.as_ref().is_some_and(|fault| fault.code() == ErrorCode::CorruptionPages) {
             sources.borrow_mut().file = None;
             _ = self.verify(name);
         }

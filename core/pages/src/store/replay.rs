@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
@@ -41,7 +41,7 @@ impl Store {
         self.check_available(file)?;
         if InjectedBug::NeverResume.is_active() {
             let problem = database.history.lock().problem.clone();
-            problem.filter(|error| error.code() == "SQLITE_FULL").map_or(Ok(()), Err)?;
+            problem.filter(|error| error.code() == ErrorCode::SQLITE_FULL).map_or(Ok(()), Err)?;
         }
         file.used = Some(env::now());
         match self.replay(database, file, recent) {
@@ -147,7 +147,7 @@ impl Store {
         self.memory.visible_index.fetch_max(state.index, SeqCst);
         let written = self.write(writer, commits, state, recent);
         match &written {
-            Err(error) if error.code() == "CORRUPTION_PAGES" => file.is_damaged = true,
+            Err(error) if error.code() == ErrorCode::CorruptionPages => file.is_damaged = true,
             // After a failed sync, only a new writer can continue.
             Err(_) => file.writer = None,
             Ok(()) => {}

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
 
-use quorumlite::{Error, ErrorKind};
+use quorumlite::{Error, ErrorCode, ErrorKind};
 
 use crate::trace::broken;
 
@@ -22,11 +22,14 @@ impl Outcome {
     pub fn of<T>(result: &Result<T, Error>) -> Outcome {
         let Err(error) = result else { return Outcome::Applied };
         match (error.kind(), error.code()) {
-            (_, "RESULT_DROPPED") => Outcome::Applied,
+            (_, ErrorCode::ResultDropped) => Outcome::Applied,
             (ErrorKind::Closed, _)
-            | (_, "STOPPED_MAYBE_APPLIED" | "TIMEOUT_MAYBE_APPLIED" | "PEER_TIMEOUT") => {
-                Outcome::Unknown
-            }
+            | (
+                _,
+                ErrorCode::StoppedMaybeApplied
+                | ErrorCode::TimeoutMaybeApplied
+                | ErrorCode::PeerTimeout,
+            ) => Outcome::Unknown,
             _ => Outcome::NotApplied,
         }
     }

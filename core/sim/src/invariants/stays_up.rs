@@ -1,7 +1,7 @@
 //! A node stops only if its own disk fails, and leaves its cluster only on request. All other faults cause
 //! transient errors: never `Corruption`, and none that blames the caller (`docs/errors.md`).
 
-use quorumlite::{Error, ErrorKind, Status};
+use quorumlite::{Error, ErrorCode, ErrorKind, Status};
 
 use crate::identity::name;
 use crate::plan::Fault;
@@ -16,19 +16,22 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
         // The read may have been forwarded to the damaged node.
         (
             Corruption,
-            "SQLITE_IOERR_DATA" | "CORRUPTION_PAGES" | "CORRUPTION_DATABASE" | "CORRUPTION_LOG",
+            ErrorCode::SQLITE_IOERR_DATA
+            | ErrorCode::CorruptionPages
+            | ErrorCode::CorruptionDatabase
+            | ErrorCode::CorruptionLog,
         ) => world().all().any(|machine| world().machine(machine).has_flipped_bits),
-        (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
-        (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
+        (Corruption, _) | (_, ErrorCode::ExpiredIdentity) => false,
+        (_, ErrorCode::ForbiddenRemoved) => world().machine(machine).may_be_removed,
         // While it was removed, the others could raise their feature version. Upgrade it, as the error advises.
-        (_, "FORBIDDEN_VERSION") if world().plan.is_upgraded => {
+        (_, ErrorCode::ForbiddenVersion) if world().plan.is_upgraded => {
             let mut machine = world().machine(machine);
             machine.has_new_build |= machine.may_be_removed;
             machine.may_be_removed
         }
-        (_, "CONFIG_NODE_ID") => world().machine(machine).has_replaced_disk,
-        (_, "SQLITE_FULL") if world().plan.faults.contains(&Fault::DiskFull) => true,
-        (_, "START_FAILED") => has_disk_failed,
+        (_, ErrorCode::ConfigInvalid) => world().machine(machine).has_replaced_disk,
+        (_, ErrorCode::SQLITE_FULL) if world().plan.faults.contains(&Fault::DiskFull) => true,
+        (_, ErrorCode::Internal) => has_disk_failed,
         (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,
         (kind, _) => expected.contains(&kind) || has_disk_failed,
     };

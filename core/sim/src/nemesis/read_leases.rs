@@ -3,6 +3,7 @@
 //! Each attempt disturbs a holder, writes on another node, and then reads on the holder at once.
 //! The holder is also slow to apply that write, so only a correct wait keeps it from reading old data.
 
+use quorumlite::ErrorCode;
 use std::sync::mpsc;
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -132,7 +133,9 @@ fn repeat_with_key(holder: usize, writer: usize) {
             let transaction = node.begin(TransactionOptions { key, ..Default::default() }).ok()?;
             match transaction.execute(counter::INCREMENT, ()).await {
                 Ok(result) => _ = seen.send(workloads::numbers(result.rows())[0]),
-                Err(error) => return (error.code() == "CONFIG_KEY_COMMITTED").then_some(None),
+                Err(error) => {
+                    return (error.code() == ErrorCode::ConfigKeyCommitted).then_some(None);
+                }
             }
             // Only the first attempt commits, so that the key belongs to the value that it has seen.
             if seen.send(0).is_ok() {

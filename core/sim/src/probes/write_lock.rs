@@ -1,6 +1,7 @@
 //! On a healthy cluster every IMMEDIATE transaction gets the write lock and commits. A holder that
 //! is unreachable loses the lock within 3 s, and a write that runs away loses it at its timeout (`docs/transactions.md`).
 
+use quorumlite::ErrorCode;
 use std::thread::scope;
 use std::time::Duration;
 
@@ -77,7 +78,9 @@ fn check_commits_on(machine: usize) {
     // That workload makes commits fail on purpose, and so those of the lock's next holders.
     let may_conflict =
         world().plan.workloads.contains(&Workload::Unique) && !world().is_quiescing();
-    if let Some(error) = result.err().filter(|it| !may_conflict || it.code() != "COMMIT_CONFLICT") {
+    if let Some(error) =
+        result.err().filter(|it| !may_conflict || it.code() != ErrorCode::CommitConflict)
+    {
         broken!("a transaction on {} fails with {}: {error}", name(machine), error.code())
     }
 }

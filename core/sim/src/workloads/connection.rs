@@ -1,8 +1,8 @@
 //! [`Connection`]: an open transaction, begun through the native API or with SQL in a session.
 
 use quorumlite::{
-    Consistency, Params, Result, Rows, Session, SessionOptions, Transaction, TransactionMode,
-    TransactionOptions,
+    Consistency, ErrorCode, Params, Result, Rows, Session, SessionOptions, Transaction,
+    TransactionMode, TransactionOptions,
 };
 
 use super::client::{self, Client};
@@ -66,7 +66,7 @@ impl Connection {
     /// applied nothing and left the transaction open.
     pub async fn write(&self, sql: &str, rows: Vec<Params>) -> Result<()> {
         match self.write_once(sql, rows.clone()).await {
-            Err(error) if error.code() == "SQLITE_BUSY" => {
+            Err(error) if error.code() == ErrorCode::SQLITE_BUSY => {
                 let has_ended = matches!(self, Connection::Sql(it) if !it.in_transaction());
                 require!(!has_ended, "SQLITE_BUSY has ended the transaction of a session");
                 world().count("busy-retries");

@@ -1,7 +1,7 @@
 //! Transactions in every mode, and single writes, that read lists and append to them. An append is
 //! one statement, or a read followed by a write of the longer list.
 
-use quorumlite::{Consistency, Params, Result, Statement, TransactionMode, Value};
+use quorumlite::{Consistency, ErrorCode, Params, Result, Statement, TransactionMode, Value};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -136,7 +136,7 @@ async fn prepare(client: &Client, id: usize, kind: Kind, list: i64) -> Result<Co
         Kind::Writer => Connection::begin(client, client::mode()).await?,
     };
     let result = run_statements(&connection, id, kind, list).await;
-    if result.as_ref().is_err_and(|error| error.code() == "BUSY_WRITE_LOCK_LOST") {
+    if result.as_ref().is_err_and(|error| error.code() == ErrorCode::BusyWriteLockLost) {
         world().count("lost-locks");
         let is_refused = connection.commit().await.is_err();
         require!(is_refused, "transaction {id} commits after it lost the write lock");

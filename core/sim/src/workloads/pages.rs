@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use quorumlite::pages::{Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places};
-use rusqlite::{Connection, ErrorCode, OpenFlags, Result};
+use rusqlite::{Connection, OpenFlags, Result};
 
 use super::histories;
 use crate::identity::{caller, current_node};
@@ -82,8 +82,12 @@ pub fn allow<T>(result: Result<T>) -> Option<T> {
         Err(error) => error,
     };
     let is_allowed = match error.sqlite_error_code() {
-        Some(ErrorCode::DatabaseBusy | ErrorCode::SystemIoFailure | ErrorCode::CannotOpen) => true,
-        Some(ErrorCode::DiskFull) => world().plan.faults.contains(&Fault::DiskFull),
+        Some(
+            rusqlite::ErrorCode::DatabaseBusy
+            | rusqlite::ErrorCode::SystemIoFailure
+            | rusqlite::ErrorCode::CannotOpen,
+        ) => true,
+        Some(rusqlite::ErrorCode::DiskFull) => world().plan.faults.contains(&Fault::DiskFull),
         _ => false,
     };
     require!(is_allowed, "{} answers: {error:?}", current_node());

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use super::iterdump::{Iterdump, Row};
 use super::{after_blanks, split_first};
@@ -102,8 +102,7 @@ impl<R: Read> Statements<R> {
 }
 
 pub fn unreadable_script(e: std::io::Error) -> Error {
-    Error::new(ErrorKind::Unavailable, "SCRIPT_READ", format!("the script cannot be read: {e}"))
-        .with_source(e)
+    Error::new(ErrorCode::DiskError, format!("the script cannot be read: {e}")).with_source(e)
 }
 
 fn lines(text: &str) -> u64 {
@@ -119,7 +118,7 @@ pub fn unfinished_script() -> Error {
 }
 
 pub fn invalid_script(message: &str) -> Error {
-    Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
+    Error::new(ErrorCode::SqlInvalid, message)
 }
 
 #[cfg(test)]
@@ -166,7 +165,7 @@ mod tests {
     #[test]
     fn invalid_utf_8_is_rejected() {
         for text in [&b"SELECT '\xff'; SELECT 2"[..], b"SELECT '\xc3"] {
-            assert_eq!(all(text).expect_err("it is refused").code(), "SQL_SCRIPT");
+            assert_eq!(all(text).expect_err("it is refused").code().as_str(), "SQL_INVALID");
         }
     }
 }

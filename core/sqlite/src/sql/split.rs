@@ -3,7 +3,7 @@
 //! The rules are those of `sqlite3_complete()` (<https://www.sqlite.org/c3ref/complete.html>): a
 //! statement ends at a semicolon outside quotes and comments, and CREATE TRIGGER ends at `; END ;`.
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use super::names::is_one_of;
 use super::tokenizer::{after_blanks, lex, offset_in, tokens};
@@ -92,10 +92,10 @@ pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
     let (first, rest) = first_statement(sql);
     if sql.contains('\0') {
         let message = "the SQL text contains a NUL character, at which SQLite would stop reading: pass it in a parameter";
-        return Err(Error::new(ErrorKind::Sql, "SQL_NUL", message));
+        return Err(Error::new(ErrorCode::SqlInvalid, message));
     } else if first.is_empty() {
         let message = "the text contains no SQL statement, only whitespace or comments";
-        return Err(Error::new(ErrorKind::Sql, "SQL_EMPTY", message));
+        return Err(Error::new(ErrorCode::SqlEmpty, message));
     }
     if after_blanks(rest).is_empty() {
         return Ok(first);
@@ -106,8 +106,7 @@ pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
 /// The error of a text with more than one statement.
 fn multiple_statements() -> Error {
     Error::new(
-        ErrorKind::Sql,
-        "SQL_MULTIPLE_STATEMENTS",
+        ErrorCode::SqlInvalid,
         "the text contains more than one SQL statement: send them one at a time, or together with \
          execute_batch()",
     )

@@ -85,7 +85,7 @@ async fn a_clients_reads_fail_from_the_failure_of_the_node_until_it_is_opened_ag
     read().await.unwrap();
     node.core_for_test().consensus.apply.panic_applying().await;
     let error = until("the client notices", async || read().await.err()).await;
-    assert_eq!(error.code(), "NODE_STOPPED", "{error}");
+    assert_eq!(error.code().as_str(), "NODE_STOPPED", "{error}");
     node.close().await.unwrap();
     let _node = open(dir.path()).await;
     until("the client reads again", async || read().await.ok()).await;

@@ -71,7 +71,7 @@ fn first_value(reply: Reply) -> Value {
 }
 
 fn error_code(mut reply: Reply) -> String {
-    reply.take_body().unwrap_err().code().to_owned()
+    reply.take_body().unwrap_err().code().as_str().to_owned()
 }
 
 async fn assert_works(link: &Link) {

@@ -125,7 +125,7 @@ async fn versions_are_negotiated_and_unknown_calls_fail() {
         assert_eq!(welcome.error.unwrap().code, "CONFIG_ATTACH");
     }
     let replaced = link_with(dir.path(), Hello { directory_id: vec![1], ..hello() }).await;
-    assert_eq!(replaced.unwrap_err().code(), "ATTACH_FAILED");
+    assert_eq!(replaced.unwrap_err().code().as_str(), "ATTACH_FAILED");
 
     let (mut raw, welcome) =
         Raw::greet(dir.path(), Hello { max_version: newest + 1, ..hello() }).await;
@@ -167,7 +167,7 @@ async fn the_number_of_clients_is_limited() {
         clients.push(Raw::greet(dir.path(), hello()).await);
     }
     assert!(clients.iter().all(|(_, welcome)| welcome.error.is_none()));
-    assert_eq!(link_with(dir.path(), hello()).await.unwrap_err().code(), "BUSY_ATTACHED");
+    assert_eq!(link_with(dir.path(), hello()).await.unwrap_err().code().as_str(), "BUSY_LIMIT");
     clients.pop();
     until("there is room again", async || link_with(dir.path(), hello()).await.ok()).await;
     node.close().await.unwrap();

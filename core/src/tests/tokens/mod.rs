@@ -107,5 +107,5 @@ fn request(writes: Vec<proto::Write>) -> Bytes {
 }
 
 fn code<T>(result: Result<T>) -> String {
-    result.map_or_else(|error| error.code().to_owned(), |_| "ok".to_owned())
+    result.map_or_else(|error| error.code().as_str().to_owned(), |_| "ok".to_owned())
 }

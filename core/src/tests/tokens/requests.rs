@@ -109,7 +109,7 @@ async fn every_request_type_against_every_kind_of_token() {
         }
         for lane in [Lane::Control, Lane::Data, Lane::Bulk] {
             let caller = Caller { lane, ..Caller::new(node, &write) };
-            assert_eq!(caller.execute(command(&[])).await, "FORBIDDEN_PROTOCOL");
+            assert_eq!(caller.execute(command(&[])).await, "FORBIDDEN_PEER");
         }
     }
     // The follower still reaches the real `n1`.
@@ -141,7 +141,7 @@ async fn a_token_has_few_connections_and_client_ids() {
 
     let flood = request((0..=128).map(from).collect());
     let answer = callers[1].call(Method::Execute as u32, flood).await;
-    assert_eq!(code(answer), "TOO_MANY_CONNECTIONS");
+    assert_eq!(code(answer), "BUSY_LIMIT");
     assert_eq!(callers[1].execute(from(0)).await, "ok");
     node.close().await.unwrap();
 }

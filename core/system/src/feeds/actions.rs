@@ -2,7 +2,7 @@
 
 use prost::Message;
 use quorumlite_base::changes::FeedOptions;
-use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::ErrorCode;
 use quorumlite_base::error::{Error, Result};
 
 use crate::proto::command::Action;
@@ -96,7 +96,7 @@ pub fn acknowledge(name: &str, position: u64, token: Option<u64>) -> Action {
 /// The error for a feed that does not exist.
 pub fn unknown(name: &str) -> Error {
     let message = format!("there is no feed {name:?}: create it with create_feed()");
-    Error::config("CONFIG_FEED_UNKNOWN", message)
+    Error::new(ErrorCode::ConfigFeedUnknown, message)
 }
 
 /// The error for a feed that has a gap.
@@ -106,16 +106,16 @@ pub fn lost(name: &str) -> Error {
          of a commit could not be read. To start again, call drop_feed(), and then create_feed() \
          with a snapshot"
     );
-    Error::config("CONFIG_FEED_LOST", message)
+    Error::new(ErrorCode::ConfigFeedLost, message)
 }
 
 /// The error for wrong options or positions.
 pub fn invalid(message: impl Into<String>) -> Error {
-    Error::config("CONFIG_FEED", message)
+    Error::new(ErrorCode::ConfigFeed, message)
 }
 
 /// The error for an acknowledgement that must not take effect.
 pub fn conflict(name: &str, position: u64, reason: &str) -> Error {
     let message = format!("cannot acknowledge position {position} of the feed {name:?}: {reason}");
-    Error::new(ErrorKind::Conflict, "CONFLICT_FEED", message).with_retryable(false)
+    Error::new(ErrorCode::ConflictFeed, message).with_retryable(false)
 }

@@ -7,7 +7,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::changes::Commit;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;
 
@@ -76,7 +76,7 @@ impl Feeds {
             let is_same = existing.is_equivalent(&feed);
             return is_same
                 .then_some(())
-                .ok_or_else(|| Error::config("CONFIG_FEED_EXISTS", message));
+                .ok_or_else(|| Error::new(ErrorCode::ConfigExists, message));
         }
         let (own, all) = MAX_FEEDS;
         let siblings =

@@ -1,7 +1,7 @@
 //! [`Applied`]: the position of the system database in the log.
 
 use bytes::Bytes;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::feature_versions::FIRST_FEATURE_VERSION;
 use crate::proto::{StoredApplied, StoredPosition};
@@ -79,7 +79,7 @@ impl Applied {
                  {FORMAT}: upgrade this node",
                 stored.format
             );
-            return Err(Error::config("FORMAT_TOO_NEW", message));
+            return Err(Error::new(ErrorCode::FormatTooNew, message));
         }
         let position = |at: StoredPosition| Position { term: at.term, index: at.index };
         let (feature_version, after) = (stored.feature_version, stored.raised_after);

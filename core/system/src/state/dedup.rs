@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::outcome::{self, CommandResult};
 use crate::proto::{RequestId, StoredClient, StoredResult};
@@ -188,5 +188,5 @@ fn large_bytes(result: &StoredResult) -> usize {
 fn expired() -> Error {
     let message = "the write was retried after its result was dropped: it was applied earlier or \
                    never will be; read the data to find out";
-    Error::new(ErrorKind::Timeout, "EXPIRED_IDENTITY", message)
+    Error::new(ErrorCode::ExpiredIdentity, message)
 }

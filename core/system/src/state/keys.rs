@@ -1,7 +1,7 @@
 //! Idempotency keys: the stored results of keyed writes, for clients that retry after a restart. Each
 //! belongs to one database. They expire in the order of their arrival.
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 use sha2::{Digest, Sha256};
@@ -36,7 +36,7 @@ impl Key {
     /// The key of a write with these statements.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_KEY`): it is empty or too long.
+    /// `Config` (`CONFIG_INVALID`): it is empty or too long.
     pub fn of_write(key: &str, statements: &[Statement]) -> Result<Key> {
         let mut hash = Sha256::new();
         for Statement { sql, params, .. } in statements {
@@ -72,7 +72,7 @@ impl Key {
                 "an idempotency key must have 1 to {MAX_KEY_BYTES} bytes, not {}",
                 key.len()
             );
-            return Err(Error::config("CONFIG_KEY", message));
+            return Err(Error::new(ErrorCode::ConfigInvalid, message));
         }
         Ok(Key { name: finish(Sha256::new_with_prefix(key)), request: [0; 16] })
     }
@@ -152,7 +152,7 @@ impl KeyTotals {
         let message = "the cluster has reached its limit of idempotency keys, and none is older \
                        than 10 minutes: use fewer keys, or retry later";
         let is_full = self.exceeds(1) && self.is_young(now_us);
-        is_full.then(|| Error::new(ErrorKind::Busy, "BUSY_KEYS", message))
+        is_full.then(|| Error::new(ErrorCode::BusyLimit, message))
     }
 
     fn exceeds(&self, more: u64) -> bool {
@@ -212,7 +212,7 @@ fn reused(index: u64) -> Error {
         "the idempotency key was used before, at log index {index}, for a write with different SQL \
          or parameters. That write was applied and this one was not: reuse a key only for retries"
     );
-    Error::config("CONFIG_KEY_REUSED", message).with_index(index)
+    Error::new(ErrorCode::ConfigKeyReused, message).with_index(index)
 }
 
 fn committed(index: u64) -> Error {
@@ -220,5 +220,5 @@ fn committed(index: u64) -> Error {
         "the transaction with this idempotency key has already committed, at log index {index}: \
          this attempt changed nothing"
     );
-    Error::config("CONFIG_KEY_COMMITTED", message).with_index(index)
+    Error::new(ErrorCode::ConfigKeyCommitted, message).with_index(index)
 }

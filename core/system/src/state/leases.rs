@@ -14,7 +14,7 @@ use std::ops::Bound;
 use std::time::Instant;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Rows as ResultRows;
 use quorumlite_base::value::Value;
 use sha2::{Digest, Sha256};
@@ -191,7 +191,7 @@ impl Leases {
         }
         let message = "this instance of the application is no longer the active one, so its write \
                        was not applied: send the request to the active instance";
-        Err(Error::new(ErrorKind::Forbidden, "INSTANCE_REPLACED", message))
+        Err(Error::new(ErrorCode::InstanceReplaced, message))
     }
 
     /// Continues with the leases of a file that was just opened. Known renewals keep their ages.
@@ -247,5 +247,5 @@ pub fn lock_lost(name: &str, token: u64) -> Error {
         "the lock {name:?} is no longer held with the token {token}: another client may hold it. \
          Acquire it again and check for concurrent changes"
     );
-    Error::new(ErrorKind::Conflict, "LOCK_LOST", message).with_retryable(false)
+    Error::new(ErrorCode::LockLost, message).with_retryable(false)
 }

@@ -6,7 +6,7 @@
 //! write. Nothing expires with time, but a device has only so many outboxes and errors.
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::outcome::{self, CommandResult};
 use crate::proto::{OutboxPosition, Receipt, StoredOutbox};
@@ -38,7 +38,7 @@ impl OutboxPosition {
             let message = format!(
                 "a token may be used with {MAX_OUTBOXES} outboxes: issue a new one under another name"
             );
-            return Ok(Some(Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message))));
+            return Ok(Some(Err(Error::new(ErrorCode::ForbiddenRights, message))));
         }
         let last = match epochs.binary_search_by_key(&self.epoch(), OutboxPosition::epoch) {
             Ok(at) if (1..=epochs[at].previous).contains(&self.sequence) => {
@@ -57,7 +57,7 @@ impl OutboxPosition {
         let before = before.filter(|before| before.epoch() == self.epoch());
         let message = "an earlier write from the outbox has no outcome yet";
         Ok((self.previous > before.map_or(last, |before| before.sequence))
-            .then(|| Err(Error::new(ErrorKind::Conflict, "OUTBOX_ORDER", message))))
+            .then(|| Err(Error::new(ErrorCode::OutboxOrder, message))))
     }
 
     /// Stores the outcome in `receipt`.
@@ -135,5 +135,5 @@ fn unknown_outcome(reason: &str) -> Error {
         "the cluster cannot tell whether it applied this write earlier, because {reason}: check \
          the data, and add the write again if it is missing"
     );
-    Error::new(ErrorKind::Conflict, "OUTBOX_MAYBE_APPLIED", message).with_retryable(false)
+    Error::new(ErrorCode::OutboxMaybeApplied, message).with_retryable(false)
 }

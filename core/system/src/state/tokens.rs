@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::{Rights, TokenInfo};
 
 use super::outboxes;
@@ -33,7 +33,7 @@ impl StoredToken {
     /// `FORBIDDEN_DATABASE`, which does not tell whether the database `name` exists.
     pub fn check_covers(&self, name: &str) -> Result<()> {
         let message = "this device's token does not cover that database: issue one that names it";
-        let refusal = || Error::new(ErrorKind::Forbidden, "FORBIDDEN_DATABASE", message);
+        let refusal = || Error::new(ErrorCode::ForbiddenDatabase, message);
         quorumlite_pages::names::matches_any(&self.databases, name)
             .then_some(())
             .ok_or_else(refusal)
@@ -56,7 +56,7 @@ pub fn valid<'a>(
         Some(token) => return Ok(token),
     };
     let message = format!("the token {problem}: open the device with a new one from issue_token()");
-    Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TOKEN", message))
+    Err(Error::new(ErrorCode::ForbiddenToken, message))
 }
 
 /// Stores a token at the log `index` and time, and returns the ID of its device.
@@ -83,11 +83,11 @@ pub(crate) fn issue(
 }
 
 /// # Errors
-/// `CONFIG_TOKEN_UNKNOWN`.
+/// `CONFIG_INVALID`.
 pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<()> {
     let token = all.remove(name).ok_or_else(|| {
         let message = format!("there is no token {name:?}: tokens() lists them");
-        Error::config("CONFIG_TOKEN_UNKNOWN", message)
+        Error::new(ErrorCode::ConfigInvalid, message)
     })?;
     rows.delete(Table::Tokens.named(name));
     outboxes::forget(rows, token.device_id);

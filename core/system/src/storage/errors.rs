@@ -4,14 +4,14 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::host::disk::{self, Cause};
 use rusqlite::ffi;
 
 /// Whether the same call may succeed once the disk has more space.
 pub fn is_disk_full(error: &Error) -> bool {
     let cause = std::error::Error::source(error).and_then(|it| it.downcast_ref::<io::Error>());
-    error.code() == "SQLITE_FULL" || cause.is_some_and(|it| Cause::of(it) == Cause::Full)
+    error.code() == ErrorCode::SQLITE_FULL || cause.is_some_and(|it| Cause::of(it) == Cause::Full)
 }
 
 pub(crate) fn damaged(reason: impl Display) -> Error {
@@ -19,7 +19,7 @@ pub(crate) fn damaged(reason: impl Display) -> Error {
         "the system database in this node's directory is damaged: {reason}. A member of a cluster \
          repairs it from the others; otherwise restore a backup"
     );
-    Error::new(ErrorKind::Corruption, "CORRUPTION_DATABASE", message)
+    Error::new(ErrorCode::CorruptionDatabase, message)
 }
 
 pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
@@ -27,20 +27,20 @@ pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
     let code = error.sqlite_error().map_or(ffi::SQLITE_CORRUPT, |it| it.extended_code.into());
     let failed = |code, advice: &str| {
         let message = format!("the system database cannot be used: {error}; {advice}");
-        Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
+        Error::new(code, message).with_retryable(false)
     };
     match code & 0xff {
         _ if code == ffi::SQLITE_IOERR_DATA => damaged("a page fails its checksum"),
         ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB | ffi::SQLITE_ERROR => damaged(&error),
-        ffi::SQLITE_FULL => failed("SQLITE_FULL", Cause::Full.advice()),
+        ffi::SQLITE_FULL => failed(ErrorCode::SQLITE_FULL, Cause::Full.advice()),
         ffi::SQLITE_CANTOPEN if lacks_descriptors() => {
             disk::too_many_files("cannot open the system database")
         }
         ffi::SQLITE_BUSY => {
             let message = "another program has the system database of this node open: close it";
-            Error::config("CONFIG_DATABASE_IN_USE", message)
+            Error::new(ErrorCode::ConfigDatabaseInUse, message)
         }
-        _ => failed("DISK_ERROR", Cause::Other.advice()),
+        _ => failed(ErrorCode::DiskError, Cause::Other.advice()),
     }
     .with_sqlite_code(code)
 }
@@ -56,8 +56,8 @@ pub(crate) fn disk_error(verb: &str, path: &Path, error: io::Error) -> Error {
     let advised = format!("{text}; {}", cause.advice());
     match cause {
         Cause::TooManyFiles => disk::too_many_files(text),
-        Cause::Permission | Cause::NoDirectory => Error::config("DATA_DIRECTORY", advised),
-        _ => Error::new(ErrorKind::Unavailable, "DISK_ERROR", advised).with_retryable(false),
+        Cause::Permission | Cause::NoDirectory => Error::new(ErrorCode::ConfigPermission, advised),
+        _ => Error::new(ErrorCode::DiskError, advised).with_retryable(false),
     }
     .with_source(error)
 }

@@ -95,7 +95,7 @@ fn a_lost_feed_has_no_records_and_its_successor_reuses_no_position() {
     assert_eq!(code(r.database.feed_records("f", 0, 1)), "CONFIG_FEED_LOST");
     assert_eq!(r.database.feeds_of(r.name), []);
     let other = FeedOptions { max_bytes: Some(9), ..FeedOptions::default() };
-    assert_eq!(code(create(&mut r, 2, &other)), "CONFIG_FEED_EXISTS");
+    assert_eq!(code(create(&mut r, 2, &other)), "CONFIG_EXISTS");
     r.command(feeds::drop("f")).unwrap();
     r.reopen();
     create(&mut r, 2, &other).unwrap();

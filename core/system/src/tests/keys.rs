@@ -1,6 +1,6 @@
 //! Idempotency keys: their retention depends only on the log.
 
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::statement::{Params, Statement};
 
 use super::*;
@@ -25,7 +25,7 @@ fn a_repeated_key_returns_the_original_result_on_its_own_database() {
     r.reopen();
     assert_eq!(r.write(keyed(&r, "k", "INSERT")).unwrap(), first);
     let other = r.write(keyed(&r, "k", "DELETE")).unwrap_err();
-    assert_eq!((other.code(), other.index()), ("CONFIG_KEY_REUSED", Some(first[0].index)));
+    assert_eq!((other.code().as_str(), other.index()), ("CONFIG_KEY_REUSED", Some(first[0].index)));
     r.name = "other";
     assert!(runs(&mut r, 1, "k"));
 }
@@ -43,7 +43,8 @@ fn the_order_and_the_prefixes_of_named_parameters_are_irrelevant() {
 #[test]
 fn a_failed_write_leaves_its_key_unused() {
     let mut r = Replica::new();
-    r.write_as(keyed(&r, "k", "INSERT"), Err(Error::config("CONFIG_KEY", ""))).unwrap_err();
+    r.write_as(keyed(&r, "k", "INSERT"), Err(Error::new(ErrorCode::ConfigInvalid, "")))
+        .unwrap_err();
     assert_eq!([runs(&mut r, 1, "k"), runs(&mut r, 1, "k")], [true, false]);
 }
 
@@ -76,11 +77,11 @@ fn a_full_table_evicts_only_keys_of_a_minimum_age() {
     r.database.0.keys.lock().bytes = (256 << 20) + 1;
     r.now_us = 600 * SECOND;
     let refused = keyed(&r, "new", "INSERT");
-    assert_eq!(code(r.write(refused.clone())), "BUSY_KEYS");
+    assert_eq!(code(r.write(refused.clone())), "BUSY_LIMIT");
     assert!(!runs(&mut r, 600 * SECOND, "a"));
 
     assert!(runs(&mut r, 601 * SECOND, "later") && !runs(&mut r, 601 * SECOND, "later"));
-    assert_eq!(code(r.write(refused)), "BUSY_KEYS", "a late copy must not take effect");
+    assert_eq!(code(r.write(refused)), "BUSY_LIMIT", "a late copy must not take effect");
     assert!(runs(&mut r, 601 * SECOND, "a"));
 }
 
@@ -107,7 +108,7 @@ fn a_device_that_has_used_its_quota_is_refused_for_a_while_and_alone() {
         code(r.write(Receipt { device: device.clone(), ..keyed(r, key, "INSERT") })).to_owned()
     };
     r.database.0.key_quota.lock().charge(device.as_ref().unwrap().id, (8 << 20) - 300, r.now_us);
-    assert_eq!(["a", "b", "a"].map(|key| write(&mut r, key)), ["ok", "BUSY_KEYS", "ok"]);
+    assert_eq!(["a", "b", "a"].map(|key| write(&mut r, key)), ["ok", "BUSY_LIMIT", "ok"]);
     assert_eq!(code(r.write(keyed(&r, "member", "INSERT"))), "ok");
     r.now_us += 600 * SECOND;
     assert_eq!(write(&mut r, "b"), "ok");

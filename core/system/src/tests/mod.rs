@@ -99,5 +99,5 @@ impl Replica {
 }
 
 fn code<T>(result: quorumlite_base::error::Result<T>) -> String {
-    result.err().map_or_else(|| "ok".to_owned(), |error| error.code().to_owned())
+    result.err().map_or_else(|| "ok".to_owned(), |error| error.code().as_str().to_owned())
 }

@@ -1,6 +1,6 @@
 //! Outboxes: every order of arrival gives each write one outcome.
 
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, ErrorCode};
 
 use super::*;
 use crate::proto::OutboxPosition;
@@ -19,11 +19,11 @@ fn a_write_is_neither_skipped_nor_repeated_and_a_rejection_is_final() {
     let mut r = Replica::new();
     assert_eq!(send(&mut r, (1, 0, 1)), "ok");
     assert_eq!(send(&mut r, (1, 2, 3)), "OUTBOX_ORDER");
-    r.write_as(write(&r, (1, 1, 2)), Err(Error::config("CONFIG_KEY", ""))).unwrap_err();
+    r.write_as(write(&r, (1, 1, 2)), Err(Error::new(ErrorCode::ConfigInvalid, ""))).unwrap_err();
     r.reopen();
     assert_eq!(
         [(1, 0, 1), (1, 1, 2), (1, 2, 3)].map(|it| send(&mut r, it)),
-        ["ok", "CONFIG_KEY", "ok"]
+        ["ok", "CONFIG_INVALID", "ok"]
     );
     assert_eq!(r.runs, 2);
 }
@@ -62,12 +62,12 @@ fn a_device_has_only_so_many_outboxes_and_errors_and_never_repeats_a_write() {
     };
     (0..256).for_each(|outbox| _ = r.write(write(outbox, 1)).unwrap());
     for sequence in 2..=4098 {
-        r.write_as(write(0, sequence), Err(Error::config("CONFIG_KEY", ""))).unwrap_err();
+        r.write_as(write(0, sequence), Err(Error::new(ErrorCode::ConfigInvalid, ""))).unwrap_err();
     }
     r.reopen();
     let codes =
         [(256, 1), (0, 2), (0, 3), (1, 1)].map(|(outbox, at)| code(r.write(write(outbox, at))));
-    assert_eq!(codes, ["FORBIDDEN_RIGHTS", "OUTBOX_MAYBE_APPLIED", "CONFIG_KEY", "ok"]);
+    assert_eq!(codes, ["FORBIDDEN_RIGHTS", "OUTBOX_MAYBE_APPLIED", "CONFIG_INVALID", "ok"]);
     let forgotten = write(0, 2).outbox.unwrap().rejection();
     assert_eq!((r.database.0.rows.get::<Vec<u8>>(&forgotten).unwrap(), r.runs), (None, 256));
 }

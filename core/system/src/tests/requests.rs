@@ -1,6 +1,6 @@
 //! Request IDs: a retry gets the first result, and never runs.
 
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
 
@@ -20,11 +20,14 @@ fn a_retry_returns_the_original_result_or_error_after_a_restart() {
     let mut r = Replica::new();
     let values = vec![Value::Null, 7.into(), 0.5.into(), "é".into(), Value::Blob(vec![0])];
     let first = r.write_as(request(1, 1, 0), returning(values, 1)).unwrap();
-    r.write_as(request(1, 2, 0), Err(Error::config("CONFIG_KEY", "why"))).unwrap_err();
+    r.write_as(request(1, 2, 0), Err(Error::new(ErrorCode::ConfigInvalid, "why"))).unwrap_err();
     r.reopen();
     assert_eq!(r.write(request(1, 1, 0)).unwrap(), first);
     let error = r.write(request(1, 2, 0)).unwrap_err();
-    assert_eq!((error.code(), error.message(), error.index()), ("CONFIG_KEY", "why", Some(2)));
+    assert_eq!(
+        (error.code().as_str(), error.message(), error.index()),
+        ("CONFIG_INVALID", "why", Some(2))
+    );
     assert_eq!(r.runs, 1);
 }
 
@@ -55,7 +58,7 @@ fn a_large_result_is_dropped_but_its_write_never_runs_again() {
     let mut r = Replica::new();
     r.write_as(request(1, 1, 0), returning(vec![Value::Blob(vec![0; 9000])], 1)).unwrap();
     let again = r.write(request(1, 1, 0)).unwrap_err();
-    assert_eq!((again.code(), again.index(), r.runs), ("RESULT_DROPPED", Some(1), 1));
+    assert_eq!((again.code().as_str(), again.index(), r.runs), ("RESULT_DROPPED", Some(1), 1));
 }
 
 #[test]
@@ -75,7 +78,7 @@ fn the_least_recently_used_client_is_evicted() {
 fn a_refusal_settles_only_a_request_without_an_outcome() {
     let mut r = Replica::new();
     r.write(request(1, 1, 0)).unwrap();
-    let action = Some(Action::Refuse((&Error::config("NOT_APPLIED", "")).into()));
+    let action = Some(Action::Refuse((&Error::new(ErrorCode::NotApplied, "")).into()));
     for (sequence, outcome) in [(1, "ok"), (2, "NOT_APPLIED")] {
         let receipt = request(1, sequence, 0);
         let refusal = Command { id: receipt.id, action: action.clone(), ..Command::default() };

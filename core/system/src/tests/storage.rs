@@ -64,14 +64,14 @@ fn damage_pauses_a_replica_until_it_installs_a_sound_image_of_at_least_its_index
 
     let received = r.dir.path().join("received");
     fs::write(&received, bytes).unwrap();
-    assert_eq!(code(r.writer.install(&received, |_, _| {})), "BAD_IMAGE");
-    for (locks, outcome) in [(&["a"][..], "IMAGE_TOO_OLD"), (&["a", "b", "c"], "ok")] {
+    assert_eq!(code(r.writer.install(&received, |_, _| {})), "MALFORMED_MESSAGE");
+    for (locks, outcome) in [(&["a"][..], "CONFLICT"), (&["a", "b", "c"], "ok")] {
         fs::remove_file(&received).unwrap();
         let donor = with_locks(locks);
         donor.database.image().unwrap().copy_to(&received, &Cancel::new()).unwrap();
         assert_eq!(code(r.writer.install(&received, |_, _| {})), outcome);
     }
-    assert_eq!(code(image.read(0, 4096)), "BUSY_IMAGE");
+    assert_eq!(code(image.read(0, 4096)), "BUSY_LIMIT");
     r.apply(EntryKind::Blank);
     r.reopen();
     assert!(r.next() == 5 && has_lock(&r, "c") && !has_lock(&r, "own"));
@@ -97,7 +97,7 @@ fn an_entry_out_of_order_stops_the_replica() {
     let entry = r.entry(EntryKind::Blank);
     r.writer.apply(entry.clone()).unwrap();
     for entry in [entry, r.entry(EntryKind::Blank)] {
-        assert_eq!(code(r.writer.apply(entry)), "APPLY_OUT_OF_ORDER");
+        assert_eq!(code(r.writer.apply(entry)), "NODE_STOPPED");
     }
 }
 

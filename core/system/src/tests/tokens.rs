@@ -19,7 +19,7 @@ pub(super) fn issue(r: &mut Replica, key: u8, may_write: bool) -> Device {
 
 fn may_write(r: &mut Replica, device: &Device) -> bool {
     let result = r.write(Receipt { device: Some(device.clone()), ..r.receipt() });
-    result.inspect_err(|error| assert_eq!(error.code(), "FORBIDDEN_TOKEN")).is_ok()
+    result.inspect_err(|error| assert_eq!(error.code().as_str(), "FORBIDDEN_TOKEN")).is_ok()
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_token_ends_when_it_is_replaced_expires_or_is_revoked() {
 
     let revoked = issue(&mut r, 3, true);
     let mut revoke = || code(r.command(Action::RevokeToken("phone".to_owned())));
-    assert_eq!([revoke(), revoke()], ["ok", "CONFIG_TOKEN_UNKNOWN"]);
+    assert_eq!([revoke(), revoke()], ["ok", "CONFIG_INVALID"]);
     assert!(issue(&mut r, 3, true).id != revoked.id && !may_write(&mut r, &revoked));
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Rows;
 use quorumlite_pages::proto::State;
 
@@ -43,7 +43,7 @@ impl Writer {
         let (Entry { position, kind }, mut result) = (entry, None);
         if self.applied.position.is_some_and(|last| position.index <= last.index) {
             let (index, last) = (position.index, self.applied.index());
-            return Err(fault("APPLY_OUT_OF_ORDER", format!("entry {index} came after {last}")));
+            return Err(fault(ErrorCode::NodeStopped, format!("entry {index} came after {last}")));
         }
         match kind {
             EntryKind::Blank => {}
@@ -174,9 +174,9 @@ impl Writer {
 
 fn unreadable(index: u64) -> Error {
     let message = format!("log entry {index} cannot be read: if a newer version wrote it, upgrade");
-    fault("MALFORMED_MESSAGE", message)
+    fault(ErrorCode::MalformedMessage, message)
 }
 
-fn fault(code: &'static str, message: String) -> Error {
-    Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
+fn fault(code: ErrorCode, message: String) -> Error {
+    Error::new(code, message).with_retryable(false)
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::files;
 use quorumlite_pages::proto::State;
 
@@ -131,7 +131,7 @@ impl Writer {
     /// old or the new one. `prepare` gets the new catalog and index before the latter is published.
     ///
     /// # Errors
-    /// `BAD_IMAGE`, `IMAGE_TOO_OLD`, `SQLITE_FULL`, or those of [`FeatureVersions::check`], which change
+    /// `MALFORMED_MESSAGE`, `CONFLICT`, `SQLITE_FULL`, or those of [`FeatureVersions::check`], which change
     /// nothing. This node must stop if [`Database::failure`] is set.
     pub fn install(&mut self, path: &Path, prepare: impl FnOnce(Catalog, u64)) -> Result<Applied> {
         let (database, incoming) = (self.database.clone(), verify_image(path)?);
@@ -139,7 +139,7 @@ impl Writer {
             let (theirs, ours) = (incoming.index(), self.applied.index());
             let message =
                 format!("the snapshot ends at index {theirs}, but this node is at {ours}");
-            let error = Error::new(ErrorKind::Conflict, "IMAGE_TOO_OLD", message);
+            let error = Error::new(ErrorCode::Conflict, message);
             return Err(error.with_retryable(false));
         }
         self.check_content(&incoming)?;

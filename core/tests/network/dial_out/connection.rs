@@ -12,7 +12,7 @@ async fn a_follower_relays_every_call_and_can_be_lost() {
     let phone = Node::open(replica(cluster.dir.path(), &cluster.addresses[1])).await.unwrap();
     run(&phone, "CREATE TABLE t(v NOT NULL)").await;
     let refused = phone.execute("INSERT INTO t VALUES (NULL)", ()).await.unwrap_err();
-    assert_eq!(refused.code(), "SQLITE_CONSTRAINT_NOTNULL");
+    assert_eq!(refused.code().as_str(), "SQLITE_CONSTRAINT_NOTNULL");
     let levels = [Consistency::Weak, Consistency::Linearizable, Consistency::Strong];
     for (rows, level) in (1..).zip(levels) {
         insert(&cluster.nodes[0]).await;
@@ -55,9 +55,9 @@ async fn an_offline_replica_opens_reads_and_reports_its_state() {
     let (status, events) = (phone.status().unwrap(), phone.events().unwrap());
     assert_eq!((status.connected, status.staleness_us), (false, None));
     assert_eq!(local_count(&phone).await, 1);
-    assert_eq!(phone.execute("DELETE FROM t", ()).await.unwrap_err().code(), "OFFLINE");
+    assert_eq!(phone.execute("DELETE FROM t", ()).await.unwrap_err().code().as_str(), "OFFLINE");
     let current = query(&phone, COUNT, Consistency::Linearizable).await;
-    assert_eq!(current.unwrap_err().code(), "OFFLINE");
+    assert_eq!(current.unwrap_err().code().as_str(), "OFFLINE");
 
     site.proxy.set_blocked(false);
     insert(&phone).await;
@@ -70,7 +70,7 @@ async fn an_offline_replica_opens_reads_and_reports_its_state() {
     assert_eq!(integer(&phone.query_with(COUNT.into(), recent).await.unwrap()), 2);
 
     phone.suspend().await.unwrap();
-    assert_eq!(phone.execute("DELETE FROM t", ()).await.unwrap_err().code(), "SUSPENDED");
+    assert_eq!(phone.execute("DELETE FROM t", ()).await.unwrap_err().code().as_str(), "SUSPENDED");
     insert(&site.server).await;
     assert_eq!(local_count(&phone).await, 2);
     phone.resume().await.unwrap();
@@ -92,9 +92,9 @@ async fn an_offline_replica_does_not_wait_for_the_write_lock() {
         let write = fails(&session, "INSERT INTO t VALUES (1)");
         tokio::time::timeout(TEST_TIMEOUT, write).await.expect("it does not wait")
     };
-    assert_eq!(refusal().await.code(), "OFFLINE");
+    assert_eq!(refusal().await.code().as_str(), "OFFLINE");
     phone.suspend().await.unwrap();
-    assert_eq!(refusal().await.code(), "SUSPENDED");
+    assert_eq!(refusal().await.code().as_str(), "SUSPENDED");
     phone.close().await.unwrap();
     site.server.close().await.unwrap();
 }
@@ -102,19 +102,19 @@ async fn an_offline_replica_does_not_wait_for_the_write_lock() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_options_are_refused() {
     let site = Site::start(|config| config).await;
-    let code = async |config| Node::open(config).await.unwrap_err().code().to_owned();
-    assert_eq!(code(site.replica().secret("another")).await, "FORBIDDEN_SECRET");
+    let code = async |config| Node::open(config).await.unwrap_err().code().as_str().to_owned();
+    assert_eq!(code(site.replica().secret("another")).await, "FORBIDDEN_CREDENTIALS");
     let nowhere = replica(site.dir.path(), &free_address()).timeout(Duration::from_millis(200));
     assert_eq!(code(nowhere).await, "JOIN_FAILED");
     let plain = Config::new(site.replica().dir()).role(Role::Learner).join(["192.0.2.1:7001"]);
-    assert_eq!(code(plain).await, "CONFIG_INSECURE");
+    assert_eq!(code(plain).await, "CONFIG_INVALID");
 
     site.open_replica().await.close().await.unwrap();
-    assert_eq!(code(Config::new(site.replica().dir())).await, "CONFIG_NEEDS_JOIN");
-    assert_eq!(code(site.replica().listen(free_address())).await, "CONFIG_NEEDS_JOIN");
+    assert_eq!(code(Config::new(site.replica().dir())).await, "CONFIG_INVALID");
+    assert_eq!(code(site.replica().listen(free_address())).await, "CONFIG_INVALID");
     site.server.close().await.unwrap();
     let former = Config::new(site.config.dir()).role(Role::Learner).join([free_address()]);
-    assert_eq!(code(former).await, "CONFIG_NEEDS_LISTEN");
+    assert_eq!(code(former).await, "CONFIG_INVALID");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use crate::support::copy_directory;
 async fn assert_refused(phone: &Node, code: &str, rows: i64) {
     until(phone, "a closed connection", |s| !s.connected).await;
     let error = phone.execute("DELETE FROM t", ()).await.unwrap_err();
-    assert_eq!(error.code(), code, "{error}");
+    assert_eq!(error.code().as_str(), code, "{error}");
     assert_eq!(phone.status().unwrap().not_serving.as_deref(), Some(error.message()));
     assert_eq!(local_count(phone).await, rows);
 }

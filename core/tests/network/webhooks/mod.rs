@@ -241,7 +241,7 @@ async fn a_replaced_feed_goes_only_to_its_new_valid_url() {
     for url in ["ftp://host/", "http://", "https://me:hush@host/"] {
         let error =
             node.create_feed("orders", options(url, WebhookFormat::Rqlite)).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_FEED");
+        assert_eq!(error.code().as_str(), "CONFIG_FEED");
         assert!(!error.message().contains("hush"));
     }
     subscribe(&node, &new).await;

@@ -106,7 +106,7 @@ async fn run_step(
         (Ok(Some(difference)), None) => Err(difference),
         (Ok(_), Some(expected)) => Err(format!("succeeded instead of failing with {expected:?}")),
         (Err(error), Some(expected))
-            if error.kind().as_str() == expected.kind && error.code() == expected.code =>
+            if error.kind().as_str() == expected.kind && error.code().as_str() == expected.code =>
         {
             Ok(())
         }

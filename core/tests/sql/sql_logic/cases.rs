@@ -53,16 +53,18 @@ async fn run_case(db: &mut Database, case: &Json, outcome: &mut Outcome) -> Resu
         (None, None) => Err(format!("got {rows:?}, expected {:?}", strings("expect_rows"))),
         (None, Some(expected)) => Err(format!("succeeded instead of {expected:?}")),
         (Some(error), Some(expected)) if matches_message(&error, expected) => Ok(()),
-        (Some(error), expected) => {
-            Err(format!("{}: {error}; expected {:?}", error.code(), expected.unwrap_or("rows")))
-        }
+        (Some(error), expected) => Err(format!(
+            "{}: {error}; expected {:?}",
+            error.code().as_str(),
+            expected.unwrap_or("rows")
+        )),
     }
 }
 
 /// Whether the error contains SQLite's message.
 fn matches_message(error: &Error, expected: &str) -> bool {
     let expected = expected.strip_prefix("Parse error: ").unwrap_or(expected);
-    !error.code().starts_with("FORBIDDEN") && error.message().contains(expected)
+    !error.code().as_str().starts_with("FORBIDDEN") && error.message().contains(expected)
 }
 
 /// Reads go through `query`, all else through `execute`.
@@ -77,7 +79,7 @@ async fn run_statement(db: &mut Database, sql: &str, outcome: &mut Outcome) -> R
     outcome.queries += 1;
     match db.query(sql).await {
         // A WITH or a PRAGMA that writes.
-        Err(e) if matches!(e.code(), "FORBIDDEN_WRITE_IN_QUERY" | "FORBIDDEN_PRAGMA") => {
+        Err(e) if matches!(e.code().as_str(), "FORBIDDEN_WRITE_IN_QUERY" | "FORBIDDEN_PRAGMA") => {
             db.execute(sql).await
         }
         result => result,

@@ -83,9 +83,9 @@ async fn statement(
         }
     }
     match (expected, failed) {
-        ("ok", Some(error)) => Err(format!("{}: {error}", error.code())),
-        ("error", Some(error)) if error.code().starts_with("FORBIDDEN") => {
-            Err(format!("{}: {error}", error.code()))
+        ("ok", Some(error)) => Err(format!("{}: {error}", error.code().as_str())),
+        ("error", Some(error)) if error.code().as_str().starts_with("FORBIDDEN") => {
+            Err(format!("{}: {error}", error.code().as_str()))
         }
         ("error", None) => Err("succeeded".into()),
         _ => Ok(()),
@@ -111,7 +111,7 @@ impl State {
             Ok(rows) => rows.into_values(),
             // The original runner ends a query that fails while it runs, and counts its rows.
             Err(error) if error.message() == "integer overflow" => Vec::new(),
-            Err(error) => return Err(format!("{}: {error}", error.code())),
+            Err(error) => return Err(format!("{}: {error}", error.code().as_str())),
         };
         let mut lines = Vec::with_capacity(rows.len());
         for row in &rows {

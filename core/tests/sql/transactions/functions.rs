@@ -114,7 +114,7 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
         ("INSERT INTO t VALUES (twice(4, 5))", "SQLITE_ERROR"),
         ("CREATE INDEX i ON t(impure(a))", "SQLITE_ERROR"),
     ] {
-        assert_eq!(session.execute(sql, ()).await.unwrap_err().code(), code, "{sql}");
+        assert_eq!(session.execute(sql, ()).await.unwrap_err().code().as_str(), code, "{sql}");
     }
     run(&session, &["INSERT INTO t VALUES (twice(5))", "COMMIT"]).await;
     assert_eq!(text(&node, "SELECT group_concat(a) FROM docs").await, "2,4,10");

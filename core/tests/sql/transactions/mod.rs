@@ -39,7 +39,7 @@ async fn write(transaction: &Transaction, sql: &str) {
 /// The code and message of a conflict.
 fn conflict(result: Result<u64>) -> String {
     let error = result.unwrap_err();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "CONFLICT"), "{error}");
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Conflict, "CONFLICT"), "{error}");
     assert!(error.retryable());
     error.message().to_string()
 }
@@ -61,8 +61,11 @@ async fn uncommitted_writes_are_visible_only_to_their_transaction() {
     assert!(index > 0 && node.status().unwrap().applied_index >= index);
     assert_eq!(integer(&node.query("SELECT a FROM u", ()).await.unwrap()), 8);
     let error = transaction.query("SELECT 1", ()).await.unwrap_err();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_TRANSACTION_OVER"));
-    assert_eq!(transaction.commit().await.unwrap_err().code(), "CONFIG_TRANSACTION_OVER");
+    assert_eq!(
+        (error.kind(), error.code().as_str()),
+        (ErrorKind::Config, "CONFIG_TRANSACTION_OVER")
+    );
+    assert_eq!(transaction.commit().await.unwrap_err().code().as_str(), "CONFIG_TRANSACTION_OVER");
     node.close().await.unwrap();
 }
 
@@ -94,12 +97,12 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (2)").await;
     let error = transaction.execute("INSERT OR FAIL INTO t VALUES (3), (1)", ()).await.unwrap_err();
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
     let batch = ["INSERT INTO t VALUES (4)", "INSERT INTO t VALUES (2)"];
     let error = transaction.execute_batch(batch).await.unwrap_err();
     assert!(error.message().starts_with("statement 2: "), "{error}");
     assert_eq!(
-        transaction.query("INSERT INTO t VALUES (5)", ()).await.unwrap_err().code(),
+        transaction.query("INSERT INTO t VALUES (5)", ()).await.unwrap_err().code().as_str(),
         "FORBIDDEN_WRITE_IN_QUERY"
     );
     assert_eq!(transaction.execute("BEGIN", ()).await.unwrap_err().kind(), ErrorKind::Forbidden);
@@ -120,8 +123,8 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (200)").await;
     let error = transaction.execute("INSERT OR ROLLBACK INTO t VALUES (2)", ()).await.unwrap_err();
-    assert_eq!(error.code(), "SQLITE_CONSTRAINT_UNIQUE");
-    assert_eq!(transaction.commit().await.unwrap_err().code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(transaction.commit().await.unwrap_err().code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
     assert_eq!(integer(&node.query("SELECT max(a) FROM t", ()).await.unwrap()), 7);
     node.close().await.unwrap();
 }
@@ -142,7 +145,7 @@ async fn an_expired_snapshot_fails_statements_but_not_the_commit() {
         transaction.query("SELECT * FROM t", ()).await.err()
     })
     .await;
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_TRANSACTION_TIME"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Busy, "BUSY_TRANSACTION_TIME"));
     transaction.commit().await.unwrap();
     assert_eq!(integer(&node.query("SELECT a FROM t", ()).await.unwrap()), 1);
     node.close().await.unwrap();
@@ -299,7 +302,7 @@ async fn abandoning_a_statement_ends_its_transaction() {
     let waited =
         tokio::time::timeout(Duration::from_millis(100), transaction.execute(endless, ())).await;
     assert!(waited.is_err());
-    assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
+    assert_eq!(transaction.commit().await.unwrap_err().code().as_str(), "CANCELLED");
     // A statement timeout also ends the transaction.
     let timeout = Some(Duration::from_millis(100));
     let transaction =
@@ -354,7 +357,7 @@ async fn reads_are_serializable_while_leadership_moves() {
             match read {
                 Ok(read) => done.push((name, read)),
                 // It ran out of retries, so nothing was applied.
-                Err(error) => assert_eq!(error.code(), "CONFLICT", "{error}"),
+                Err(error) => assert_eq!(error.code().as_str(), "CONFLICT", "{error}"),
             }
         }
         done
@@ -433,6 +436,6 @@ async fn a_statement_that_is_cancelled_before_it_runs_ends_its_transaction_too()
     let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
         INSERT INTO t SELECT count(*) FROM n";
     assert!(transaction.execute(endless, ()).now_or_never().is_none());
-    assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
+    assert_eq!(transaction.commit().await.unwrap_err().code().as_str(), "CANCELLED");
     node.close().await.unwrap();
 }

@@ -31,9 +31,9 @@ async fn blocks_that_overlap_end_the_transaction() {
     write(&transaction, "INSERT INTO t VALUES (1)").await;
     for (number, keep) in [(first, false), (second, true)] {
         let error = transaction.end_savepoint(number, keep).await.unwrap_err();
-        assert_eq!(error.code(), "CONFIG_SAVEPOINT");
+        assert_eq!(error.code().as_str(), "CONFIG_INVALID");
     }
-    assert_eq!(transaction.commit().await.unwrap_err().code(), "CONFIG_SAVEPOINT");
+    assert_eq!(transaction.commit().await.unwrap_err().code().as_str(), "CONFIG_INVALID");
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 0);
     node.close().await.unwrap();
 }
@@ -58,8 +58,11 @@ async fn a_failed_rollback_prevents_the_commit() {
             true => transaction.end_savepoint(number, false).await,
             false => transaction.rollback_to_savepoint().await,
         };
-        assert_eq!(returned.unwrap_err().code(), "BUSY_TRANSACTION_TIME");
-        assert_eq!(transaction.commit().await.unwrap_err().code(), "BUSY_TRANSACTION_TIME");
+        assert_eq!(returned.unwrap_err().code().as_str(), "BUSY_TRANSACTION_TIME");
+        assert_eq!(
+            transaction.commit().await.unwrap_err().code().as_str(),
+            "BUSY_TRANSACTION_TIME"
+        );
     }
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 0);
     node.close().await.unwrap();

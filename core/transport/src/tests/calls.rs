@@ -26,7 +26,7 @@ async fn a_body_beyond_the_limit_is_refused_before_it_is_sent() {
     let client = client(None);
     let body = Bytes::from(vec![0; Lane::Data.max_body() + 1]);
     let error = not_sent(call(&client, server.local_addr(), ECHO, body).await);
-    assert_eq!(error.code(), "MESSAGE_TOO_LARGE");
+    assert_eq!(error.code().as_str(), "BUSY_COMMAND_TOO_LARGE");
     assert!(!error.retryable());
 }
 
@@ -38,7 +38,7 @@ async fn a_response_beyond_the_limit_becomes_an_error() {
     let answer = call(&client, server.local_addr(), SIZED, numbered(size)).await.unwrap();
     assert_eq!(answer.len() as u64, size);
     match call(&client, server.local_addr(), SIZED, numbered(size + 1)).await {
-        Err(CallError::Remote(e)) => assert_eq!(e.code(), "MESSAGE_TOO_LARGE"),
+        Err(CallError::Remote(e)) => assert_eq!(e.code().as_str(), "BUSY_COMMAND_TOO_LARGE"),
         other => panic!("{other:?}"),
     }
     assert_serves(&client, server.local_addr()).await;
@@ -131,7 +131,7 @@ async fn a_handler_error_reaches_the_caller_unchanged() {
         Err(CallError::Remote(e)) => {
             let expected = whole_error();
             assert_eq!(e.kind(), expected.kind());
-            assert_eq!(e.code(), expected.code());
+            assert_eq!(e.code().as_str(), expected.code().as_str());
             assert_eq!(e.message(), expected.message());
             assert_eq!(e.retryable(), expected.retryable());
             assert_eq!(e.leader(), expected.leader());
@@ -146,7 +146,7 @@ async fn a_handler_panic_fails_only_its_request() {
     let server = serve(None, node("n1"), &probe()).await;
     let client = client(None);
     match call(&client, server.local_addr(), PANIC, Bytes::new()).await {
-        Err(CallError::Remote(e)) => assert_eq!(e.code(), "INTERNAL"),
+        Err(CallError::Remote(e)) => assert_eq!(e.code().as_str(), "INTERNAL"),
         other => panic!("{other:?}"),
     }
     assert_serves(&client, server.local_addr()).await;
@@ -162,7 +162,7 @@ async fn a_call_without_an_answer_times_out_and_the_connection_stays() {
     assert_serves(&client, server.local_addr()).await;
     match soon("call", client.call(&address, None, Lane::Data, HOLD, Bytes::new(), short)).await {
         Err(CallError::TimedOut(e)) => {
-            assert_eq!((e.kind(), e.code()), (ErrorKind::Timeout, "PEER_TIMEOUT"))
+            assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Timeout, "PEER_TIMEOUT"))
         }
         other => panic!("{other:?}"),
     }
@@ -179,7 +179,7 @@ async fn the_node_that_answers_must_be_the_expected_one() {
     let client = client(None);
     let call = client.call(&address, Some("n2"), Lane::Data, ECHO, Bytes::new(), TEST_TIMEOUT);
     let error = not_sent(soon("call", call).await);
-    assert_eq!(error.code(), "PEER_OTHER_NODE");
+    assert_eq!(error.code().as_str(), "PEER_UNREACHABLE");
     assert!(error.message().contains("\"n1\"") && error.message().contains("\"n2\""));
     assert_eq!(*probe.arrived.borrow(), 0);
 }

@@ -170,7 +170,7 @@ async fn malformed_hellos_are_refused_with_a_reason() {
         let mut reader = FrameReader::new(&mut tcp, 1 << 16);
         let reply = soon("refusal", reader.next(TEST_TIMEOUT)).await.unwrap().unwrap();
         let refusal = HelloReply::decode(reply).unwrap().refusal.unwrap();
-        assert_eq!(refusal.code, "FORBIDDEN_PROTOCOL", "{hello:?}");
+        assert_eq!(refusal.code, "FORBIDDEN_PEER", "{hello:?}");
         closed(&mut tcp).await;
     }
 }
@@ -288,7 +288,7 @@ async fn established_connections_are_bounded() {
     let first = connect_with_hello(&server).await;
     let client = client(None);
     let error = not_sent(call(&client, server.local_addr(), ECHO, Bytes::new()).await);
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "TOO_MANY_CONNECTIONS"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Busy, "BUSY_LIMIT"));
     drop(first);
     let back =
         async { while call(&client, server.local_addr(), ECHO, Bytes::new()).await.is_err() {} };
@@ -316,7 +316,7 @@ async fn a_half_open_connection_is_noticed_by_the_client() {
     let call = client.call(&address, None, Lane::Data, ECHO, Bytes::new(), TEST_TIMEOUT * 2);
     let (result, _tcp) = soon("the call ends", async { tokio::join!(call, accepted) }).await;
     match result {
-        Err(CallError::Lost(e)) => assert_eq!(e.code(), "PEER_LOST"),
+        Err(CallError::Lost(e)) => assert_eq!(e.code().as_str(), "PEER_UNREACHABLE"),
         other => panic!("{other:?}"),
     }
 }
@@ -375,8 +375,8 @@ async fn a_client_survives_servers_that_send_garbage() {
             let (result, ()) = soon("hello", async { tokio::join!(hello, serve) }).await;
             let error = not_sent(result);
             assert!(
-                ["FORBIDDEN_PROTOCOL", "PEER_UNREACHABLE", "FORBIDDEN_TLS_MISMATCH"]
-                    .contains(&error.code()),
+                ["FORBIDDEN_PEER", "PEER_UNREACHABLE", "FORBIDDEN_CREDENTIALS"]
+                    .contains(&error.code().as_str()),
                 "{error:?}"
             );
         }
@@ -391,9 +391,9 @@ async fn a_silent_server_times_out() {
         let client = client(tls);
         let short = Duration::from_millis(200);
         let call = client.call(&address, None, Lane::Data, ECHO, Bytes::new(), short);
-        assert_eq!(not_sent(soon("call", call).await).code(), "PEER_UNREACHABLE");
+        assert_eq!(not_sent(soon("call", call).await).code().as_str(), "PEER_UNREACHABLE");
         let hello = client.hello(&address, short);
-        assert_eq!(not_sent(soon("hello", hello).await).code(), "PEER_UNREACHABLE");
+        assert_eq!(not_sent(soon("hello", hello).await).code().as_str(), "PEER_UNREACHABLE");
     }
 }
 
@@ -441,7 +441,7 @@ async fn unsent_requests_are_not_reported_as_lost() {
     soon("the first request", tcp.read_exact(&mut byte)).await.unwrap();
     drop(tcp);
     let last = soon("the last call", pending.pop().unwrap().wait()).await;
-    assert_eq!(not_sent(last).code(), "PEER_LOST");
+    assert_eq!(not_sent(last).code().as_str(), "PEER_UNREACHABLE");
     let first = soon("the first call", pending.remove(0).wait()).await;
     assert!(matches!(first, Err(CallError::Lost(_))), "{first:?}");
     for pending in pending {

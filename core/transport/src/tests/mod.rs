@@ -114,10 +114,14 @@ impl Drop for Running {
 struct ProbeHandler(Arc<Probe>);
 
 fn whole_error() -> Error {
-    Error::new(ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE", "UNIQUE failed: t.a – ünï")
-        .with_retryable(true)
-        .with_leader(Some("n7".to_owned()))
-        .with_sqlite_code(2067)
+    Error::of_kind(
+        ErrorKind::Constraint,
+        ErrorCode::from_name("SQLITE_CONSTRAINT_UNIQUE"),
+        "UNIQUE failed: t.a – ünï",
+    )
+    .with_retryable(true)
+    .with_leader(Some("n7".to_owned()))
+    .with_sqlite_code(2067)
 }
 
 impl Handler for ProbeHandler {

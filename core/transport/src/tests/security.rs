@@ -1,5 +1,6 @@
 //! Authentication, admission, and the errors that refused peers receive.
 
+use quorumlite_base::error::ErrorCode;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -37,12 +38,12 @@ async fn assert_refused(
     code: &str,
 ) -> (Error, Error) {
     let at_client = not_sent(call(client, server.local_addr(), ECHO, Bytes::new()).await);
-    assert_eq!((at_client.kind(), at_client.code()), (kind, code), "{at_client:?}");
+    assert_eq!((at_client.kind(), at_client.code().as_str()), (kind, code), "{at_client:?}");
     let at_server = refusal(server).await;
-    assert_eq!((at_server.kind(), at_server.code()), (kind, code), "{at_server:?}");
+    assert_eq!((at_server.kind(), at_server.code().as_str()), (kind, code), "{at_server:?}");
     let address = server.local_addr().to_string();
     let hello = client.hello(&address, TEST_TIMEOUT);
-    assert_eq!(not_sent(soon("hello", hello).await).code(), code);
+    assert_eq!(not_sent(soon("hello", hello).await).code().as_str(), code);
     assert!(probe.order.lock().is_empty());
     (at_client, at_server)
 }
@@ -53,7 +54,8 @@ async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
     let server = serve(secret("correct horse"), node("n1"), &probe).await;
     let outsider = client(secret("battery staple"));
     let (at_client, at_server) =
-        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET").await;
+        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_CREDENTIALS")
+            .await;
     assert!(at_client.message().contains(&server.local_addr().to_string()));
     assert!(at_client.message().contains("another secret"));
     assert!(at_server.message().contains("another secret"));
@@ -62,7 +64,7 @@ async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
     let address = server.local_addr().to_string();
     let tiny = Duration::from_millis(1);
     let call = outsider.call(&address, None, Lane::Data, ECHO, Bytes::new(), tiny);
-    assert_eq!(not_sent(soon("call", call).await).code(), "FORBIDDEN_SECRET");
+    assert_eq!(not_sent(soon("call", call).await).code().as_str(), "FORBIDDEN_CREDENTIALS");
     assert_serves(&client(secret("correct horse")), server.local_addr()).await;
 }
 
@@ -79,7 +81,11 @@ async fn only_adjacent_steps_of_a_rotation_connect() {
             let answer = call(&client(tls.clone()), server.local_addr(), ECHO, Bytes::new()).await;
             match i.abs_diff(j) {
                 0 | 1 => assert!(answer.is_ok(), "{i} and {j}: {answer:?}"),
-                _ => assert_eq!(not_sent(answer).code(), "FORBIDDEN_SECRET", "{i} and {j}"),
+                _ => assert_eq!(
+                    not_sent(answer).code().as_str(),
+                    "FORBIDDEN_CREDENTIALS",
+                    "{i} and {j}"
+                ),
             }
         }
     }
@@ -91,7 +97,8 @@ async fn a_secret_is_not_mistaken_for_a_similar_one() {
         let probe = probe();
         let server = serve(secret("s"), node("n1"), &probe).await;
         let client = client(secret(other));
-        assert_refused(&server, &client, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET").await;
+        assert_refused(&server, &client, &probe, ErrorKind::Forbidden, "FORBIDDEN_CREDENTIALS")
+            .await;
     }
 }
 
@@ -123,7 +130,7 @@ async fn plain_to_tls_is_refused_with_a_clear_error_on_both_sides() {
     let server = serve(secret("s"), node("n1"), &probe).await;
     let kind = ErrorKind::Forbidden;
     let (at_client, at_server) =
-        assert_refused(&server, &client(None), &probe, kind, "FORBIDDEN_TLS_MISMATCH").await;
+        assert_refused(&server, &client(None), &probe, kind, "FORBIDDEN_CREDENTIALS").await;
     assert!(at_client.message().contains("has no secret or certificates"), "{at_client}");
     assert!(at_server.message().contains("does not use TLS"), "{at_server}");
 }
@@ -134,7 +141,7 @@ async fn tls_to_plain_is_refused_with_a_clear_error_on_both_sides() {
     let server = serve(None, node("n1"), &probe).await;
     let kind = ErrorKind::Forbidden;
     let (at_client, at_server) =
-        assert_refused(&server, &client(secret("s")), &probe, kind, "FORBIDDEN_TLS_MISMATCH").await;
+        assert_refused(&server, &client(secret("s")), &probe, kind, "FORBIDDEN_CREDENTIALS").await;
     assert!(at_client.message().contains("does not use TLS"), "{at_client}");
     assert!(at_server.message().contains("uses TLS"), "{at_server}");
 }
@@ -169,7 +176,7 @@ impl Local for NoAdmission {
 
     fn admit(&self, peer: &Peer) -> Result<()> {
         let message = format!("{} was removed from the cluster", peer.node_id);
-        Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_REMOVED", message))
+        Err(Error::new(ErrorCode::ForbiddenRemoved, message))
     }
 }
 
@@ -253,7 +260,7 @@ async fn only_the_configured_ca_is_trusted() {
     let (ours, theirs) = (authority("ours"), authority("theirs"));
     let probe = probe();
     let server = serve(ours.tls("server", "127.0.0.1"), node("n1"), &probe).await;
-    let code = "FORBIDDEN_CERTIFICATE";
+    let code = "FORBIDDEN_CREDENTIALS";
     let foreign = client(theirs.tls("client", "127.0.0.1"));
     assert_refused(&server, &foreign, &probe, ErrorKind::Forbidden, code).await;
     // An authority of the same name is not the same authority.
@@ -271,13 +278,13 @@ async fn a_client_certificate_of_a_foreign_authority_is_refused_by_the_server() 
     let [cert, key] = theirs.sign("client", "127.0.0.1", &BOTH);
     let foreign = client(own(&ours.ca(), &cert, &key).unwrap());
     let kind = ErrorKind::Forbidden;
-    assert_refused(&server, &foreign, &probe, kind, "FORBIDDEN_CERTIFICATE").await;
+    assert_refused(&server, &foreign, &probe, kind, "FORBIDDEN_CREDENTIALS").await;
 }
 
 #[tokio::test]
 async fn a_certificate_for_another_host_or_use_is_refused() {
     let ours = authority("ours");
-    let code = "FORBIDDEN_CERTIFICATE";
+    let code = "FORBIDDEN_CREDENTIALS";
     let good = ours.tls("client", "127.0.0.1");
     let probe = probe();
     let server = serve(ours.tls("server", "db.example"), node("n1"), &probe).await;
@@ -335,7 +342,7 @@ fn bad_certificate_files_are_config_errors_that_name_the_file() {
     }
     for (ca, cert, key, culprit) in cases {
         let error = own(ca, cert, key).err().unwrap();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_CERTIFICATE"));
+        assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Config, "CONFIG_INVALID"));
         let name = culprit.display().to_string();
         assert!(error.message().contains(&name), "{error} does not name {name}");
     }
@@ -357,6 +364,6 @@ async fn a_peer_that_lacks_the_new_feature_version_is_sent_nothing_more() {
     let served = probe.order.lock().len();
     local.feature_version.store(7, Ordering::Release);
     let refused = not_sent(call(&client, server.local_addr(), ECHO, Bytes::new()).await);
-    assert_eq!(refused.code(), "FORBIDDEN_VERSION");
+    assert_eq!(refused.code().as_str(), "FORBIDDEN_VERSION");
     assert_eq!(probe.order.lock().len(), served);
 }

@@ -40,7 +40,7 @@ fn an_error_always_fits_into_a_frame() {
 fn an_unknown_kind_of_error_keeps_its_code() {
     let error = WireError { kind: "Novel".into(), code: "NOVEL".into(), ..WireError::default() };
     let error = Error::from(error);
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "NOVEL"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Unavailable, "NOVEL"));
 }
 
 proptest! {

@@ -3,7 +3,7 @@
 //! They are read from the log again when applying resumes. This is safe because only applied entries
 //! are purged.
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, Record};
 
 use super::queue::ToApply;
@@ -51,7 +51,7 @@ impl Deferred {
             _ if self.log.state().purged.is_some_and(|it| it.index >= from) => Ok(Vec::new()),
             _ => {
                 let message = format!("entry {from} was deferred and is no longer in the log");
-                let error = Error::new(ErrorKind::Unavailable, "APPLY_OUT_OF_ORDER", message);
+                let error = Error::new(ErrorCode::NodeStopped, message);
                 Err(error.with_retryable(false))
             }
         }

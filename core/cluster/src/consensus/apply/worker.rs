@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env::simulation::{self, Observed, Stage, observe};
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_system::{Applied, CommandResult, Database, Writer, is_disk_full, no_space};
 use tokio::sync::{mpsc, watch};
 
@@ -217,7 +217,7 @@ impl ApplyLoop {
     }
 
     fn is_recoverable(&self, error: &Error) -> bool {
-        let is_pause = is_disk_full(error) || error.code() == "REPLICA_DAMAGED";
+        let is_pause = is_disk_full(error) || error.code() == ErrorCode::ReplicaDamaged;
         is_pause && self.database.failure().is_none()
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::proto::{Change, Changes};
 use quorumlite_system::proto::{Command, Commits};
 use quorumlite_system::{Entry, EntryKind, Position};
@@ -43,8 +43,8 @@ pub fn payload_from_bytes(body: Bytes) -> Result<Payload> {
             Ok(Payload::Membership(membership_from_proto(message)?))
         }
         None | Some(&BLANK) => Err(malformed("a log entry")),
-        Some(kind) => Err(Error::config(
-            "FORMAT_TOO_NEW",
+        Some(kind) => Err(Error::new(
+            ErrorCode::FormatTooNew,
             format!(
                 "the log contains an entry of an unknown kind ({kind}), written by a newer version of \
                  Quorumlite. Upgrade this node to match the other members"

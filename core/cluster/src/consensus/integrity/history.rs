@@ -9,7 +9,7 @@ use std::io::{ErrorKind as IoKind, Write};
 use std::path::{Path, PathBuf};
 
 use openraft::raft::AppendEntriesRequest;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
@@ -218,8 +218,7 @@ fn other_commands(id: &LogId) -> String {
 
 fn diverged(what: &str) -> Error {
     Error::new(
-        ErrorKind::Corruption,
-        "CORRUPTION_HISTORY",
+        ErrorCode::CorruptionHistory,
         format!(
             "this node has applied writes that its cluster does not have: {what}. Members may \
              have been restored from older copies. To keep the cluster's data, move this node's \

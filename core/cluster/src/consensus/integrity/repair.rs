@@ -4,7 +4,7 @@ use quorumlite_pages::proto::Change;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, LogPosition, Record};
 use quorumlite_system::{Applied, EntryKind};
 
@@ -123,7 +123,7 @@ fn read_all(
                 },
                 Ok(Payload::Blank) => {}
                 // All that comes after it may be unknown too.
-                Err(e) if e.code() == "FORMAT_TOO_NEW" => return Err(e),
+                Err(e) if e.code() == ErrorCode::FormatTooNew => return Err(e),
                 Err(e) => {
                     summary.problems.push(unreadable(&format!("record {}", record.index), e));
                 }
@@ -134,8 +134,7 @@ fn read_all(
 
 fn unreadable(what: &str, e: Error) -> Error {
     Error::new(
-        ErrorKind::Corruption,
-        "CORRUPTION_LOG",
+        ErrorCode::CorruptionLog,
         format!(
             "{what} has a valid checksum but cannot be decoded ({e}); if a newer version wrote \
              it, upgrade this node"

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::mpsc;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{self, Cause};
 use quorumlite_log::{Done, Log, LogPosition};
 use quorumlite_system::{Applied, Database, Writer};
@@ -17,7 +17,7 @@ use crate::consensus::member::DirectoryId;
 /// Runs the checks, and marks the log as in use. Blocks.
 ///
 /// # Errors
-/// `Corruption` (`CORRUPTION_STARTUP_CHECK`) on a mismatch, `Unavailable` if the disk fails.
+/// `Corruption` (`CORRUPTION_DIRECTORY`) on a mismatch, `Unavailable` if the disk fails.
 pub(crate) fn establish(
     id: DirectoryId,
     log: &Log,
@@ -148,8 +148,7 @@ pub(crate) fn older_identity() -> Error {
 
 pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
     Error::new(
-        ErrorKind::Corruption,
-        "CORRUPTION_STARTUP_CHECK",
+        ErrorCode::CorruptionDirectory,
         format!(
             "this node's log and database do not match: {what}. Part of the directory may have \
              been copied or restored separately. To repair this node, move its directory away and \
@@ -166,8 +165,7 @@ pub(crate) fn read_error(e: &io::Error) -> Error {
     }
     inner.unwrap_or_else(|| {
         Error::new(
-            ErrorKind::Unavailable,
-            "STORAGE_FAILED",
+            ErrorCode::StorageFailed,
             format!("the log cannot be read: {e}; {}, then open the node again", cause.advice()),
         )
         .with_retryable(false)
@@ -247,6 +245,6 @@ mod tests {
         assert_eq!(node.log.state().last, Some(LogPosition { term: 1, index: 2 }));
         node.apply(3);
         let mut node = node.reopen(id);
-        assert_eq!(node.establish(id).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
+        assert_eq!(node.establish(id).unwrap_err().code().as_str(), "CORRUPTION_DIRECTORY");
     }
 }

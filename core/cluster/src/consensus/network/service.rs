@@ -12,7 +12,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
 };
 use quorumlite_base::env::{self, InjectedBug, blocking};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_pages::store::Store;
 use quorumlite_system::{Database, FeatureVersions};
@@ -62,8 +62,7 @@ pub struct RaftService {
 }
 
 fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
-    Error::new(ErrorKind::Unavailable, "NODE_STOPPED", format!("the node has stopped: {e}"))
-        .with_source(e)
+    Error::new(ErrorCode::NodeStopped, format!("the node has stopped: {e}")).with_source(e)
 }
 
 /// Rejects an RPC addressed to another directory with this node's name. Raft identifies members by
@@ -74,8 +73,7 @@ fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
         return Ok(());
     }
     Err(Error::new(
-        ErrorKind::Unavailable,
-        "NOT_A_MEMBER",
+        ErrorCode::NotAMember,
         "this node has the addressed member's name but a different data directory: one of the two \
          has replaced the other",
     ))
@@ -162,11 +160,7 @@ impl RaftService {
         if self.is_admitted() || InjectedBug::EmptyNodeVotes.is_active() {
             return Ok(());
         }
-        Err(Error::new(
-            ErrorKind::Unavailable,
-            "NOT_A_MEMBER",
-            "this node has not joined the cluster yet",
-        ))
+        Err(Error::new(ErrorCode::NotAMember, "this node has not joined the cluster yet"))
     }
 
     /// Handles a history that diverges from `leader`: see [`History::stop`].
@@ -178,7 +172,7 @@ impl RaftService {
 
     /// Handles entries that cannot be decoded. Stops this node if they need a newer version.
     fn refuse_entries(&self, leader: &Vote, e: Error) -> Error {
-        if e.code() == "FORMAT_TOO_NEW" && leader.committed && *leader >= self.vote() {
+        if e.code() == ErrorCode::FormatTooNew && leader.committed && *leader >= self.vote() {
             tracing::error!(error = %e, "this node is stopping");
             self.history.fail(&e);
         }
@@ -195,8 +189,7 @@ impl RaftService {
             return Ok(());
         }
         Err(Error::new(
-            ErrorKind::Unavailable,
-            "SNAPSHOT_NOT_READY",
+            ErrorCode::NotReady,
             format!(
                 "{:?} no longer supports the feature version of these entries: it waits for a snapshot",
                 self.raft.node_id.as_str()
@@ -295,7 +288,7 @@ impl RaftService {
         if rpc.vote == self.vote() {
             self.record_leader_contact();
         }
-        let late = |_| Error::new(ErrorKind::Timeout, "TIMEOUT", "this member waits for its disk");
+        let late = |_| Error::new(ErrorCode::Timeout, "this member waits for its disk");
         let response = env::timeout(APPEND_TIMEOUT, self.raft.append_entries(rpc)).await;
         response.map_err(late)?.map_err(fatal)
     }

@@ -12,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy, ServerState};
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::Log;
 use quorumlite_system::Database;
 
@@ -124,8 +124,7 @@ impl ReadIndex {
                 Err(not_leader(f.leader_id))
             }
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Error::new(
-                ErrorKind::Unavailable,
-                "NO_QUORUM",
+                ErrorCode::NoQuorum,
                 "the leader cannot reach a majority of the voters now; retry later, or read \
                      with consistency \"none\"",
             )),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::files;
 
 use super::io::{blocking, storage_failed};
@@ -35,8 +35,7 @@ impl SnapshotData {
                 Ok(ReadyImage::new(path, None))
             }
             SnapshotData::Recorded => Err(Error::new(
-                ErrorKind::Corruption,
-                "CORRUPTION_SNAPSHOT",
+                ErrorCode::MalformedMessage,
                 "a snapshot without data cannot be installed",
             )),
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{self, Cause};
 
 /// The uncompressed size of a chunk. It is small enough to arrive within the receiver's idle
@@ -19,8 +19,7 @@ pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
         return disk::too_many_files(format!("{}: {e}", path.display()));
     }
     Error::new(
-        ErrorKind::Unavailable,
-        "STORAGE_FAILED",
+        ErrorCode::StorageFailed,
         format!("cannot write {}: {e}; {}", path.display(), cause.advice()),
     )
     .with_retryable(false)
@@ -28,7 +27,7 @@ pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
 }
 
 pub(crate) fn not_ready(reason: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", reason)
+    Error::new(ErrorCode::NotReady, reason)
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(

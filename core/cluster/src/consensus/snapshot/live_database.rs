@@ -34,7 +34,7 @@ impl LiveDatabase {
     }
 
     /// # Errors
-    /// Those of [`Database::image`]; `SNAPSHOT_NOT_READY` if a request cannot be met.
+    /// Those of [`Database::image`]; `NOT_READY` if a request cannot be met.
     pub(crate) async fn image(&self) -> Result<Image> {
         let database = self.database.clone();
         let image = blocking(move || database.image()).await?;

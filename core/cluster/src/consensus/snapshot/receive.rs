@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::require_free_bytes;
 use quorumlite_base::host::files;
 use quorumlite_base::host::private::{self, Existing};
@@ -169,7 +169,7 @@ impl SnapshotReceiver {
     /// first.
     ///
     /// # Errors
-    /// `Unavailable` (`SNAPSHOT_INSTALLING`) while an earlier snapshot is being installed; a
+    /// `Unavailable` (`NOT_READY`) while an earlier snapshot is being installed; a
     /// malformed request; disk errors.
     pub(crate) async fn begin(&self, begin: proto::SnapshotBegin) -> Result<bool> {
         let membership = begin.membership.ok_or_else(|| codec::malformed("a snapshot"))?;
@@ -234,7 +234,7 @@ impl SnapshotReceiver {
     /// Starts a transfer whose image the caller writes itself.
     ///
     /// # Errors
-    /// `SNAPSHOT_INSTALLING`.
+    /// `NOT_READY`.
     pub(crate) fn begin_view(&self) -> Result<FileGuard> {
         let file_lock = self.file_lock.clone().try_lock_owned().map_err(|_| installing())?;
         *self.progress.lock() =
@@ -339,23 +339,15 @@ impl SnapshotReceiver {
 
 /// Whether the error is caused by this machine and not by the data received.
 fn is_local_error(e: &Error) -> bool {
-    matches!(e.code(), "STORAGE_FAILED" | "TOO_MANY_OPEN_FILES")
+    matches!(e.code(), ErrorCode::StorageFailed | ErrorCode::OutOfResources)
 }
 
 fn replaced() -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "SNAPSHOT_REPLACED",
-        "this snapshot transfer was replaced by another one",
-    )
+    Error::new(ErrorCode::SnapshotReplaced, "this snapshot transfer was replaced by another one")
 }
 
 fn installing() -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "SNAPSHOT_INSTALLING",
-        "an earlier snapshot is being installed; retry afterwards",
-    )
+    Error::new(ErrorCode::NotReady, "an earlier snapshot is being installed; retry afterwards")
 }
 
 /// Opens the file for an image of `length` bytes, and hashes the pages available locally.
@@ -484,9 +476,5 @@ impl Transfer {
 }
 
 fn damaged(what: &str) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "SNAPSHOT_DAMAGED",
-        format!("the received snapshot {what}; it will be sent again"),
-    )
+    Error::new(ErrorCode::NotReady, format!("the received snapshot {what}; it will be sent again"))
 }

@@ -123,7 +123,7 @@ async fn a_requested_transfer_reuses_the_intact_pages_of_a_seed() {
         |transfer| proto::SnapshotBegin { requested: true, ..source.begin(&image, transfer) };
     let _awaited = incoming.accept_requested(1);
     assert!(incoming.begin(begin(1)).await.unwrap());
-    assert_eq!(incoming.begin(begin(2)).await.unwrap_err().code(), "SNAPSHOT_REPLACED");
+    assert_eq!(incoming.begin(begin(2)).await.unwrap_err().code().as_str(), "SNAPSHOT_REPLACED");
     // This page changes after it was indexed.
     damaged[2 << 20] ^= 1;
     std::fs::write(&seed, &damaged).unwrap();
@@ -162,7 +162,7 @@ async fn an_interrupted_transfer_resumes() {
     // The connection breaks.
     assert!(incoming.begin(source.begin(&image, 2)).await.unwrap());
     let late = incoming.chunk(chunk(&image, 1, 0, CHUNK_BYTES)).await.unwrap_err();
-    assert_eq!(late.code(), "SNAPSHOT_REPLACED");
+    assert_eq!(late.code().as_str(), "SNAPSHOT_REPLACED");
     // Then the process restarts.
     drop(incoming);
     let incoming = empty(dir.path());
@@ -221,7 +221,7 @@ async fn a_malformed_transfer_is_rejected() {
         assert!(incoming.pages(body).await.is_err(), "{offset} {hashes}");
     }
     let end = encode(&proto::SnapshotEnd { transfer: 1 });
-    assert_eq!(incoming.end(end).await.err().unwrap().code(), "SNAPSHOT_DAMAGED");
+    assert_eq!(incoming.end(end).await.err().unwrap().code().as_str(), "NOT_READY");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +239,7 @@ async fn no_transfer_begins_while_the_last_one_is_being_installed() {
     }
     let arrived = incoming.end(encode(&proto::SnapshotEnd { transfer: 1 })).await.unwrap();
     let refused = incoming.begin(source.begin(&image, 2)).await.unwrap_err();
-    assert_eq!(refused.code(), "SNAPSHOT_INSTALLING");
+    assert_eq!(refused.code().as_str(), "NOT_READY");
 
     let held = database.pause_apply();
     let Snapshot { meta, snapshot } = arrived.snapshot;
@@ -247,7 +247,7 @@ async fn no_transfer_begins_while_the_last_one_is_being_installed() {
     // By then the apply thread has the snapshot, and is blocked.
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     let refused = incoming.begin(source.begin(&image, 3)).await.unwrap_err();
-    assert_eq!(refused.code(), "SNAPSHOT_INSTALLING");
+    assert_eq!(refused.code().as_str(), "NOT_READY");
     drop(held);
     install.await.unwrap().unwrap();
     assert_eq!(database.applied_index(), source.index);

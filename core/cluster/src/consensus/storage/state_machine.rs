@@ -15,7 +15,7 @@ use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::env::{InjectedBug, threads};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::Log;
 use quorumlite_system::{Applied, Database, Writer};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -236,8 +236,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let applied = self.request(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
         if applied_log_id(applied.position) != meta.last_log_id {
             let e = Error::new(
-                ErrorKind::Corruption,
-                "CORRUPTION_SNAPSHOT",
+                ErrorCode::MalformedMessage,
                 "the snapshot's data does not match its metadata",
             );
             self.failure.set(e.clone());

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
-use quorumlite::{Consistency, Error, ErrorKind, Node, Result, Statement, Transaction};
+use quorumlite::{Consistency, Error, ErrorCode, ErrorKind, Node, Result, Statement, Transaction};
 
 use super::options::Options;
 use super::output::{Outcome, Output};
@@ -56,7 +56,7 @@ pub(super) async fn run(
     let Run { options, output, fatal, may_have_written, index, .. } = run;
     if let Some(error) = fatal.clone().map(ApiError::from)
         && error.status.is_server_error()
-        && error.code != "STALE"
+        && error.code != ErrorCode::Stale
         && !may_have_written
         && !output.has_sent
     {
@@ -169,7 +169,7 @@ fn is_fatal(step: Step, error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Sql | ErrorKind::Constraint | ErrorKind::Forbidden | ErrorKind::Config => false,
         ErrorKind::Busy => error.retryable(),
-        ErrorKind::Timeout => step.may_write() && error.code() != "RESULT_DROPPED",
+        ErrorKind::Timeout => step.may_write() && error.code() != ErrorCode::ResultDropped,
         _ => true,
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorumlite::driver::first_keyword;
-use quorumlite::{ReadOptions, Result, Session, SessionOptions, Statement, TransactionOptions};
+use quorumlite::{
+    ErrorCode, ReadOptions, Result, Session, SessionOptions, Statement, TransactionOptions,
+};
 
 use super::Run;
 use crate::sql::output::Outcome;
@@ -33,7 +35,7 @@ impl Run {
         };
         let is_pragma = first_keyword(sql).eq_ignore_ascii_case("PRAGMA");
         let mut outcome = match rows {
-            Err(error) if error.code() == "BUSY_RESULT_TOO_LARGE" => {
+            Err(error) if error.code() == ErrorCode::BusyResultTooLarge => {
                 let stream = match &self.snapshot {
                     Some(snapshot) => snapshot.query_stream(sql.clone(), params.clone()).await?,
                     None => self.node.query_stream(statement.clone(), self.read_options()).await?,
@@ -42,7 +44,7 @@ impl Run {
             }
             // Only a session has connection settings. This one runs a single statement of the
             // client, which therefore cannot both clear `query_only` and write.
-            Err(error) if error.code() == "FORBIDDEN_PRAGMA" && is_pragma => {
+            Err(error) if error.code() == ErrorCode::ForbiddenPragma && is_pragma => {
                 let session = self.node.session(self.session_options())?;
                 session.execute("PRAGMA query_only = ON", ()).await?;
                 Outcome::from(session.execute(sql.clone(), params.clone()).await?)

@@ -1,6 +1,6 @@
 //! Runs a request in its own session. Transactions, PRAGMAs and temporary tables end with it.
 
-use quorumlite::{Error, ErrorKind, Result, Session, SessionOptions, Statement, TransactionMode};
+use quorumlite::{Error, ErrorCode, Result, Session, SessionOptions, Statement, TransactionMode};
 
 use super::Run;
 use super::reads::qualified_names;
@@ -11,8 +11,8 @@ impl Run {
     /// Fails only before the first statement.
     pub(super) async fn run_in_session(&mut self, steps: Steps) -> Result<()> {
         if self.options.key.is_some() {
-            return Err(Error::config(
-                "CONFIG_KEY",
+            return Err(Error::new(
+                ErrorCode::ConfigInvalid,
                 "Idempotency-Key does not support statements that use connection state, such as \
                  BEGIN or PRAGMA: leave them out, and use the transaction query parameter",
             ));
@@ -80,8 +80,7 @@ impl Run {
             Kind::Blank => return Ok(Outcome::default()),
             Kind::TransactionEnd if self.options.transaction => {
                 return Err(Error::new(
-                    ErrorKind::Forbidden,
-                    "FORBIDDEN_TRANSACTION_CONTROL",
+                    ErrorCode::ForbiddenStatement,
                     "COMMIT and ROLLBACK cannot be combined with the transaction query parameter",
                 ));
             }
@@ -98,5 +97,5 @@ impl Run {
 fn left_open() -> Error {
     let message = "the request ended inside a transaction, which was rolled back: send BEGIN and \
                    COMMIT in one request, and correct any statement that failed between them";
-    Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
+    Error::new(ErrorCode::SqlInvalid, message)
 }

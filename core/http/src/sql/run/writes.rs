@@ -2,7 +2,8 @@
 
 use quorumlite::driver::location;
 use quorumlite::{
-    Consistency, Error, Result, Statement, TransactionOptions, TransactionResult, WriteOptions,
+    Consistency, Error, ErrorCode, Result, Statement, TransactionOptions, TransactionResult,
+    WriteOptions,
 };
 
 use super::{Run, is_fatal};
@@ -88,6 +89,6 @@ fn statements(steps: &[(Step, Statement)]) -> Vec<Statement> {
 
 /// Whether a command was certainly not applied, because of its own content.
 fn is_rejection(error: &Error) -> bool {
-    let was_applied = error.code() == "CONFIG_KEY_COMMITTED";
+    let was_applied = error.code() == ErrorCode::ConfigKeyCommitted;
     !(was_applied || error.maybe_applied() || is_fatal(Step::WRITES, error))
 }

@@ -4,19 +4,14 @@ package io.quorumlite
 
 /** The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well. */
 public object ErrorCode {
-    /** Two columns of an associative HTTP result have the same name. */
-    public const val SQL_DUPLICATE_COLUMNS: String = "SQL_DUPLICATE_COLUMNS"
+    /**
+     * The text has several statements or a NUL character, a script misplaces BEGIN or COMMIT,
+     * an associative HTTP result has two columns of one name, or a statement from the network
+     * needs more than 256 MiB.
+     */
+    public const val SQL_INVALID: String = "SQL_INVALID"
     /** The text, or every item of the batch, has no statement. */
     public const val SQL_EMPTY: String = "SQL_EMPTY"
-    /** The text has more than one statement. */
-    public const val SQL_MULTIPLE_STATEMENTS: String = "SQL_MULTIPLE_STATEMENTS"
-    /**
-     * A script is not text or misplaces BEGIN or COMMIT, or a script or HTTP request ends
-     * inside a transaction.
-     */
-    public const val SQL_SCRIPT: String = "SQL_SCRIPT"
-    /** The statement contains a NUL character, at which SQLite would stop reading. */
-    public const val SQL_NUL: String = "SQL_NUL"
     /** The number or names of the parameters do not match the statement. */
     public const val SQL_PARAMETERS: String = "SQL_PARAMETERS"
     /** A TEXT value in the result is not UTF-8. */
@@ -27,11 +22,6 @@ public object ErrorCode {
      * space to open or for a temporary file, or the leader is waiting for space.
      */
     public const val SQLITE_FULL: String = "SQLITE_FULL"
-    /**
-     * A statement from HTTP or from a device needs more than 256 MiB, or a statement expands
-     * deeply nested views.
-     */
-    public const val SQL_TOO_MUCH_MEMORY: String = "SQL_TOO_MUCH_MEMORY"
     /** Two data directories with one `node_id` are joining at the same time. */
     public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
     /**
@@ -69,11 +59,6 @@ public object ErrorCode {
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
     /**
-     * A snapshot was offered to a node that is already ahead of it; only other nodes see this
-     * error.
-     */
-    public const val IMAGE_TOO_OLD: String = "IMAGE_TOO_OLD"
-    /**
      * No leader was elected before the deadline; a majority of the voters must be running and
      * connected.
      */
@@ -82,17 +67,21 @@ public object ErrorCode {
     public const val OFFLINE: String = "OFFLINE"
     /** The leader changed during the call, and the new leader was not reached in time. */
     public const val LEADER_CHANGED: String = "LEADER_CHANGED"
-    /** The leader changed during the call, and the new leader was not reached in time. */
-    public const val NOT_LEADER: String = "NOT_LEADER"
-    /** The leader cannot reach a majority of the voters. */
+    /**
+     * The leader cannot reach a majority of the voters, or `quorumlite health --can-stop` found
+     * that it could not without this node.
+     */
     public const val NO_QUORUM: String = "NO_QUORUM"
-    /** Another membership change is in progress. */
-    public const val MEMBERSHIP_CHANGING: String = "MEMBERSHIP_CHANGING"
+    /**
+     * A node is starting, closing or catching up, or the cluster is in the middle of another
+     * change. Health checks report this too.
+     */
+    public const val NOT_READY: String = "NOT_READY"
     /** A file is locked by another program, cannot be opened, or is being copied. */
     public const val DATABASE_UNAVAILABLE: String = "DATABASE_UNAVAILABLE"
     /** The process that holds the node is gone. */
     public const val NODE_UNREACHABLE: String = "NODE_UNREACHABLE"
-    /** This node stopped after a local error. */
+    /** This node stopped after a local error, to protect its data. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
     /**
      * This node's system database is damaged, and the node is quarantined until it has repaired
@@ -101,11 +90,9 @@ public object ErrorCode {
     public const val REPLICA_DAMAGED: String = "REPLICA_DAMAGED"
     /** This node stopped during the write, which may still be applied; the message says why. */
     public const val STOPPED_MAYBE_APPLIED: String = "STOPPED_MAYBE_APPLIED"
-    /** The files of the outbox cannot be read or written. */
-    public const val OUTBOX_STORAGE: String = "OUTBOX_STORAGE"
-    /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
+    /** A disk operation failed, and this node has stopped. */
     public const val STORAGE_FAILED: String = "STORAGE_FAILED"
-    /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
+    /** The system database, the outbox or a script cannot be read or written. */
     public const val DISK_ERROR: String = "DISK_ERROR"
     /**
      * The data directory or one of its files was removed, moved or replaced while the node was
@@ -120,104 +107,49 @@ public object ErrorCode {
     public const val NOT_A_MEMBER: String = "NOT_A_MEMBER"
     /** The call needs another node, and this node is suspended. */
     public const val SUSPENDED: String = "SUSPENDED"
-    /** No address in `join` reached a member in time. */
-    public const val JOIN_FAILED: String = "JOIN_FAILED"
     /**
-     * The cluster could not be bootstrapped because some nodes in `peers` did not connect in
-     * time or have a different list; the message names them.
+     * No address in `join` reached a member in time, some nodes in `peers` did not connect or
+     * have a different list, or two nodes have the same `node_id`.
      */
-    public const val PEERS_MISSING: String = "PEERS_MISSING"
-    /** An address in `join` belongs to this node, or to another with the same `node_id`. */
-    public const val SAME_NODE_ID: String = "SAME_NODE_ID"
+    public const val JOIN_FAILED: String = "JOIN_FAILED"
     /**
      * This node's data is older than `max_staleness`, because it has not heard from a leader or
      * has entries left to apply.
      */
     public const val STALE: String = "STALE"
-    /** The target of a leadership transfer did not take over in time. */
-    public const val TRANSFER_FAILED: String = "TRANSFER_FAILED"
-    /** The contacted node is starting or stopping, or too far behind to check a token. */
-    public const val STARTING: String = "STARTING"
-    /** The node cannot start. */
-    public const val START_FAILED: String = "START_FAILED"
-    /** The contacted node is closing. */
-    public const val SHUTTING_DOWN: String = "SHUTTING_DOWN"
-    /** This node cannot connect to another node. */
+    /** The connection to another node cannot be made, has broken, or is overloaded. */
     public const val PEER_UNREACHABLE: String = "PEER_UNREACHABLE"
-    /**
-     * `quorumlite health --can-stop` found that no majority of the voters works without this
-     * node.
-     */
-    public const val NO_FAILOVER: String = "NO_FAILOVER"
-    /**
-     * `quorumlite health` or `move` found no running node, or one that cannot serve writes or
-     * start the application.
-     */
-    public const val UNHEALTHY: String = "UNHEALTHY"
     /**
      * The command line tool cannot connect to the node or lost its connection: the process has
      * ended or is suspended, or cannot create a socket in its directory.
      */
     public const val ATTACH_FAILED: String = "ATTACH_FAILED"
     /**
-     * A backup could not be written because the disk is full or has failed; any existing file
-     * is unchanged.
+     * A backup could not be written, because its disk or its store is full, has failed or is
+     * unreachable. Any existing backup is unchanged.
      */
     public const val BACKUP_FAILED: String = "BACKUP_FAILED"
-    /**
-     * The backup store is unreachable, timed out, is full or has no such bucket; the message
-     * includes its response.
-     */
-    public const val STORE_FAILED: String = "STORE_FAILED"
-    /** A script cannot be read; the message gives the operating system's reason. */
-    public const val SCRIPT_READ: String = "SCRIPT_READ"
-    /** The connection to another node broke or is overloaded. */
-    public const val PEER_LOST: String = "PEER_LOST"
-    /** The connection to another node broke or is overloaded. */
-    public const val PEER_SLOW: String = "PEER_SLOW"
-    /** An unexpected node responds at a member's address. */
-    public const val PEER_OTHER_NODE: String = "PEER_OTHER_NODE"
-    /** A snapshot transfer between nodes was delayed or interrupted. */
-    public const val SNAPSHOT_NOT_READY: String = "SNAPSHOT_NOT_READY"
-    /** A snapshot transfer between nodes was delayed or interrupted. */
-    public const val SNAPSHOT_DAMAGED: String = "SNAPSHOT_DAMAGED"
-    /** A snapshot transfer between nodes was delayed or interrupted. */
+    /** A snapshot transfer between nodes was interrupted. */
     public const val SNAPSHOT_REPLACED: String = "SNAPSHOT_REPLACED"
-    /** A snapshot transfer between nodes was delayed or interrupted. */
-    public const val SNAPSHOT_INSTALLING: String = "SNAPSHOT_INSTALLING"
     /**
-     * The process has reached its limit on open files and connections; a node whose log or
-     * database was affected has stopped.
+     * The process cannot open another file or start another thread. A node whose log was
+     * affected has stopped.
      */
-    public const val TOO_MANY_OPEN_FILES: String = "TOO_MANY_OPEN_FILES"
-    /** The operating system refused to start a thread. */
-    public const val INTERNAL_THREADS: String = "INTERNAL_THREADS"
-    /** The operating system's random number generator failed. */
-    public const val NO_RANDOMNESS: String = "NO_RANDOMNESS"
-    /** This node detected a bug in Quorumlite and stopped to protect its data. */
-    public const val APPLY_OUT_OF_ORDER: String = "APPLY_OUT_OF_ORDER"
-    /** The contacted node failed unexpectedly. */
+    public const val OUT_OF_RESOURCES: String = "OUT_OF_RESOURCES"
+    /** A node failed unexpectedly, or could not start. */
     public const val INTERNAL: String = "INTERNAL"
-    /** `/readyz` found that the node does not serve writes. */
-    public const val HTTP_NOT_READY: String = "HTTP_NOT_READY"
     /**
-     * A read or a stream's next batch timed out, or a write timed out before it was proposed
-     * and has no effect.
+     * A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
+     * effect.
      */
     public const val TIMEOUT: String = "TIMEOUT"
     /** The caller has cancelled the read, or closed the stream. */
     public const val CANCELLED: String = "CANCELLED"
-    /** A write timed out and may still be applied. */
-    public const val TIMEOUT_MAYBE_APPLIED: String = "TIMEOUT_MAYBE_APPLIED"
-    /** A lock was not acquired in time, because it is held or the cluster did not respond. */
-    public const val TIMEOUT_LOCK: String = "TIMEOUT_LOCK"
-    /** `flush` timed out; the remaining queued writes continue. */
-    public const val TIMEOUT_QUEUE: String = "TIMEOUT_QUEUE"
     /**
-     * The node closed, but some queued writes did not finish within 5 seconds; the message
-     * counts those not sent and those that may be applied.
+     * A write timed out, or was still queued when the node closed. It may have been applied, or
+     * may be applied later.
      */
-    public const val QUEUE_NOT_WRITTEN: String = "QUEUE_NOT_WRITTEN"
+    public const val TIMEOUT_MAYBE_APPLIED: String = "TIMEOUT_MAYBE_APPLIED"
     /** Another node did not answer in time; a write may still be applied. */
     public const val PEER_TIMEOUT: String = "PEER_TIMEOUT"
     /** A retried write arrived after its request ID had expired, so the retry was not applied. */
@@ -232,25 +164,16 @@ public object ErrorCode {
      * written.
      */
     public const val BUSY_RESULT_TOO_LARGE: String = "BUSY_RESULT_TOO_LARGE"
-    /** A single write, or a device's transaction, exceeds 16 MiB or 100,000 statements. */
+    /**
+     * A single write or a device's transaction exceeds 16 MiB or 100,000 statements, or a
+     * message exceeds the maximum size.
+     */
     public const val BUSY_COMMAND_TOO_LARGE: String = "BUSY_COMMAND_TOO_LARGE"
-    /** A read timed out waiting to start; a process runs four reads per core, and at least 16. */
-    public const val BUSY_READ_QUEUE: String = "BUSY_READ_QUEUE"
+    /** The call has met one of the limits on concurrent work. Nothing was applied. */
+    public const val BUSY_LIMIT: String = "BUSY_LIMIT"
     /**
-     * The process that owns the node has 512 clients, or one client has 10,000 locks, or
-     * 100,000 running calls or event streams.
-     */
-    public const val BUSY_ATTACHED: String = "BUSY_ATTACHED"
-    /**
-     * A stream was not read within its `idle_timeout` (5 minutes by default); rows already
-     * returned are correct but incomplete.
-     */
-    public const val BUSY_STREAM_IDLE: String = "BUSY_STREAM_IDLE"
-    /** A transaction or stream timed out waiting to start; a process runs 256 at once. */
-    public const val BUSY_TRANSACTIONS: String = "BUSY_TRANSACTIONS"
-    /**
-     * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
-     * snapshot.
+     * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
+     * its `idle_timeout` (5 minutes), and lost its snapshot.
      */
     public const val BUSY_TRANSACTION_TIME: String = "BUSY_TRANSACTION_TIME"
     /**
@@ -263,68 +186,29 @@ public object ErrorCode {
      * while others waited. Nothing was applied.
      */
     public const val BUSY_WRITE_LOCK_LOST: String = "BUSY_WRITE_LOCK_LOST"
-    /**
-     * The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
-     * not queued.
-     */
-    public const val BUSY_QUEUE: String = "BUSY_QUEUE"
-    /**
-     * A token has used up its share of the write lock, a quarter of the time; or the leader
-     * refuses writes from devices and HTTP, because three earlier writes have not stopped at
-     * their timeout. Nothing was applied.
-     */
-    public const val BUSY_WRITE_LIMIT: String = "BUSY_WRITE_LIMIT"
-    /**
-     * The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
-     * 10 minutes; or a token has stored 8 MiB of them (about 30,000) within 10 minutes. Nothing
-     * was written.
-     */
-    public const val BUSY_KEYS: String = "BUSY_KEYS"
-    /** The system database changed while a snapshot transfer or a backup was copying it. */
-    public const val BUSY_IMAGE: String = "BUSY_IMAGE"
-    /** A write or a forwarded result exceeds the maximum message size. */
-    public const val MESSAGE_TOO_LARGE: String = "MESSAGE_TOO_LARGE"
-    /** A node has reached its connection limit, or too many processes write with one token. */
-    public const val TOO_MANY_CONNECTIONS: String = "TOO_MANY_CONNECTIONS"
-    /**
-     * The data directory or one of its parents is a file, its path is too long for SQLite, or
-     * it is otherwise unusable.
-     */
-    public const val CONFIG_DIRECTORY: String = "CONFIG_DIRECTORY"
+    /** An option or an argument is invalid, or cannot be combined with another. */
+    public const val CONFIG_INVALID: String = "CONFIG_INVALID"
     /**
      * A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
      * for a feed with a webhook.
      */
     public const val CONFIG_FEED: String = "CONFIG_FEED"
-    /** A feed with this name exists and has other options. */
-    public const val CONFIG_FEED_EXISTS: String = "CONFIG_FEED_EXISTS"
+    /**
+     * The database or the backup file already exists, or a feed with this name has other
+     * options.
+     */
+    public const val CONFIG_EXISTS: String = "CONFIG_EXISTS"
     /** The feed does not exist, or was dropped while it was open. */
     public const val CONFIG_FEED_UNKNOWN: String = "CONFIG_FEED_UNKNOWN"
     /** The feed exceeded its size limit, and its changes were discarded. */
     public const val CONFIG_FEED_LOST: String = "CONFIG_FEED_LOST"
-    /** This build lacks a cargo feature that the call needs. */
-    public const val CONFIG_FEATURE: String = "CONFIG_FEATURE"
     /**
-     * A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day.
-     */
-    public const val CONFIG_LOCK: String = "CONFIG_LOCK"
-    /**
-     * The migrations are missing or unreadable, a version is missing or duplicated, or a
-     * migration ends its own transaction.
+     * The migrations are unreadable, have a missing or duplicated version, or differ from those
+     * that were applied.
      */
     public const val CONFIG_MIGRATION: String = "CONFIG_MIGRATION"
-    /** The text or name of an applied migration has changed. */
-    public const val CONFIG_MIGRATION_CHANGED: String = "CONFIG_MIGRATION_CHANGED"
-    /** The program lacks an applied migration, although it has later ones. */
-    public const val CONFIG_MIGRATION_MISSING: String = "CONFIG_MIGRATION_MISSING"
-    /** A migration is not applied, but a later one is. */
-    public const val CONFIG_MIGRATION_ORDER: String = "CONFIG_MIGRATION_ORDER"
-    /** This user may not read and write the data directory, or attach to another user's node. */
+    /** This user may not read and write the data directory, or its file system is read-only. */
     public const val CONFIG_PERMISSION: String = "CONFIG_PERMISSION"
-    /** This user may not read and write the data directory, or attach to another user's node. */
-    public const val DATA_DIRECTORY: String = "DATA_DIRECTORY"
-    /** The data directory is on a file system that is mounted read-only. */
-    public const val CONFIG_READ_ONLY: String = "CONFIG_READ_ONLY"
     /** Another SQLite library, in this process or another one, has the system database open. */
     public const val CONFIG_DATABASE_IN_USE: String = "CONFIG_DATABASE_IN_USE"
     /**
@@ -338,84 +222,13 @@ public object ErrorCode {
      */
     public const val CONFIG_COMMAND: String = "CONFIG_COMMAND"
     /**
-     * The data directory is already open and cannot be shared. This call is `exclusive`; one
-     * side has no `socket`, or is a check or a recovery; the `token` differs; or, within one
-     * process, `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
+     * The data directory is already open and cannot be shared: the call is `exclusive`, or its
+     * options differ from the owner's. Or this process was forked from the owner, which is
+     * gone.
      */
     public const val CONFIG_IN_USE: String = "CONFIG_IN_USE"
-    /**
-     * This process was forked from the directory's owner, so it can only be a client, and no
-     * owner is running; or it was forked during an operation that the fork could not wait for.
-     */
-    public const val CONFIG_FORKED: String = "CONFIG_FORKED"
-    /**
-     * The log level is unknown, or the Rust program that loads the library already has a
-     * `tracing` subscriber.
-     */
-    public const val CONFIG_LOGGING: String = "CONFIG_LOGGING"
-    /** A driver named an administrative command that the core does not have. */
-    public const val CONFIG_DRIVER: String = "CONFIG_DRIVER"
-    /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
-    public const val CONFIG_URL: String = "CONFIG_URL"
-    /** The node did not finish joining a cluster. */
-    public const val CONFIG_NEEDS_JOIN: String = "CONFIG_NEEDS_JOIN"
-    /**
-     * `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another node.
-     */
-    public const val CONFIG_NODE_ID: String = "CONFIG_NODE_ID"
-    /** An address is not `host:port`, or cannot be bound. */
-    public const val CONFIG_ADDRESS: String = "CONFIG_ADDRESS"
     /** Another program listens at this address. */
     public const val CONFIG_ADDRESS_IN_USE: String = "CONFIG_ADDRESS_IN_USE"
-    /**
-     * `peers` lists only this node, contains a service name, or is combined with `join` or the
-     * learner role.
-     */
-    public const val CONFIG_PEERS: String = "CONFIG_PEERS"
-    /** `join` names only this node itself. */
-    public const val CONFIG_JOIN: String = "CONFIG_JOIN"
-    /** `advertise` is a wildcard address, or `listen` is one and `advertise` is not set. */
-    public const val CONFIG_ADVERTISE: String = "CONFIG_ADVERTISE"
-    /** `listen`, `join` or `peers` is set for an in-memory node, which is always standalone. */
-    public const val CONFIG_MEMORY: String = "CONFIG_MEMORY"
-    /** A cluster option is set without `listen`. */
-    public const val CONFIG_NEEDS_LISTEN: String = "CONFIG_NEEDS_LISTEN"
-    /**
-     * An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
-     * used.
-     */
-    public const val CONFIG_HTTP: String = "CONFIG_HTTP"
-    /**
-     * The node is reachable from other machines, but has no secret or certificates; or its HTTP
-     * server is, but has no users.
-     */
-    public const val CONFIG_INSECURE: String = "CONFIG_INSECURE"
-    /**
-     * A device token is missing, is malformed or does not fit the other options; or it cannot
-     * be issued with these arguments, or without TLS.
-     */
-    public const val CONFIG_TOKEN: String = "CONFIG_TOKEN"
-    /** There is no token with this name. */
-    public const val CONFIG_TOKEN_UNKNOWN: String = "CONFIG_TOKEN_UNKNOWN"
-    /** The secret is empty, or a webhook credential is malformed. */
-    public const val CONFIG_SECRET: String = "CONFIG_SECRET"
-    /** A certificate or key cannot be read or used. */
-    public const val CONFIG_CERTIFICATE: String = "CONFIG_CERTIFICATE"
-    /** `ca`, `cert` and `key` are incomplete, or are combined with `secret`. */
-    public const val CONFIG_CERTIFICATES: String = "CONFIG_CERTIFICATES"
-    /** A timeout is not positive, or exceeds one day. */
-    public const val CONFIG_TIMEOUT: String = "CONFIG_TIMEOUT"
-    /** The consistency level is unknown. */
-    public const val CONFIG_CONSISTENCY: String = "CONFIG_CONSISTENCY"
-    /** The role is unknown, or the first node of a cluster is a learner. */
-    public const val CONFIG_ROLE: String = "CONFIG_ROLE"
-    /**
-     * An empty batch was added to the outbox, a pending write was dismissed, or the active
-     * instance of `quorumlite run` used the outbox.
-     */
-    public const val CONFIG_OUTBOX: String = "CONFIG_OUTBOX"
-    /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
-    public const val CONFIG_KEY: String = "CONFIG_KEY"
     /**
      * The idempotency key belongs to an applied write with different SQL or parameters; this
      * write was not applied.
@@ -428,52 +241,16 @@ public object ErrorCode {
     public const val CONFIG_KEY_COMMITTED: String = "CONFIG_KEY_COMMITTED"
     /** A transaction or one of its streams was used after the commit or rollback. */
     public const val CONFIG_TRANSACTION_OVER: String = "CONFIG_TRANSACTION_OVER"
-    /** The transaction mode is unknown. */
-    public const val CONFIG_TRANSACTION_MODE: String = "CONFIG_TRANSACTION_MODE"
-    /** The savepoint does not exist, or a later one is still open. */
-    public const val CONFIG_SAVEPOINT: String = "CONFIG_SAVEPOINT"
-    /** An option is outside its allowed range. */
-    public const val CONFIG_LIMIT: String = "CONFIG_LIMIT"
-    /** The backup's target file already exists. */
-    public const val CONFIG_BACKUP_EXISTS: String = "CONFIG_BACKUP_EXISTS"
-    /**
-     * The backup's path is a directory, is inside a data directory, has no parent, is not
-     * writable, is in use by another backup, or collides with another database's files.
-     */
-    public const val CONFIG_BACKUP_PATH: String = "CONFIG_BACKUP_PATH"
-    /** The backup format is unknown, or tables were selected for the `sqlite` format. */
-    public const val CONFIG_BACKUP_FORMAT: String = "CONFIG_BACKUP_FORMAT"
-    /** The URL, a store option, the key or a number in `backups` or `restore` is invalid. */
-    public const val CONFIG_STORE: String = "CONFIG_STORE"
-    /**
-     * In `backup_error`: a copy, a predecessor or a replacement of this database backs up to
-     * the same prefix.
-     */
-    public const val CONFIG_BACKUP_CLASH: String = "CONFIG_BACKUP_CLASH"
-    /**
-     * In `backup_error`: other members have the option `backups`, but the leader does not, so
-     * nothing is backed up.
-     */
-    public const val CONFIG_BACKUP_LEADER: String = "CONFIG_BACKUP_LEADER"
     /**
      * The store has no backup, none for that index or time, or backups of several clusters or
      * of a drill; or `restore` is combined with `boot`, `join` or the learner role.
      */
     public const val CONFIG_RESTORE: String = "CONFIG_RESTORE"
-    /** A backup was encrypted with another key, or with none. */
-    public const val CONFIG_BACKUP_KEY: String = "CONFIG_BACKUP_KEY"
     /**
-     * The SQLite file given to `load` or `boot` is unreadable, is damaged, or has another text
-     * encoding than the database.
+     * The SQLite file given to `load`, `boot` or `import_file` is unreadable or damaged, or has
+     * changed since its import.
      */
     public const val CONFIG_LOAD: String = "CONFIG_LOAD"
-    /** `import_file` is not a readable SQLite database, or was written during the import. */
-    public const val CONFIG_IMPORT: String = "CONFIG_IMPORT"
-    /**
-     * `import_file` changed after the import, or differs from the file that the cluster started
-     * from.
-     */
-    public const val CONFIG_IMPORT_DIFFERS: String = "CONFIG_IMPORT_DIFFERS"
     /**
      * A `--database` of `run` is invalid or differs from the running node's, the extension is
      * missing, the application's SQLite cannot use it or encrypts the file, or its user is not
@@ -485,40 +262,18 @@ public object ErrorCode {
      * `main`.
      */
     public const val CONFIG_DATABASE_UNKNOWN: String = "CONFIG_DATABASE_UNKNOWN"
-    /** `create_database` was given the name of an existing database. */
-    public const val CONFIG_DATABASE_EXISTS: String = "CONFIG_DATABASE_EXISTS"
-    /** The name for a new database is invalid, or `main` was to be dropped. */
-    public const val CONFIG_DATABASE_NAME: String = "CONFIG_DATABASE_NAME"
-    /**
-     * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
-     * combined with `join`, `peers` or the learner role.
-     */
-    public const val CONFIG_BOOT: String = "CONFIG_BOOT"
     /**
      * `recover_lost_quorum` was interrupted in this directory, there is nothing in it to
      * recover, or a database is ahead of its log.
      */
     public const val CONFIG_RECOVERY: String = "CONFIG_RECOVERY"
-    /**
-     * `reset_clock` was called, but the last command's time is not ahead of the leader's clock.
-     */
-    public const val CONFIG_CLOCK: String = "CONFIG_CLOCK"
-    /** The last voter cannot be removed or demoted. */
-    public const val CONFIG_LAST_VOTER: String = "CONFIG_LAST_VOTER"
     /** No member has this ID. */
     public const val CONFIG_MEMBER: String = "CONFIG_MEMBER"
     /**
-     * The change would leave too few reachable voters for a quorum, or the learner to promote
-     * is unreachable; the message names the nodes.
+     * The change would leave too few reachable voters, or more than the cluster maintains; or
+     * the member cannot become a voter or the leader yet.
      */
     public const val CONFIG_QUORUM: String = "CONFIG_QUORUM"
-    /** The member cannot become leader: it is a learner, unreachable or behind. */
-    public const val CONFIG_TRANSFER: String = "CONFIG_TRANSFER"
-    /**
-     * The voter policy is invalid (the count must be 3, 5, 7 or 9), or a promotion would exceed
-     * the count that the cluster maintains.
-     */
-    public const val CONFIG_VOTERS: String = "CONFIG_VOTERS"
     /**
      * A newer release wrote the database or the log, or the cluster uses a feature version that
      * this release does not support.
@@ -529,69 +284,47 @@ public object ErrorCode {
      * no longer supports.
      */
     public const val FORMAT_TOO_OLD: String = "FORMAT_TOO_OLD"
-    /** Another version wrote the log, in a format that this one does not read. */
-    public const val LOG_VERSION: String = "LOG_VERSION"
     /**
-     * The file of one write in the outbox is damaged; it is listed as rejected, without
-     * statements. It may have been applied before.
+     * The directory's identity file or a write in its outbox is damaged, or its files were
+     * copied or restored without each other.
      */
-    public const val CORRUPTION_OUTBOX: String = "CORRUPTION_OUTBOX"
+    public const val CORRUPTION_DIRECTORY: String = "CORRUPTION_DIRECTORY"
     /** The log on disk is damaged before its last synced record, or is missing. */
     public const val CORRUPTION_LOG: String = "CORRUPTION_LOG"
     /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
     public const val CORRUPTION_DATABASE: String = "CORRUPTION_DATABASE"
-    /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
+    /**
+     * An object in the backup store was modified, truncated or renamed, or `quorumlite verify`
+     * found that the backups lack some writes.
+     */
     public const val CORRUPTION_BACKUP: String = "CORRUPTION_BACKUP"
-    /**
-     * `quorumlite verify` found that the cluster had writes that the backups lack, because its
-     * leader had no `backups` option.
-     */
-    public const val CORRUPTION_BACKUP_INCOMPLETE: String = "CORRUPTION_BACKUP_INCOMPLETE"
-    /**
-     * The startup consistency check failed: the log, the database or the file `node` was copied
-     * or restored without the others.
-     */
-    public const val CORRUPTION_STARTUP_CHECK: String = "CORRUPTION_STARTUP_CHECK"
     /**
      * This node has applied writes that its cluster lacks, usually because members were
      * restored from older copies.
      */
     public const val CORRUPTION_HISTORY: String = "CORRUPTION_HISTORY"
-    /** The directory's identity file is damaged, missing or from a newer release. */
-    public const val CORRUPTION_IDENTITY: String = "CORRUPTION_IDENTITY"
     /**
      * A file is damaged, missing, or was changed by another program. The other databases
      * continue.
      */
     public const val CORRUPTION_PAGES: String = "CORRUPTION_PAGES"
-    /** A received snapshot is damaged; the node keeps its old state. */
-    public const val CORRUPTION_SNAPSHOT: String = "CORRUPTION_SNAPSHOT"
-    /** A received snapshot is damaged; the node keeps its old state. */
-    public const val BAD_IMAGE: String = "BAD_IMAGE"
-    /** A stored record or another node's message cannot be decoded. */
+    /** A stored record, a snapshot or another node's message cannot be decoded. */
     public const val MALFORMED_MESSAGE: String = "MALFORMED_MESSAGE"
     /** A statement that writes was passed to `query` or `watch`. */
     public const val FORBIDDEN_WRITE_IN_QUERY: String = "FORBIDDEN_WRITE_IN_QUERY"
-    /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
-    public const val FORBIDDEN_TRANSACTION_CONTROL: String = "FORBIDDEN_TRANSACTION_CONTROL"
-    /**
-     * ATTACH or DETACH was used outside a session, or SQL from the network used them or VACUUM
-     * INTO.
-     */
-    public const val FORBIDDEN_ATTACH: String = "FORBIDDEN_ATTACH"
     /** The PRAGMA would change a shared connection, or is not allowed from the network. */
     public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
     /**
-     * The statement uses a temporary object outside a session, or a device with a token
-     * combines one with replicated tables in a transaction that writes.
+     * The statement is not allowed in this call. BEGIN, ATTACH and temporary tables need a
+     * session, `load_extension()` needs a driver, and SQL from the network may not use them,
+     * VACUUM INTO or `sqlite_dbpage`.
      */
-    public const val FORBIDDEN_TEMP: String = "FORBIDDEN_TEMP"
-    /** SQL called `load_extension()`. */
-    public const val FORBIDDEN_FUNCTION: String = "FORBIDDEN_FUNCTION"
-    /** SQL from the network used `sqlite_dbpage`, a lock's guard or a feed's acknowledgement. */
     public const val FORBIDDEN_STATEMENT: String = "FORBIDDEN_STATEMENT"
-    /** The contacted node runs an older version, which does not know the request. */
-    public const val UNKNOWN_METHOD: String = "UNKNOWN_METHOD"
+    /**
+     * The program at a member's address belongs to another cluster, or does not support this
+     * node's protocol or request.
+     */
+    public const val FORBIDDEN_PEER: String = "FORBIDDEN_PEER"
     /**
      * The device's token was revoked or replaced, has expired, or does not match the contacted
      * cluster. Local reads still work.
@@ -601,14 +334,11 @@ public object ErrorCode {
     public const val FORBIDDEN_RIGHTS: String = "FORBIDDEN_RIGHTS"
     /** The device's token does not name this database, or the database was dropped. */
     public const val FORBIDDEN_DATABASE: String = "FORBIDDEN_DATABASE"
-    /** The peer has a different secret. */
-    public const val FORBIDDEN_SECRET: String = "FORBIDDEN_SECRET"
-    /** The backup store rejected the credentials or denied access. */
-    public const val FORBIDDEN_STORE: String = "FORBIDDEN_STORE"
-    /** The peer's certificate has the wrong authority or host name. */
-    public const val FORBIDDEN_CERTIFICATE: String = "FORBIDDEN_CERTIFICATE"
-    /** One side uses TLS, the other does not. */
-    public const val FORBIDDEN_TLS_MISMATCH: String = "FORBIDDEN_TLS_MISMATCH"
+    /**
+     * Another node has a different secret or certificate authority, only one side uses TLS, or
+     * the backup store rejected the credentials.
+     */
+    public const val FORBIDDEN_CREDENTIALS: String = "FORBIDDEN_CREDENTIALS"
     /**
      * The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
      * directory while its old cluster still expects it.
@@ -626,45 +356,30 @@ public object ErrorCode {
      * `none` and `session` still work.
      */
     public const val FORBIDDEN_VERSION: String = "FORBIDDEN_VERSION"
-    /**
-     * A member's address now belongs to a node of another cluster, or the member lost its
-     * directory and bootstrapped a new cluster.
-     */
-    public const val FORBIDDEN_OTHER_NODE: String = "FORBIDDEN_OTHER_NODE"
-    /** The peer does not use a version of Quorumlite's protocol that this node supports. */
-    public const val FORBIDDEN_PROTOCOL: String = "FORBIDDEN_PROTOCOL"
     /** The node was closed. */
     public const val CLOSED: String = "CLOSED"
-    /** The query string or the body of an HTTP request is malformed. */
-    public const val HTTP_BAD_REQUEST: String = "HTTP_BAD_REQUEST"
-    /** The HTTP credentials are missing or wrong, or the user lacks a permission. */
-    public const val HTTP_UNAUTHORIZED: String = "HTTP_UNAUTHORIZED"
-    /** A page of another web site made the HTTP request. */
-    public const val HTTP_ORIGIN: String = "HTTP_ORIGIN"
-    /** The HTTP server does not know the name in the `Host` header. */
-    public const val HTTP_HOST: String = "HTTP_HOST"
-    /** The HTTP server has no such path or resource. */
-    public const val HTTP_NOT_FOUND: String = "HTTP_NOT_FOUND"
-    /** The body of an HTTP request arrived too slowly. */
-    public const val HTTP_TOO_SLOW: String = "HTTP_TOO_SLOW"
-    /** The body of an HTTP request exceeds its limit. */
-    public const val HTTP_TOO_LARGE: String = "HTTP_TOO_LARGE"
     /**
-     * Too many wrong passwords for this HTTP user came from the client's address. The request
-     * did not run.
+     * The request is malformed (400), has an unknown path (404), arrived too slowly (408) or is
+     * too large (413).
      */
-    public const val HTTP_TOO_MANY_GUESSES: String = "HTTP_TOO_MANY_GUESSES"
-    /** The HTTP server has reached a limit, and did not run the request. */
+    public const val HTTP_BAD_REQUEST: String = "HTTP_BAD_REQUEST"
+    /**
+     * The credentials are missing or wrong, or the user lacks a permission (401); or the origin
+     * or the host name is not allowed (403).
+     */
+    public const val HTTP_UNAUTHORIZED: String = "HTTP_UNAUTHORIZED"
+    /**
+     * The server has reached a limit (503), or the client has sent too many wrong passwords
+     * (429). The request did not run.
+     */
     public const val HTTP_OVERLOADED: String = "HTTP_OVERLOADED"
     /** The process was forked after `open`. */
     public const val FORKED: String = "FORKED"
     /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
     public const val NO_EVENT_LOOP: String = "NO_EVENT_LOOP"
     /**
-     * Other code in the process closed all file descriptors (`os.closerange()`); a write in
-     * progress may be applied.
+     * A bug in Quorumlite ended the call, or other code in the process closed all file
+     * descriptors. A write may have been applied.
      */
-    public const val INTERNAL_DESCRIPTORS: String = "INTERNAL_DESCRIPTORS"
-    /** A bug in Quorumlite ended the call; a write may have been applied. */
     public const val INTERNAL_PANIC: String = "INTERNAL_PANIC"
 }

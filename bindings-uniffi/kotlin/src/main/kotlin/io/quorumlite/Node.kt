@@ -427,7 +427,7 @@ public class Node internal constructor(
     /**
      * Runs a script file of any size.
      *
-     * @throws QuorumliteException.Unavailable if the file cannot be read (`SCRIPT_READ`).
+     * @throws QuorumliteException.Unavailable if the file cannot be read (`DISK_ERROR`).
      * @throws QuorumliteException as for [executeScript].
      */
     public suspend fun executeScriptFile(path: String, timeout: Duration? = null): ScriptSummary =
@@ -529,7 +529,7 @@ public class Node internal constructor(
      * @param maxBytes the limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it is lost.
      * @param webhook where the cluster sends the changes. Without it, consume them with [feed].
      * @throws QuorumliteException.Config if the definition is invalid (`CONFIG_FEED`) or differs from the
-     *   existing one (`CONFIG_FEED_EXISTS`).
+     *   existing one (`CONFIG_EXISTS`).
      */
     public suspend fun createFeed(
         name: String,
@@ -607,7 +607,7 @@ public class Node internal constructor(
     /**
      * Revokes a token and disconnects its device.
      *
-     * @throws QuorumliteException.Config if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
+     * @throws QuorumliteException.Config if there is no such token (`CONFIG_INVALID`).
      */
     public suspend fun revokeToken(name: String): Unit = call { it.revokeToken(text(name, "name")) }
 
@@ -633,8 +633,8 @@ public class Node internal constructor(
      * ```
      *
      * @param ttl how long the lock stays held after its last renewal; 15 seconds by default.
-     * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT_LOCK`).
-     * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_LOCK`).
+     * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT`).
+     * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_INVALID`).
      */
     public suspend fun lock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock =
         checkNotNull(takeLock(open(), name, ttl, timeout, wait = true))
@@ -642,7 +642,7 @@ public class Node internal constructor(
     /**
      * Like [lock], but returns null if the lock is held.
      *
-     * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_LOCK`).
+     * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_INVALID`).
      * @throws QuorumliteException.Timeout if the cluster did not answer in time.
      */
     public suspend fun tryLock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock? =
@@ -651,7 +651,7 @@ public class Node internal constructor(
     /**
      * Runs [work] under a [lock] and always releases it.
      *
-     * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT_LOCK`).
+     * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT`).
      * @throws QuorumliteException.Conflict if the lock was lost before the work ended (`LOCK_LOST`).
      */
     public suspend fun <T> withLock(
@@ -664,14 +664,14 @@ public class Node internal constructor(
     /**
      * Returns a lock's holder at the node's consistency level, or `null` if it is free.
      *
-     * @throws QuorumliteException.Config if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
+     * @throws QuorumliteException.Config if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
      */
     public suspend fun lockHolder(name: String): LockHolder? = holderOf(open(), name)
 
     /**
      * Streams a lock's holder and each change until the node closes. Brief holders may be missed.
      *
-     * @throws QuorumliteException.Config while collecting, if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
+     * @throws QuorumliteException.Config while collecting, if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
      */
     public fun watchLock(name: String): Flow<LockHolder?> = holderFlow(::open, name)
 
@@ -690,7 +690,7 @@ public class Node internal constructor(
      *   as it makes progress, and the wait ends after 10 minutes.
      * @throws QuorumliteException.Config if the migrations are unreadable, an applied one was changed or removed,
      *   or a new one precedes an applied one.
-     * @throws QuorumliteException.Timeout if another caller is still migrating (`TIMEOUT_LOCK`).
+     * @throws QuorumliteException.Timeout if another caller is still migrating (`TIMEOUT`).
      * @throws QuorumliteException if a migration fails. Earlier ones stay applied, and retrying is safe.
      */
     public suspend fun migrate(
@@ -728,8 +728,8 @@ public class Node internal constructor(
      *
      * @param name 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
      * @param migrations a folder as for [migrate]. They run in the transaction that creates the database.
-     * @throws QuorumliteException.Config if it exists (`CONFIG_DATABASE_EXISTS`), or the name is invalid
-     *   (`CONFIG_DATABASE_NAME`).
+     * @throws QuorumliteException.Config if it exists (`CONFIG_EXISTS`), or the name is invalid
+     *   (`CONFIG_INVALID`).
      * @throws QuorumliteException if a migration fails. Nothing is created.
      */
     public suspend fun createDatabase(name: String, migrations: String? = null): Node {
@@ -741,7 +741,7 @@ public class Node internal constructor(
      * Deletes a database on all nodes and devices, with its feeds and keys.
      *
      * @throws QuorumliteException.Config if there is none (`CONFIG_DATABASE_UNKNOWN`), or for `main`
-     *   (`CONFIG_DATABASE_NAME`).
+     *   (`CONFIG_INVALID`).
      */
     public suspend fun dropDatabase(name: String): Unit = call { it.dropDatabase(text(name, "name")) }
 
@@ -782,7 +782,7 @@ public class Node internal constructor(
      * Transfers leadership to another voter and waits until it is the leader.
      *
      * @throws QuorumliteException.Config if the target is not a voter, is unreachable, or lags behind.
-     * @throws QuorumliteException.Unavailable if the target did not take over (`TRANSFER_FAILED`).
+     * @throws QuorumliteException.Unavailable if the target did not take over (`NOT_READY`).
      */
     public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null): Unit =
         call { it.transferLeadership(text(nodeId, "nodeId"), seconds(timeout, "timeout")) }
@@ -844,7 +844,7 @@ public class Node internal constructor(
      * seconds by default), until that voter has been back for as long. A learner that is down for
      * [removeAfter] is removed; by default, never.
      *
-     * @throws QuorumliteException.Config if the values are invalid (`CONFIG_VOTERS`).
+     * @throws QuorumliteException.Config if the values are invalid (`CONFIG_QUORUM`).
      */
     public suspend fun keepVoters(
         voters: Int?,
@@ -862,7 +862,7 @@ public class Node internal constructor(
     /**
      * Resets the log's time, by which keys and tokens expire, to the leader's clock if it has run ahead.
      *
-     * @throws QuorumliteException.Config if the cluster's time is not ahead of the leader's clock (`CONFIG_CLOCK`).
+     * @throws QuorumliteException.Config if the cluster's time is not ahead of the leader's clock (`CONFIG_INVALID`).
      */
     public suspend fun resetClock(timeout: Duration? = null): Unit = call { it.resetClock(seconds(timeout, "timeout")) }
 
@@ -877,7 +877,7 @@ public class Node internal constructor(
      * Other handles on the same directory keep working.
      *
      * @throws QuorumliteException.Timeout if the node closed but queued writes did not finish
-     *   (`QUEUE_NOT_WRITTEN`).
+     *   (`TIMEOUT_MAYBE_APPLIED`).
      */
     public suspend fun shutdown() {
         closing.set(true)

@@ -20,7 +20,7 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
      * ```
      *
      * @throws QuorumliteException.Forbidden if the statement needs a session, as BEGIN and ATTACH do.
-     * @throws QuorumliteException.Unavailable if the disk is full or has failed (`OUTBOX_STORAGE`).
+     * @throws QuorumliteException.Unavailable if the disk is full or has failed (`DISK_ERROR`).
      */
     public suspend fun add(sql: String, vararg params: Any?): Long = addBatch(listOf(Statement(sql, params.asList())))
 
@@ -33,7 +33,7 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
     /**
      * Like [add], for several statements that are applied or rejected together.
      *
-     * @throws QuorumliteException.Config if there is no statement (`CONFIG_OUTBOX`).
+     * @throws QuorumliteException.Config if there is no statement (`CONFIG_INVALID`).
      * @throws QuorumliteException as for [add].
      */
     public suspend fun addBatch(statements: List<Statement>): Long {
@@ -45,14 +45,14 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
     /**
      * The writes without a known outcome, oldest first. An applied write stays until local reads show it.
      *
-     * @throws QuorumliteException.Unavailable if the outbox cannot be read (`OUTBOX_STORAGE`).
+     * @throws QuorumliteException.Unavailable if the outbox cannot be read (`DISK_ERROR`).
      */
     public suspend fun pending(): List<OutboxWrite> = list(rejected = false)
 
     /**
      * The rejected writes, oldest first. They stay on disk until they are dismissed.
      *
-     * @throws QuorumliteException.Unavailable if the outbox cannot be read (`OUTBOX_STORAGE`).
+     * @throws QuorumliteException.Unavailable if the outbox cannot be read (`DISK_ERROR`).
      */
     public suspend fun rejected(): List<OutboxWrite> = list(rejected = true)
 

@@ -123,7 +123,7 @@ public class Transaction internal constructor(private val native: NativeTransact
      * savepoint and is rethrown; catch it to continue the transaction. Savepoints may nest but must
      * not run concurrently.
      *
-     * @throws QuorumliteException.Config if savepoints overlap instead of nesting (`CONFIG_SAVEPOINT`).
+     * @throws QuorumliteException.Config if savepoints overlap instead of nesting (`CONFIG_INVALID`).
      */
     public suspend fun <T> savepoint(work: suspend (Transaction) -> T): T {
         val number = cancellable { native.beginSavepoint(it) }

@@ -117,7 +117,7 @@ internal class BlockingTest {
         // This closes the lingering node before the directory is deleted.
         Quorumlite.check("$dir/n")
         for (option in listOf("nonsense=1", "timeout=-1", "voters=99999999999")) {
-            assertEquals("CONFIG_URL", code { Connection.open("quorumlite:$dir/n?$option") })
+            assertEquals("CONFIG_INVALID", code { Connection.open("quorumlite:$dir/n?$option") })
         }
     }
 

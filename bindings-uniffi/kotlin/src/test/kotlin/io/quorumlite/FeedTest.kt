@@ -49,7 +49,7 @@ class FeedTest {
             assertEquals(webhook.url, info.webhookUrl)
             val other = Webhook(webhook.url)
             val error = thrown<QuorumliteException.Config> { node.createFeed("f", maxBytes = 5_000_000, webhook = other) }
-            assertEquals("CONFIG_FEED_EXISTS", error.code)
+            assertEquals("CONFIG_EXISTS", error.code)
         }
     }
 }

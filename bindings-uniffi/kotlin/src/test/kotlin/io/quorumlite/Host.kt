@@ -95,7 +95,7 @@ internal object Host {
                 Quorumlite.open("$dir/n").shutdown()
                 break
             } catch (e: QuorumliteException) {
-                check(e.code == "INTERNAL_THREADS") { "$refused: $e" }
+                check(e.code == "OUT_OF_RESOURCES") { "$refused: $e" }
             }
             refused++
         }

@@ -96,7 +96,7 @@ internal class ProcessTest {
     fun `a wildcard address cannot be advertised`() = test {
         for (advertise in listOf("0.0.0.0:7001", "[::]:7001")) {
             val config = Config(dir.resolve("n")).copy(listen = "127.0.0.1:7001", advertise = advertise, secret = "s")
-            assertEquals("CONFIG_ADVERTISE", thrown<QuorumliteException.Config> { Quorumlite.open(config) }.code)
+            assertEquals("CONFIG_INVALID", thrown<QuorumliteException.Config> { Quorumlite.open(config) }.code)
         }
     }
 

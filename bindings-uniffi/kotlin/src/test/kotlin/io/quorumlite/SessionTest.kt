@@ -114,7 +114,7 @@ internal class SessionTest {
         assertTrue("line 3: no such table: nowhere" in e.message.orEmpty(), e.message.orEmpty())
         assertEquals(6L, count(node))
         val none = dir.resolve("none.sql").toString()
-        assertEquals("SCRIPT_READ", thrown<QuorumliteException> { node.executeScriptFile(none) }.code)
+        assertEquals("DISK_ERROR", thrown<QuorumliteException> { node.executeScriptFile(none) }.code)
     }
 
     @Test
@@ -141,7 +141,7 @@ internal class SessionTest {
             again.shutdown()
         }
         val keyless = Config(":memory:", restore = Restore(url))
-        assertEquals("CONFIG_BACKUP_KEY", thrown<QuorumliteException.Config> { Quorumlite.open(keyless) }.code)
+        assertEquals("CONFIG_INVALID", thrown<QuorumliteException.Config> { Quorumlite.open(keyless) }.code)
     }
 
     @Test
@@ -153,7 +153,7 @@ internal class SessionTest {
         val again = Quorumlite.open(Config(":memory:", boot = path))
         assertEquals(1L, count(again))
         again.shutdown()
-        assertEquals("CONFIG_BACKUP_EXISTS", thrown<QuorumliteException.Config> { node.backup(path) }.code)
+        assertEquals("CONFIG_EXISTS", thrown<QuorumliteException.Config> { node.backup(path) }.code)
         node.backup(path, BackupFormat.SQL, overwrite = true)
         node.execute("DROP TABLE t")
         node.executeScriptFile(path)

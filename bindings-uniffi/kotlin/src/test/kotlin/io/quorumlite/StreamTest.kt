@@ -221,7 +221,7 @@ internal class StreamTest {
                 "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT zeroblob(1000000) FROM c",
                 idleTimeout = 50.milliseconds,
             )
-            assertEquals("BUSY_STREAM_IDLE", code(large))
+            assertEquals("BUSY_TRANSACTION_TIME", code(large))
             // The call rejects invalid arguments before collection starts.
             assertTrue(runCatching { node.queryStream("SELECT ?", Any()) }.exceptionOrNull() is IllegalArgumentException)
             assertTrue(

@@ -82,6 +82,6 @@ final class Settings {
     }
 
     static SQLException invalid(String message, Exception cause) {
-        return new SQLNonTransientConnectionException("[" + ErrorCode.CONFIG_URL + "] " + message, "08001", cause);
+        return new SQLNonTransientConnectionException("[" + ErrorCode.CONFIG_INVALID + "] " + message, "08001", cause);
     }
 }
