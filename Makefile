@@ -14,11 +14,11 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # The test build compiles our crates with Clippy's driver. `cargo clippy` would check every dependency once more.
 LINTED := RUSTC_WORKSPACE_WRAPPER=clippy-driver
 BUILD := $(LINTED) cargo build $(CARGO_FLAGS) --workspace --lib --bins --tests --examples
-NEXTEST := $(LINTED) cargo nextest run $(CARGO_FLAGS) --workspace
+NEXTEST := $(LINTED) cargo nextest run --config-file tools/nextest.toml $(CARGO_FLAGS) --workspace
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
-PYTHON_FOLDERS := apps bindings-python examples/python examples/mixed conformance core/codegen core/lint benchmarks docs/site packaging
+PYTHON_FOLDERS := bindings-python docs/site examples/mixed examples/python tests tools
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -35,6 +35,10 @@ export PYO3_PYTHON := $(BIN)/python
 export PYO3_BUILD_EXTENSION_MODULE := 1
 # Our build backend calls maturin.
 export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
+# sqlite-vec uses these types without the header in which musl defines them.
+MUSL_TYPES := -Du_int8_t=uint8_t -Du_int16_t=uint16_t -Du_int64_t=uint64_t
+export CFLAGS_aarch64_unknown_linux_musl ?= $(MUSL_TYPES)
+export CFLAGS_x86_64_unknown_linux_musl ?= $(MUSL_TYPES)
 # The test tools are installed without bytecode, so each process would compile them again.
 unexport PYTHONDONTWRITEBYTECODE
 # Maven's runs are too short to gain from the optimizing JIT compiler.
@@ -43,7 +47,7 @@ export MAVEN_OPTS += -XX:TieredStopAtLevel=1
 MAKEFLAGS += --no-print-directory
 .DELETE_ON_ERROR:
 # Every target with a plain name is a command, not a file.
-.PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile */targets.mk core/http/targets.mk)
+.PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile */targets.mk */*/targets.mk)
 
 # ---- Entry points
 
@@ -84,10 +88,10 @@ test-full: $(STAMPS)/venv ## Run make test and then the slow stages
 lint: rust-lint check-cycles bindings-lint docs-links $(call with,NODE,console-check) ## Check formatting, lints, types, links and generated files
 
 generate: $(STAMPS)/python-tools ## Update the files marked @generated
-	$(BIN)/python core/codegen
+	$(BIN)/python tools/codegen
 	$(BIN)/python bindings-python/scripts/generate_sync.py
 
-PROTOGEN = cargo run --locked --manifest-path core/protogen/Cargo.toml --target-dir $(TARGET)/protogen --
+PROTOGEN = cargo run --locked --manifest-path tools/protogen/Cargo.toml --target-dir $(TARGET)/protogen --
 
 proto: ## Update the Rust code for the .proto files
 	$(PROTOGEN)
@@ -96,7 +100,7 @@ check-proto:
 	$(PROTOGEN) --check
 
 fmt: tools ## Format the sources
-	for dir in . core/protogen benchmarks benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
+	for dir in . tools/protogen tests/benchmarks tests/benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
 	$(BIN)/ruff check --fix $(PYTHON_FOLDERS)
 	$(BIN)/ruff format $(PYTHON_FOLDERS)
 	$(if $(HAVE_NODE),cd bindings-node && npm run --silent format)
@@ -124,7 +128,7 @@ $(STAMPS)/wheel-tools: $(STAMPS)/venv
 	@touch $@
 
 $(STAMPS)/python-tools: bindings-python/pyproject.toml $(STAMPS)/wheel-tools
-	$(BIN)/python packaging/dev_wheel.py requirements >$@.txt
+	$(BIN)/python tools/packaging/dev_wheel.py requirements >$@.txt
 	$(PIP) --no-compile --requirement $@.txt
 	@touch $@
 
@@ -149,7 +153,7 @@ $(foreach name,quorumlite _quorumlite quorumlite_uniffi,$(call library,$(name)))
 # Cargo repeats the warnings of a build that is up to date.
 rust-lint: rust-build
 	cargo fmt --all --check
-	cd benchmarks && cargo fmt --check -p quorumlite-benchmarks -p load && cd hiqlite && cargo fmt --check
+	cd tests/benchmarks && cargo fmt --check -p quorumlite-benchmarks -p load && cd hiqlite && cargo fmt --check
 	output=$$($(BUILD) --color never 2>&1) && echo "$$output" && ! echo "$$output" | grep -q '^warning'
 
 rust-test: rust-build cargo-nextest ## Run the Rust tests (NEXTEST_FLAGS=snapshot)
@@ -162,7 +166,7 @@ upgrade-fixtures: rust-build cargo-nextest ## Write this version's compatibility
 	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
 
 check-cycles: $(STAMPS)/venv
-	$(BIN)/python core/lint/import_cycles.py
+	$(BIN)/python tools/lint/import_cycles.py
 
 # No optional features.
 check-minimal:
@@ -172,7 +176,7 @@ rust-orms-test: ## Build the crate beside sqlx, SeaORM, Diesel and several versi
 	core/tests/other-crates.sh $(TARGET)/other-crates
 
 check-dependencies: cargo-deny
-	cargo deny $(CARGO_FLAGS) check --config .config/deny.toml bans licenses sources
+	cargo deny $(CARGO_FLAGS) check --config tools/deny.toml bans licenses sources
 
 # ---- All bindings
 
@@ -183,20 +187,20 @@ bindings-lint: python-lint $(call with,NODE,node-lint)
 # One page at a time: they all use ports 7001 to 7003.
 docs-test: bindings-build ## Run the doctests, the tutorials and the other pages' examples
 	$(LINTED) cargo test $(CARGO_FLAGS) --workspace --doc
-	$(LINTED) $(BIN)/python packaging/pages.py rust
-	$(BIN)/python packaging/pages.py python --wheels .venv/wheels
-	$(BIN)/python packaging/snippets.py --quick
-	$(if $(HAVE_NODE),$(BIN)/python packaging/pages.py node)
+	$(LINTED) $(BIN)/python tools/packaging/pages.py rust
+	$(BIN)/python tools/packaging/pages.py python --wheels .venv/wheels
+	$(BIN)/python tools/packaging/snippets.py --quick
+	$(if $(HAVE_NODE),$(BIN)/python tools/packaging/pages.py node)
 	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
 
 guides-test: python-build ## Follow the how-to guides with real web servers
-	$(BIN)/python packaging/snippets.py docs/guides/*.md
+	$(BIN)/python tools/packaging/snippets.py docs/guides/*.md
 
 # Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
 extension-test: export CGO_CFLAGS := -O0
 extension-test: python-build
 	cd examples/go && go vet && go build -buildvcs=false -o /dev/null
-	$(BIN)/python packaging/snippets.py docs/extension.md
+	$(BIN)/python tools/packaging/snippets.py docs/extension.md
 
 example-test: python-build $(STAMPS)/demo-data
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected
@@ -212,7 +216,7 @@ demo-mixed: python-build node-build kotlin-examples ## Run one cluster of a Pyth
 
 # ---- Python
 
-INSTALL_WHEEL = $(BIN)/python packaging/dev_wheel.py pack $(call library,_quorumlite) .venv/wheels && \
+INSTALL_WHEEL = $(BIN)/python tools/packaging/dev_wheel.py pack $(call library,_quorumlite) .venv/wheels && \
 	$(PIP) --force-reinstall .venv/wheels/*.whl
 PYTEST = cd bindings-python && $(BIN)/python -m pytest $(PYTEST_FLAGS)
 
@@ -231,12 +235,12 @@ python-lint: $(STAMPS)/python-tools
 	$(BIN)/ruff check $(PYTHON_FOLDERS)
 	$(BIN)/ruff format --check $(PYTHON_FOLDERS)
 	$(BIN)/python bindings-python/scripts/generate_sync.py --check
-	$(BIN)/python core/codegen --check
+	$(BIN)/python tools/codegen --check
 
 python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 	$(PYTEST) -m 'not release and not slow'
-	$(BIN)/python -m pytest --quiet apps/soak packaging docs/site core/codegen core/lint conformance/test_api_*.py
-	$(BIN)/python conformance/check_with_sqlite3.py
+	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint tests/conformance/test_api_*.py
+	$(BIN)/python tests/conformance/check_with_sqlite3.py
 
 # Django 6 needs Python 3.12+. python-test covers Django 5.2.
 DJANGO_PYTHON ?= $(shell for python in $(PYTHON) python3.12 python3.13 python3.14 $$HOME/.pyenv/versions/3*/bin/python; do \
@@ -386,4 +390,4 @@ client-test: export QUORUMLITE_TEST_CLIENT := 1
 client-test: python-build
 	$(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
 
-include apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk docs/targets.mk packaging/targets.mk
+include tests/apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk tests/benchmarks/targets.mk docs/targets.mk tools/packaging/targets.mk

@@ -72,7 +72,7 @@
         <directory>src/main/resources</directory>
       </resource>
       <resource>
-        <directory>${project.basedir}/../..</directory>
+        <directory>${project.basedir}/../../LICENSES</directory>
         <targetPath>META-INF</targetPath>
         <includes>
           <include>LICENSE-MIT</include>

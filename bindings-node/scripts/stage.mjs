@@ -12,23 +12,20 @@ const ROOT = dirname(PACKAGE);
 export function stageRust(stage) {
   mkdirSync(join(stage, "bindings-node"), { recursive: true });
   const manifest = readFileSync(join(ROOT, "Cargo.toml"), "utf8");
-  const members = 'members = ["bindings-node", "cli", "core", "core/extension"]';
+  const members = 'members = ["bindings-node", "core", "core/cli", "core/extension"]';
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
   writeFileSync(join(stage, "Cargo.toml"), staged);
   // Cargo prunes the lock file and keeps the versions.
   cpSync(join(ROOT, "Cargo.lock"), join(stage, "Cargo.lock"));
-  for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) cpSync(join(ROOT, name), join(stage, name));
+  cpSync(join(ROOT, "LICENSES"), stage, { recursive: true });
   for (const name of ["Cargo.toml", "build.rs", "src"]) {
     cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }
   // Cargo reads the manifest of core/sim/disk, although only tests depend on it.
-  const unneeded =
-    /^(core|core.http|cli).tests$|^core.(codegen|protogen)$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
+  const unneeded = /^core(.cli|.http)?.tests$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
   const filter = (path) => !unneeded.test(relative(ROOT, path));
-  for (const name of [".cargo", "cli", "core"]) {
-    cpSync(join(ROOT, name), join(stage, name), { recursive: true, dereference: true, filter });
-  }
+  cpSync(join(ROOT, "core"), join(stage, "core"), { recursive: true, dereference: true, filter });
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -1,4 +1,4 @@
-// The format of the conformance cases, as conformance/README.md describes it.
+// The format of the conformance cases, as tests/conformance/README.md describes it.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
@@ -8,7 +8,7 @@ import { parse } from "smol-toml";
 import { open, real } from "quorumlite";
 import { PACKAGE } from "./support.mjs";
 
-const CASES = join(dirname(PACKAGE), "conformance", "cases");
+const CASES = join(dirname(PACKAGE), "tests", "conformance", "cases");
 const RUNNERS = ["sqlite3", "python", "rust", "node", "kotlin", "swift"];
 const KINDS = ["Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"];
 const VERBS = [

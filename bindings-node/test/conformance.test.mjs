@@ -1,4 +1,4 @@
-// Every case of conformance/cases, standalone on a disk and in memory, and through each node of a cluster of three.
+// Every case of tests/conformance/cases, standalone on a disk and in memory, and through each node of a cluster of three.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -13,7 +13,7 @@ import pytest
 import quorumlite
 from conftest import find_free_port
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "conformance"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests" / "conformance"))
 
 import case_format
 

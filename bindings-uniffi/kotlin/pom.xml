@@ -109,7 +109,7 @@
         <directory>${project.build.directory}/uniffi/resources</directory>
       </resource>
       <resource>
-        <directory>${project.basedir}/../..</directory>
+        <directory>${project.basedir}/../../LICENSES</directory>
         <targetPath>META-INF</targetPath>
         <includes>
           <include>LICENSE-MIT</include>

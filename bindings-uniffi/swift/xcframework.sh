@@ -38,7 +38,7 @@ for triple in "${triples[@]}"; do
             MACOSX_DEPLOYMENT_TARGET=10.15 \
                 cargo rustc --locked --release -p quorumlite-uniffi --lib --crate-type staticlib --target "$triple"
             ;;
-        *) env -u MACOSX_DEPLOYMENT_TARGET python3 packaging/mobile_toolchain.py "$triple" ;;
+        *) env -u MACOSX_DEPLOYMENT_TARGET python3 tools/packaging/mobile_toolchain.py "$triple" ;;
     esac
 done
 

@@ -537,7 +537,7 @@ pub struct KeepVoters {
     #[prost(message, optional, tag = "1")]
     pub policy: ::core::option::Option<::quorumlite_cluster::proto::VoterPolicy>,
 }
-/// Encoded messages of a type that core/codegen defines.
+/// Encoded messages of a type that tools/codegen defines.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Records {
     #[prost(bytes = "vec", repeated, tag = "1")]

@@ -25,7 +25,7 @@ LINK = re.compile(
     r"|(?:\]\(|^\[[^^\]][^\]\n]*\]: +)(?![a-z]+:)(?P<target>[^\s)]+)",
     re.M,
 )
-MENTION = re.compile(r"\b(?:docs/[\w/-]+|ARCHITECTURE|COMPAT|CONTRIBUTING|SECURITY)\.md(#[\w-]+)?")
+MENTION = re.compile(r"\bdocs/[\w/-]+\.md(#[\w-]+)?")
 
 
 def source_files(root):

@@ -10,7 +10,7 @@ else:
     # Every virtual environment has it, so nothing need be installed.
     from pip._vendor import tomli as tomllib
 
-CASES = Path(__file__).resolve().parents[3] / "conformance" / "cases"
+CASES = Path(__file__).resolve().parents[3] / "tests" / "conformance" / "cases"
 
 files = {path.name: tomllib.loads(path.read_text("utf-8")) for path in sorted(CASES.glob("*.toml"))}
 if not files:

@@ -1,4 +1,4 @@
-//! The work whose instructions `benchmarks/instructions.py` counts under callgrind. It is here
+//! The work whose instructions `tests/benchmarks/instructions.py` counts under callgrind. It is here
 //! because the program of these tests is built anyway.
 
 use std::hint::black_box;

@@ -2,7 +2,7 @@ import Foundation
 
 @testable import Quorumlite
 
-/// The format of the conformance cases, as conformance/README.md describes it.
+/// The format of the conformance cases, as tests/conformance/README.md describes it.
 struct Case {
     let name: String
     let file: String

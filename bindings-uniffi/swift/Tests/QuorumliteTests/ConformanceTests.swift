@@ -3,7 +3,7 @@ import XCTest
 
 @testable import Quorumlite
 
-/// Runs conformance/cases on disk, in memory, and through each node of a three-node cluster.
+/// Runs tests/conformance/cases on disk, in memory, and through each node of a three-node cluster.
 final class ConformanceTests: NodeTestCase {
     func testStandalone() async throws {
         try await checkStandalone { try self.directory() + "/n" }

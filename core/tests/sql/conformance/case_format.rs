@@ -1,4 +1,4 @@
-//! The format of the conformance cases, as `conformance/README.md` describes it.
+//! The format of the conformance cases, as `tests/conformance/README.md` describes it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;

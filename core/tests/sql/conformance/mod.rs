@@ -1,4 +1,4 @@
-//! Every case of `conformance/cases`, standalone on a disk and in memory, and through each node of a cluster of three.
+//! Every case of `tests/conformance/cases`, standalone on a disk and in memory, and through each node of a cluster of three.
 
 mod case_format;
 mod subscriptions;
@@ -22,8 +22,8 @@ const LEFT_OVER: &str = "SELECT type, name FROM sqlite_schema \
     ORDER BY sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
 
 fn cases() -> Vec<Case> {
-    let directory: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conformance/cases");
-    case_format::load(&directory).expect("the cases follow conformance/README.md")
+    let directory: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance/cases");
+    case_format::load(&directory).expect("the cases follow tests/conformance/README.md")
 }
 
 /// Sends one write, and returns its error if it is rejected.

@@ -1,4 +1,4 @@
-// The format of the conformance cases, as conformance/README.md describes it.
+// The format of the conformance cases, as tests/conformance/README.md describes it.
 
 package io.quorumlite
 
@@ -67,7 +67,7 @@ private fun Statement(sql: String, prefix: String): Call = Call(sql.replace("{p}
 
 /** All cases, sorted by file name. Throws on the first malformed one. */
 internal fun conformanceCases(): List<Case> {
-    val folder = REPOSITORY.resolve("conformance/cases")
+    val folder = REPOSITORY.resolve("tests/conformance/cases")
     val cases = ArrayList<Case>()
     for (file in folder.listDirectoryEntries("*.toml").sortedBy { it.name }) {
         val document = Toml.parse(file)

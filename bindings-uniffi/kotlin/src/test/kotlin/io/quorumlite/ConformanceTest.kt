@@ -1,4 +1,4 @@
-// Runs conformance/cases on disk, in memory, and through each node of a three-node cluster.
+// Runs tests/conformance/cases on disk, in memory, and through each node of a three-node cluster.
 
 package io.quorumlite
 

@@ -1,0 +1,38 @@
+# Real applications on Quorumlite (tests/apps/README.md). Included by the top-level Makefile.
+
+$(STAMPS)/apps-tools: $(STAMPS)/venv
+	$(PIP) uv
+	@touch $@
+
+# APPS_TOOL names a built tool, with the extension beside it. Without it, both are built with optimization.
+apps: $(STAMPS)/apps-tools ## Run whole applications on SQLite and on Quorumlite, and kill the active machine (APPS)
+	$(if $(APPS_TOOL),,cargo build $(CARGO_FLAGS) --release -p quorumlite-cli -p quorumlite-extension)
+	PATH="$$PATH:$(BIN)" PYTHONPATH=tests/apps:tests/benchmarks $(BIN)/python -m services $(APPS) \
+		--tool $(or $(APPS_TOOL),$(TARGET)/release/quorumlite) --table docs/applications.md $(APPS_FLAGS)
+
+SOAK := $(TARGET)/soak
+
+# Tests the wheel from `make packages`, or WHEEL (tests/apps/soak/README.md).
+soak: weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOAK_FLAGS)
+	rm -rf $(SOAK)
+	$(PYTHON) -m venv $(SOAK)/venv
+	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)
+	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement tests/apps/soak/requirements.txt
+	cd $(SOAK) && MALLOC_ARENA_MAX=1 no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
+		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)
+
+DEPLOYMENT := $(TARGET)/deployment
+# Home Assistant needs Python 3.13.2 or later.
+DEPLOYMENT_PYTHON ?= python3.13
+
+$(DEPLOYMENT)/venv/installed: tests/apps/deployment/requirements.txt
+	$(DEPLOYMENT_PYTHON) -m venv --clear $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	@touch $@
+
+# Tests the wheel from `make python-build`, or WHEEL (docs/testing.md).
+deployment-test: $(DEPLOYMENT)/venv/installed ## Run Home Assistant on three machines through 30 faults (WHEEL, DEPLOYMENT_FLAGS)
+	$(DEPLOYMENT)/venv/bin/pip install --quiet --no-index --force-reinstall $(or $(WHEEL),.venv/wheels/*.whl)
+	rm -rf $(DEPLOYMENT)/run && mkdir $(DEPLOYMENT)/run
+	cd $(DEPLOYMENT)/run && PATH="$$PATH:/usr/sbin" PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
+		unshare --map-root-user --net --pid --kill-child --mount-proc $(DEPLOYMENT)/venv/bin/python -m deployment $(DEPLOYMENT_FLAGS)

@@ -1,0 +1,109 @@
+"""Reports the results of `make bench` and `make bench-growth`.
+
+python3 tests/benchmarks/report.py targets RESULTS.json...     compares each run with the targets
+python3 tests/benchmarks/report.py tables RESULTS.json         prints every measurement of a run
+python3 tests/benchmarks/report.py write DOCS RESULTS.json...  updates performance.md and its chart
+
+`write` takes the comparison with other databases from the first run.
+"""
+
+import sys
+from pathlib import Path
+
+from figures import NAMES, NOT_MEASURED, Results, number, table
+from plots import over_callers
+from targets import targets
+
+BEGIN, END = "<!-- generated: {} -->\n", "<!-- end: {} -->\n"
+LARGE = 500_000_000
+CLUSTERS = ("quorumlite-3-apart", "hiqlite-3-fsync", "rqlite-3", "dqlite-3")
+STANDALONE = ("quorumlite-1", "hiqlite-1-fsync", "rqlite-1", "dqlite-1")
+
+# For each table of the page: its systems, and each column's measurement, field and parameters.
+COMPARISONS = {
+    "writes": (
+        [system for system in NAMES if system not in STANDALONE[1:]],
+        {
+            "1 caller": ("write", "per_second", {"callers": 1}),
+            "64 callers": ("write", "per_second", {"callers": 64}),
+            "1,000-row batches": ("batch", "per_second", {"rows": 1000}),
+        },
+    ),
+    "reads": (
+        ("rusqlite-full", *CLUSTERS),
+        {
+            f"`{level}`": ("read", "per_second", {"level": level, "callers": 1})
+            for level in ("none", "weak", "linearizable")
+        },
+    ),
+    "resources": (
+        STANDALONE,
+        {
+            "idle, empty (MiB)": ("memory", "resident_mib", {}),
+            "after writing (MiB)": ("disk", "resident_mib", {"bytes": LARGE}),
+            "disk (MB)": ("disk", "disk_mb", {"bytes": LARGE}),
+            "restart after SIGKILL (s)": ("restart", "seconds", {"bytes": LARGE}),
+        },
+    ),
+}
+
+
+def comparison(results, systems, columns):
+    """Returns a table with a row for each system."""
+    rows = []
+    for system in systems:
+        cells = []
+        for measure, field, parameters in columns.values():
+            found = results.find(measure, system=system, **parameters)
+            cells.append("failed" if "failed" in found else number(found.get(field)))
+        rows.append([NAMES[system], *(cells if any(cells) else [NOT_MEASURED, *cells[1:]])])
+    return table(["", *columns], rows)
+
+
+def tables(results):
+    """Yields a table for each kind of measurement, with all of its fields."""
+
+    def cell(value):
+        return number(value) if isinstance(value, float | None) else str(value)
+
+    yield results.environment()
+    for measure in dict.fromkeys(row["measure"] for row in results.medians):
+        rows = results.of(measure)
+        fields = list(dict.fromkeys(field for row in rows for field in row if field != "measure"))
+        yield f"## {measure}\n"
+        yield table(fields, [[cell(row.get(field)) for field in fields] for row in rows])
+    for reason in results.all.get("not_found", ()):
+        yield f"Not measured: {reason}\n"
+
+
+def write(folder, results, *others):
+    """Replaces the generated sections of the page, and the chart."""
+    sections = {name: comparison(results, *layout) for name, layout in COMPARISONS.items()}
+    sections |= {"machine": results.environment(), "targets": targets([results, *others])}
+    page = folder / "performance.md"
+    text = page.read_text(encoding="utf-8")
+    for name, section in sections.items():
+        before, begin, rest = text.partition(BEGIN.format(name))
+        _, end, after = rest.partition(END.format(name))
+        if not end:
+            sys.exit(f"{page}: the markers around the section {name!r} are missing")
+        text = f"{before}{begin}\n{section}\n{end}{after}"
+    page.write_text(text, encoding="utf-8")
+    if chart := over_callers(results):
+        (folder / "performance.svg").write_text(chart, encoding="utf-8")
+
+
+def main():
+    match sys.argv[1:]:
+        case ["targets", *paths] if paths:
+            print(targets([Results(path) for path in paths]))
+        case ["tables", path]:
+            print("\n".join(tables(Results(path))))
+        case ["write", folder, *paths] if paths:
+            write(Path(folder), *map(Results, paths))
+        case _:
+            sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,76 @@
+"""Runs the generator on an edited copy of the repository."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+STATUS = "core/base/src/status.rs", "pub struct Status {\n"
+CONFIG = "core/cluster/src/config.rs", "/// # Options\nimpl Config {\n"
+
+
+@pytest.fixture
+def copy(tmp_path):
+    skip = shutil.ignore_patterns(
+        ".*", "target", "node_modules", "Generated", "native", "dist", "test*", "suites", "*.so"
+    )
+    for folder in ("core", "docs", "tools", "bindings-node", "bindings-python", "bindings-uniffi"):
+        shutil.copytree(ROOT / folder, tmp_path / folder, ignore=skip)
+    shutil.copy(ROOT / "rustfmt.toml", tmp_path)
+    return tmp_path
+
+
+def insert(root, place, text):
+    path, after = root / place[0], place[1]
+    path.write_text(path.read_text("utf-8").replace(after, f"{after}    {text}\n"), "utf-8")
+
+
+def generate(root, *flags):
+    command = [sys.executable, root / "tools/codegen", *flags]
+    return subprocess.run(command, capture_output=True, text=True)
+
+
+def test_a_new_option_and_status_field_reach_every_language(copy):
+    setter = "pub fn nap_time(mut self, time: Duration) -> Self { self }"
+    insert(copy, CONFIG, f"/// A nap.\n    ///\n    /// Rust only.\n    {setter}")
+    insert(copy, STATUS, "/// See `Config::nap_time`.\n    pub nap_count: Option<u64>,")
+    stale = generate(copy, "--check")
+    assert stale.returncode == 1
+    assert "docs/reference.md is out of date" in stale.stderr
+
+    written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
+    text = "".join((copy / name).read_text("utf-8") for name in written)
+    for expected in [
+        "nap_time: float | None = None",
+        "nap_count: int | None",
+        "/** A nap. Given in milliseconds. */\n  napTimeMs?: number",
+        "/** See `napTimeMs`. */\n  napCount: number | null",
+        "val napTime: Duration? = null",
+        "val napCount: Long?",
+        "fun napTime(value: Duration)",
+        "napTime: TimeInterval? = nil",
+        "let napCount: UInt64?",
+    ]:
+        assert expected in text
+    assert text.count("out = out.nap_time(v);") == 4  # three native modules and the tool
+    assert "Rust only" not in text
+    assert generate(copy, "--check").returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("place", "text", "message"),
+    [
+        (STATUS, "pub bare: u64,", "`bare` has no doc comment"),
+        (STATUS, "/// Odd.\n    pub odd: char,", "`odd` has the type char"),
+        (CONFIG, '// Error::config("UNLISTED"', "add UNLISTED to docs/errors.md"),
+        (CONFIG, '// Error::config("NO_LEADER"', "NO_LEADER is Config"),
+    ],
+)
+def test_an_invalid_definition_is_reported(copy, place, text, message):
+    insert(copy, place, text)
+    result = generate(copy, "--check")
+    assert result.returncode == 1
+    assert message in result.stderr
