@@ -10,6 +10,7 @@ CARGO_FLAGS ?=
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 BIN := $(CURDIR)/.venv/bin
 STAMPS := .venv/stamps
+TOOLS := $(TARGET)/tools/bin
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # The test build compiles our crates with Clippy's driver. `cargo clippy` would check every dependency once more.
 LINTED := RUSTC_WORKSPACE_WRAPPER=clippy-driver
@@ -18,6 +19,8 @@ NEXTEST := $(LINTED) cargo nextest run --config-file tools/nextest.toml $(CARGO_
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
+CONSOLE := core/http/console
+CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
 PYTHON_FOLDERS := bindings-python docs/site examples/mixed examples/python tests tools
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
@@ -30,7 +33,15 @@ HAVE_SWIFT = $(shell $(SWIFT)/toolchain.sh have && echo yes)
 # $(call with,NODE,a b) gives the targets a and b, or one that reports that Node.js is missing.
 with = $(if $(HAVE_$(1)),$(2),missing-$(1))
 
-export PATH := $(TARGET)/tools/bin:$(PATH)
+# SUITE chooses among a language's tests, and NAME among checks, examples and benchmarks. Only the command line sets them.
+SUITE :=
+NAME :=
+unexport SUITE NAME
+# $(call when,a b,yes,no) gives yes if a or b was chosen.
+when = $(if $(filter $(1),$(SUITE) $(NAME)),$(2),$(3))
+unknown = $(error make $@ has no choice "$(SUITE)$(NAME)": see make help)
+
+export PATH := $(TOOLS):$(PATH)
 export PYO3_PYTHON := $(BIN)/python
 export PYO3_BUILD_EXTENSION_MODULE := 1
 # Our build backend calls maturin.
@@ -53,7 +64,7 @@ MAKEFLAGS += --no-print-directory
 
 help: ## List the main targets
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { \
-		if (FILENAME != file) print "\n" (file = FILENAME); printf "  %-23s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+		if (FILENAME != file) print "\n" (file = FILENAME); printf "  %-19s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # Only a demo on a terminal offers the console, so only that one compiles the HTTP server.
 demo: ## Load real data into three processes while their leader is killed
@@ -70,14 +81,18 @@ demo-build: $(STAMPS)/venv
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 # docs-test hides our jar in Maven's local repository, so it must not run beside drivers-test.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
-	python-test,$(call with,KOTLIN,drivers-test),docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),client-test
-SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test $(call with,GO,extension-test)) \
-	instructions example-test guides-test django-test $(call with,NODE,node-example-test console-test) \
-	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
-	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,android-test)) \
-	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
-	python-release-test $(call with,NODE,node-release-test node-deployment-test) \
-	rust-doc check-minimal rust-orms-test check-dependencies check-proto bench-test sim-bugs
+	python-test,$(call with,KOTLIN,drivers-test),docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(CLIENT_STAGE)
+CLIENT_STAGE := python-test:SUITE=client
+SLOW_STAGES = rust-test:SUITE=slow \
+	$(if $(filter Linux,$(shell uname)),long-test:NAME=sqlite-upgrade $(call with,GO,docs-test:SUITE=extension)) \
+	instructions example-test:NAME=python docs-test:SUITE=guides python-test:SUITE=django \
+	$(call with,NODE,example-test:NAME=node console-test) \
+	$(call with,KOTLIN,kotlin-test:SUITE=slow drivers-test:SUITE=kotlin example-test:NAME=kotlin \
+		$(call with,NODE,example-test:NAME=mixed)) \
+	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,package-check:NAME=mobile:PARTS=classes)) \
+	$(call with,SWIFT,check:NAME=swift-format swift-test example-test:NAME=swift docs-test:SUITE=swift) \
+	python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
+	$(addprefix check:NAME=,rust-doc minimal orms dependencies proto benchmarks) sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
@@ -85,7 +100,47 @@ test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after 
 test-full: $(STAMPS)/venv ## Run make test and then the slow stages
 	@MAKE=$(MAKE) .ci/stages $(STAGES) $(SLOW_STAGES)
 
-lint: rust-lint check-cycles bindings-lint docs-links $(call with,NODE,console-check) ## Check formatting, lints, types, links and generated files
+# With a rule for each language, make -k reports the problems of all. Cargo repeats the warnings of a build that is up to date.
+lint:: rust-build ## Check formatting, lints, types, links and generated files
+	cargo fmt --all --check
+	cd tests/benchmarks && cargo fmt --check -p quorumlite-benchmarks -p load && cd hiqlite && cargo fmt --check
+	output=$$($(BUILD) --color never 2>&1) && echo "$$output" && ! echo "$$output" | grep -q '^warning'
+	$(BIN)/python tools/lint/import_cycles.py
+
+lint:: $(STAMPS)/python-tools
+	$(BIN)/ruff check $(PYTHON_FOLDERS)
+	$(BIN)/ruff format --check $(PYTHON_FOLDERS)
+	$(BIN)/python bindings-python/scripts/generate_sync.py --check
+	$(BIN)/python tools/codegen --check
+	$(PYTHON) docs/site/links.py
+
+lint:: $(call with,NODE,$(STAMPS)/node $(CONSOLE_TOOLS))
+	$(if $(HAVE_NODE),cd bindings-node && npm run --silent lint && npx --no -- typedoc --emit none)
+	$(if $(HAVE_NODE),cd $(CONSOLE) && npm run --silent check)
+
+# These need other tools than `lint`, or a compilation of their own.
+check: $(call when,dependencies,$(TOOLS)/cargo-deny) ## Run a slow check (NAME=rust-doc, minimal, orms, dependencies, proto, benchmarks, benchmarks-lint, swift-format)
+ifeq ($(NAME),rust-doc)
+	RUSTDOCFLAGS='-D warnings' cargo doc $(CARGO_FLAGS) -p quorumlite --no-deps
+else ifeq ($(NAME),minimal)
+	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
+else ifeq ($(NAME),orms)
+	core/tests/other-crates.sh $(TARGET)/other-crates
+else ifeq ($(NAME),dependencies)
+	cargo deny $(CARGO_FLAGS) check --config tools/deny.toml bans licenses sources
+else ifeq ($(NAME),proto)
+	$(PROTOGEN) --check
+else ifeq ($(NAME),benchmarks)
+	cargo test $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace
+else ifeq ($(NAME),benchmarks-lint)
+	cargo clippy $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace --all-targets -- -D warnings
+	cargo clippy $(BENCH_CARGO) $(BENCHMARKS)/hiqlite/Cargo.toml -- -D warnings
+else ifeq ($(NAME),swift-format)
+	$(SWIFT_RUN) swift format lint --strict --recursive --configuration $(SWIFT)/.swift-format \
+		$(SWIFT)/Package.swift $(SWIFT)/Sources $(SWIFT)/Tests examples/swift
+else
+	$(unknown)
+endif
 
 generate: $(STAMPS)/python-tools ## Update the files marked @generated
 	$(BIN)/python tools/codegen
@@ -96,9 +151,6 @@ PROTOGEN = cargo run --locked --manifest-path tools/protogen/Cargo.toml --target
 proto: ## Update the Rust code for the .proto files
 	$(PROTOGEN)
 
-check-proto:
-	$(PROTOGEN) --check
-
 fmt: tools ## Format the sources
 	for dir in . tools/protogen tests/benchmarks tests/benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
 	$(BIN)/ruff check --fix $(PYTHON_FOLDERS)
@@ -107,10 +159,10 @@ fmt: tools ## Format the sources
 
 # ---- Tools
 
-tools: cargo-nextest $(STAMPS)/python-tools $(call with,NODE,$(STAMPS)/node-tools)
+tools: $(TOOLS)/cargo-nextest $(STAMPS)/python-tools $(call with,NODE,$(STAMPS)/node-tools)
 
-cargo-nextest cargo-deny mdbook mdbook-mermaid rclone weed:
-	@.ci/install-tool $@ $(TARGET)/tools
+$(TOOLS)/%:
+	@.ci/install-tool $* $(TARGET)/tools
 
 missing-%:
 	@echo "NOT TESTED: the $* package, whose tools are missing (see the top of the Makefile)" \
@@ -150,69 +202,89 @@ rust-build: $(STAMPS)/venv
 
 $(foreach name,quorumlite _quorumlite quorumlite_uniffi,$(call library,$(name))): rust-build ;
 
-# Cargo repeats the warnings of a build that is up to date.
-rust-lint: rust-build
-	cargo fmt --all --check
-	cd tests/benchmarks && cargo fmt --check -p quorumlite-benchmarks -p load && cd hiqlite && cargo fmt --check
-	output=$$($(BUILD) --color never 2>&1) && echo "$$output" && ! echo "$$output" | grep -q '^warning'
-
-rust-test: rust-build cargo-nextest ## Run the Rust tests (NEXTEST_FLAGS=snapshot)
+rust-test: rust-build $(TOOLS)/cargo-nextest $(call when,slow,$(TOOLS)/rclone $(TOOLS)/weed) ## Run the Rust tests (SUITE=slow, NEXTEST_FLAGS=snapshot)
+ifeq ($(SUITE),)
 	$(NEXTEST) $(NEXTEST_FLAGS)
-
-rust-slow-test: rust-build cargo-nextest rclone weed ## Run the slow Rust tests, after a change to storage or consensus
+else ifeq ($(SUITE),slow)
 	$(NEXTEST) --ignore-default-filter -E 'not default()' $(NEXTEST_FLAGS)
+else
+	$(unknown)
+endif
 
-upgrade-fixtures: rust-build cargo-nextest ## Write this version's compatibility fixtures
+upgrade-fixtures: rust-build $(TOOLS)/cargo-nextest ## Write this version's compatibility fixtures
 	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
-
-check-cycles: $(STAMPS)/venv
-	$(BIN)/python tools/lint/import_cycles.py
-
-# No optional features.
-check-minimal:
-	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
-
-rust-orms-test: ## Build the crate beside sqlx, SeaORM, Diesel and several versions of rusqlite
-	core/tests/other-crates.sh $(TARGET)/other-crates
-
-check-dependencies: cargo-deny
-	cargo deny $(CARGO_FLAGS) check --config tools/deny.toml bans licenses sources
 
 # ---- All bindings
 
-bindings-build: python-build $(call with,NODE,node-build) $(call with,KOTLIN,kotlin-build)
-
-bindings-lint: python-lint $(call with,NODE,node-lint)
+DOCS_NEED := $(if $(SUITE),$(call when,swift,swift-build,python-build), \
+	python-build $(call with,NODE,node-build) $(call with,KOTLIN,kotlin-build))
 
 # One page at a time: they all use ports 7001 to 7003.
-docs-test: bindings-build ## Run the doctests, the tutorials and the other pages' examples
+docs-test: $(DOCS_NEED) ## Run the doctests, the tutorials and the other pages' examples (SUITE=guides, extension, swift)
+ifeq ($(SUITE),)
 	$(LINTED) cargo test $(CARGO_FLAGS) --workspace --doc
 	$(LINTED) $(BIN)/python tools/packaging/pages.py rust
 	$(BIN)/python tools/packaging/pages.py python --wheels .venv/wheels
 	$(BIN)/python tools/packaging/snippets.py --quick
 	$(if $(HAVE_NODE),$(BIN)/python tools/packaging/pages.py node)
 	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
-
-guides-test: python-build ## Follow the how-to guides with real web servers
+else ifeq ($(SUITE),guides)
 	$(BIN)/python tools/packaging/snippets.py docs/guides/*.md
-
+else ifeq ($(SUITE),extension)
 # Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
-extension-test: export CGO_CFLAGS := -O0
-extension-test: python-build
-	cd examples/go && go vet && go build -buildvcs=false -o /dev/null
-	$(BIN)/python tools/packaging/snippets.py docs/extension.md
+	export CGO_CFLAGS=-O0; cd examples/go && go vet && go build -buildvcs=false -o /dev/null
+	export CGO_CFLAGS=-O0; $(BIN)/python tools/packaging/snippets.py docs/extension.md
+else ifeq ($(SUITE),swift)
+	$(SWIFT)/Tests/fresh.sh $(TARGET)/swift/fresh
+else
+	$(unknown)
+endif
 
-example-test: python-build $(STAMPS)/demo-data
+EXAMPLES_NEED := $(call when,python node kotlin swift,$(NAME)-build) $(call when,python,$(STAMPS)/demo-data) \
+	$(call when,mixed,python-build node-build kotlin-build)
+
+# The mixed example is one cluster of a Python, a Node.js and a JVM process.
+example-test: $(EXAMPLES_NEED) ## Run the examples (NAME=python, node, kotlin, swift, mixed)
+ifeq ($(NAME),python)
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected
 	$(BIN)/python examples/python/hello.py | diff - examples/hello.expected
 	$(BIN)/python examples/python/cluster.py --flights 30000
 	$(PYTEST) tests/test_examples.py::test_todo_list
 	NOTES_DATA=:memory: $(BIN)/python examples/python/django_notes/manage.py makemigrations --check
 	$(BIN)/python examples/python/django_notes/manage.py test notes
-
-demo-mixed: python-build node-build kotlin-examples ## Run one cluster of a Python, a Node.js and a JVM process
+else ifeq ($(NAME),node)
+	cd examples/node && npm install --silent --ignore-scripts --no-package-lock
+	cd examples/node && node hello.mjs | diff - ../hello.expected && npm test --silent
+else ifeq ($(NAME),kotlin)
+	$(COMPILE_KOTLIN_EXAMPLES)
+	java -cp $(KOTLIN_CLASS_PATH) HelloKt | diff - examples/hello.expected
+else ifeq ($(NAME),swift)
+	$(SWIFT_RUN) swift run --package-path examples/swift/hello --scratch-path $(TARGET)/swift/examples \
+		| diff - examples/hello.expected
+	$(SWIFT_RUN) swift test --package-path examples/swift/todo --scratch-path $(TARGET)/swift/todo --disable-swift-testing
+else ifeq ($(NAME),mixed)
+	$(COMPILE_KOTLIN_EXAMPLES)
 	cd examples/mixed && npm install --silent --ignore-scripts --no-package-lock
 	$(BIN)/python examples/mixed/mixed.py --kills $(or $(KILLS),1) --class-path $(KOTLIN_CLASS_PATH)
+else
+	$(unknown)
+endif
+
+# One malloc arena: glibc's per-thread arenas fill slowly, which looks like a leak.
+leak-test: $(call when,python node,$(NAME)-release) ## Check that memory and descriptors stay flat (NAME=python, node, kotlin, swift)
+ifeq ($(NAME),python)
+	$(BIN)/python bindings-python/tests/leaks.py 10000 100000
+else ifeq ($(NAME),node)
+	cd bindings-node && node --expose-gc test/leaks.mjs 10000 100000
+else ifeq ($(NAME),kotlin)
+	MALLOC_ARENA_MAX=1 $(MAKE) kotlin-test SUITE=slow \
+		KOTLIN_TEST_FLAGS='-Dtest=LeakTest -Dquorumlite.opens=10000 -Dquorumlite.calls=100000'
+else ifeq ($(NAME),swift)
+	$(MAKE) swift-test SWIFT_TEST_FLAGS='--filter LeakTests' \
+		SWIFT_TEST_ENV='MALLOC_ARENA_MAX=1 QUORUMLITE_LEAK_OPENS=10000 QUORUMLITE_LEAK_CALLS=100000'
+else
+	$(unknown)
+endif
 
 # ---- Python
 
@@ -231,44 +303,41 @@ python-release: $(STAMPS)/python-tools
 	@rm -f $(STAMPS)/python
 	$(BIN)/python -m pip install --verbose --force-reinstall ./bindings-python
 
-python-lint: $(STAMPS)/python-tools
-	$(BIN)/ruff check $(PYTHON_FOLDERS)
-	$(BIN)/ruff format --check $(PYTHON_FOLDERS)
-	$(BIN)/python bindings-python/scripts/generate_sync.py --check
-	$(BIN)/python tools/codegen --check
+# Django 6 needs Python 3.12+. The default suite covers Django 5.2.
+DJANGO_PYTHON ?= $(shell for python in $(PYTHON) python3.12 python3.13 python3.14 $$HOME/.pyenv/versions/3*/bin/python; do \
+	$$python -c 'import sys; assert sys.version_info >= (3, 12); print(sys.executable)' 2>/dev/null && break; done)
+FREE_THREADED_PYTHON ?= python3.14t
+FREE_THREADED := $(CURDIR)/.venv-free-threaded/bin/python
+PYTHON_TESTS_NEED := $(call when,release,python-release,$(call when,free-threaded,,python-build))
 
-python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
+python-test: $(PYTHON_TESTS_NEED) ## Test the Python package (SUITE=client, release, django, free-threaded; PYTEST_FLAGS='-k fork')
+ifeq ($(SUITE),)
 	$(PYTEST) -m 'not release and not slow'
 	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint tests/conformance/test_api_*.py
 	$(BIN)/python tests/conformance/check_with_sqlite3.py
-
-# Django 6 needs Python 3.12+. python-test covers Django 5.2.
-DJANGO_PYTHON ?= $(shell for python in $(PYTHON) python3.12 python3.13 python3.14 $$HOME/.pyenv/versions/3*/bin/python; do \
-	$$python -c 'import sys; assert sys.version_info >= (3, 12); print(sys.executable)' 2>/dev/null && break; done)
-django-test: $(STAMPS)/python
+else ifeq ($(SUITE),client)
+# A client's SQL runs locally. What differs is that writes, locks and feeds go through the socket, which is all in the core.
+	export QUORUMLITE_TEST_CLIENT=1; $(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
+else ifeq ($(SUITE),release)
+	$(PYTEST)
+else ifeq ($(SUITE),django)
 	$(or $(DJANGO_PYTHON),$(error Django 6 needs Python 3.12+: set DJANGO_PYTHON)) -m venv --clear $(TARGET)/django
 	for version in 6.0 6.1; do \
 		$(TARGET)/django/bin/python -m pip install --quiet .venv/wheels/*.whl 'pytest>=8' "django==$$version.*" && \
 		$(TARGET)/django/bin/python -m pytest bindings-python/tests/test_django*.py -m 'not release' $(PYTEST_FLAGS) || exit; done
-
-python-release-test: python-release
-	$(PYTEST)
-
-python-leak-test: python-release
-	$(BIN)/python bindings-python/tests/leaks.py 10000 100000
+else ifeq ($(SUITE),free-threaded)
+	$(FREE_THREADED_PYTHON) -c 'import sys; sys._is_gil_enabled() and sys.exit("this interpreter has a GIL")'
+	$(FREE_THREADED_PYTHON) -m venv .venv-free-threaded
+	PYO3_PYTHON=$(FREE_THREADED) $(FREE_THREADED) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=8'
+	cd bindings-python && $(FREE_THREADED) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
+else
+	$(unknown)
+endif
 
 python-suites: python-release ## Compare the tests of Django, SQLAlchemy and sqlite-utils with SQLite (SUITES='django --all')
 	$(PIP) hypothesis sqlite-utils==4.4
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
 	$(if $(SUITES),,$(BIN)/python bindings-python/suites/scripts.py)
-
-FREE_THREADED_PYTHON ?= python3.14t
-python-free-threaded: export PYO3_PYTHON := $(CURDIR)/.venv-free-threaded/bin/python
-python-free-threaded:
-	$(FREE_THREADED_PYTHON) -c 'import sys; sys._is_gil_enabled() and sys.exit("this interpreter has a GIL")'
-	$(FREE_THREADED_PYTHON) -m venv .venv-free-threaded
-	$(PYO3_PYTHON) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=8'
-	cd bindings-python && $(PYO3_PYTHON) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
 
 # ---- Node.js
 
@@ -287,34 +356,30 @@ $(STAMPS)/node: $(STAMPS)/node-tools bindings-node/tsconfig.json $(call sources,
 node-release: $(STAMPS)/node
 	node bindings-node/scripts/native.mjs
 
-node-lint: $(STAMPS)/node
-	cd bindings-node && npm run --silent lint && npx --no -- typedoc --emit none
+NODE_SUITES = $(if $(SUITES_NODE),npx --yes --package node@$(SUITES_NODE) --) node bindings-node/suites/run.mjs
 
-node-test: node-build ## Test the Node.js package
+node-test: $(if $(SUITE),node-release,node-build) ## Test the Node.js package (SUITE=release, deployment)
+ifeq ($(SUITE),)
 	cd bindings-node && QUORUMLITE_SKIP_SLOW=1 npm test --silent
 	export QUORUMLITE_SKIP_SLOW=1; $(DRIVER_TESTS)
-
-node-release-test: node-release
+else ifeq ($(SUITE),release)
 	cd bindings-node && npm test --silent && node --test test/source-install.mjs
 	$(DRIVER_TESTS)
+else ifeq ($(SUITE),deployment)
+	$(NODE_SUITES) pm2 vitest-forks drizzle-kit next
+else
+	$(unknown)
+endif
 
-node-example-test: node-build
-	cd examples/node && npm install --silent --ignore-scripts --no-package-lock
-	cd examples/node && node hello.mjs | diff - ../hello.expected && npm test --silent
-
-node-deployment-test:
-	$(MAKE) node-suites SUITES='pm2 vitest-forks drizzle-kit next'
-
-node-leak-test: node-release
-	cd bindings-node && node --expose-gc test/leaks.mjs 10000 100000
-
-node-suites: node-release ## Run the test suites of Node.js drivers and ORMs
-	$(if $(SUITES_NODE),npx --yes --package node@$(SUITES_NODE) --) node bindings-node/suites/run.mjs $(SUITES)
+node-suites: node-release ## Run the test suites of Node.js drivers and ORMs (SUITES)
+	$(NODE_SUITES) $(SUITES)
 
 # ---- Kotlin
 
 # The oldest compiler that can use the package. JDK 25 and later need a newer one.
 EXAMPLES_KOTLIN ?= 2.0.21
+COMPILE_KOTLIN_EXAMPLES = cd examples/kotlin && $(MVN) -Dkotlin.version=$(EXAMPLES_KOTLIN) compile \
+	dependency:build-classpath -Dmdep.outputFile=target/class-path
 KOTLIN_CLASS_PATH = "examples/kotlin/target/classes:$$(cat examples/kotlin/target/class-path)"
 
 kotlin-build: $(KOTLIN)/target/stamp
@@ -326,68 +391,33 @@ $(KOTLIN)/target/stamp: $(call library,quorumlite_uniffi) $(KOTLIN)/pom.xml $(ca
 		-DaltDeploymentRepository=packages::file://$(abspath $(@D))/packages
 	@touch $@
 
-SUREFIRE = cd $(KOTLIN) && $(filter-out -q,$(MVN)) --no-transfer-progress surefire:test -DfailIfNoTests $(KOTLIN_TEST_FLAGS)
+MVN_TEST := $(filter-out -q,$(MVN)) --no-transfer-progress
+KOTLIN_GROUPS = $(if $(SUITE),$(if $(call when,slow,yes),-Dgroups=slow,$(unknown)),-DexcludedGroups=slow)
 
-kotlin-test: kotlin-build ## Test the Kotlin package (KOTLIN_TEST_FLAGS=-Dtest=LockTest)
-	$(SUREFIRE) -DexcludedGroups=slow
+kotlin-test: kotlin-build ## Test the Kotlin package (SUITE=slow, KOTLIN_TEST_FLAGS=-Dtest=LockTest)
+	cd $(KOTLIN) && $(MVN_TEST) surefire:test -DfailIfNoTests $(KOTLIN_TEST_FLAGS) $(KOTLIN_GROUPS)
 
-kotlin-slow-test: kotlin-build
-	$(SUREFIRE) -Dgroups=slow
+# The drivers for the JVM (docs/jvm.md) are the modules of this file.
+DRIVERS_POM := -f bindings-uniffi/pom.xml
+DRIVERS = $(if $(SUITE),$(if $(call when,kotlin,yes),$(KOTLIN_DRIVERS),$(unknown)),jdbc)
+KOTLIN_DRIVERS := room,sqldelight
 
-kotlin-examples: kotlin-build
-	cd examples/kotlin && $(MVN) -Dkotlin.version=$(EXAMPLES_KOTLIN) compile \
-		dependency:build-classpath -Dmdep.outputFile=target/class-path
-
-kotlin-example-test: kotlin-examples
-	java -cp $(KOTLIN_CLASS_PATH) HelloKt | diff - examples/hello.expected
-
-# One malloc arena: glibc's per-thread arenas fill slowly, which looks like a leak.
-kotlin-leak-test:
-	MALLOC_ARENA_MAX=1 $(MAKE) kotlin-slow-test \
-		KOTLIN_TEST_FLAGS='-Dtest=LeakTest -Dquorumlite.opens=10000 -Dquorumlite.calls=100000'
+drivers-test: kotlin-build ## Test the JDBC driver, or with SUITE=kotlin Room and SQLDelight (DRIVERS_TEST_FLAGS=-Dtest=ClusterTest)
+	$(MVN_TEST) $(DRIVERS_POM) -pl $(DRIVERS) test $(DRIVERS_TEST_FLAGS)
 
 # ---- Swift
 
 SWIFT_RUN := $(SWIFT)/toolchain.sh run
 
-# For Linux machines without Swift: needs root, and 3.3 GB in the target folder.
-swift-toolchain:
-	$(SWIFT)/toolchain.sh ensure
-
-swift-build:
-	$(SWIFT)/build.sh $(CARGO_FLAGS)
-
-swift-debug-build: rust-build
+swift-build: rust-build
 	BINDGEN=$(TARGET)/debug/uniffi-bindgen $(SWIFT)/generate.sh $(SWIFT)/Generated \
 		$$(rustc --print host-tuple) $(TARGET)/debug/libquorumlite_uniffi.a
 
-swift-lint:
-	$(SWIFT_RUN) swift format lint --strict --recursive --configuration $(SWIFT)/.swift-format \
-		$(SWIFT)/Package.swift $(SWIFT)/Sources $(SWIFT)/Tests examples/swift
-
-swift-test: swift-debug-build $(STAMPS)/wheel-tools ## Test the Swift package
+swift-test: swift-build $(STAMPS)/wheel-tools ## Test the Swift package
 	mkdir -p $(TARGET)/swift
 	$(BIN)/python $(SWIFT)/Tests/cases.py $(TARGET)/swift/cases.json
 	$(SWIFT_RUN) env QUORUMLITE_CASES=$(TARGET)/swift/cases.json $(SWIFT_TEST_ENV) swift test \
 		--package-path $(SWIFT) --scratch-path $(TARGET)/swift/package --disable-swift-testing $(SWIFT_TEST_FLAGS)
 
-swift-example-test: swift-debug-build
-	$(SWIFT_RUN) swift run --package-path examples/swift/hello --scratch-path $(TARGET)/swift/examples \
-		| diff - examples/hello.expected
-	$(SWIFT_RUN) swift test --package-path examples/swift/todo --scratch-path $(TARGET)/swift/todo --disable-swift-testing
-
-swift-docs-test: swift-debug-build
-	$(SWIFT)/Tests/fresh.sh $(TARGET)/swift/fresh
-
-swift-leak-test:
-	$(MAKE) swift-test SWIFT_TEST_FLAGS='--filter LeakTests' \
-		SWIFT_TEST_ENV='MALLOC_ARENA_MAX=1 QUORUMLITE_LEAK_OPENS=10000 QUORUMLITE_LEAK_CALLS=100000'
-
-# ---- A client process
-
-# Its SQL runs locally. What differs is that writes, locks and feeds go through the socket, which is all in the core.
-client-test: export QUORUMLITE_TEST_CLIENT := 1
-client-test: python-build
-	$(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
-
-include tests/apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk tests/benchmarks/targets.mk docs/targets.mk tools/packaging/targets.mk
+include core/targets.mk core/http/targets.mk docs/targets.mk tools/packaging/targets.mk
+include tests/apps/targets.mk tests/benchmarks/targets.mk

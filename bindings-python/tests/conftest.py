@@ -22,7 +22,7 @@ RunPython = Callable[..., "subprocess.CompletedProcess[str]"]
 
 
 def pytest_configure() -> None:
-    """On a free-threaded interpreter (make python-free-threaded) the package leaves the GIL off."""
+    """The package leaves the GIL off (make python-test SUITE=free-threaded)."""
     if sysconfig.get_config_var("Py_GIL_DISABLED") and sys._is_gil_enabled():
         raise pytest.UsageError("importing quorumlite has turned the GIL on")
 

@@ -1,4 +1,4 @@
-"""A project from `startproject`. `make django-test` repeats this on Django 6.0 and 6.1."""
+"""A project from `startproject`. `make python-test SUITE=django` repeats this on Django 6."""
 
 from __future__ import annotations
 

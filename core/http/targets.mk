@@ -1,16 +1,10 @@
-# The web console (docs/console.md). Its build is committed, so only these targets need Node.js.
-
-CONSOLE := core/http/console
-CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
+# The web console (docs/console.md). Its build is committed, so only these targets and `lint` need Node.js.
 
 $(CONSOLE_TOOLS): $(CONSOLE)/package-lock.json
 	cd $(CONSOLE) && npm ci --silent --ignore-scripts
 
 console: $(CONSOLE_TOOLS) ## Rebuild the web console
 	cd $(CONSOLE) && npm run --silent format && npm run --silent build
-
-console-check: $(CONSOLE_TOOLS)
-	cd $(CONSOLE) && npm run --silent check
 
 # Needs `chromium` on PATH.
 console-test: $(CONSOLE_TOOLS) rust-build ## Test the web console in Chromium

@@ -1,4 +1,4 @@
-"""Checks references to files and headings (`make docs-links`). Web addresses are not fetched.
+"""Checks references to files and headings (`make lint`). Web addresses are not fetched.
 
 It covers the links in all Markdown files, mentions of a page in source code, and the navigation.
 """

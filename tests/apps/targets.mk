@@ -13,7 +13,7 @@ apps: $(STAMPS)/apps-tools ## Run whole applications on SQLite and on Quorumlite
 SOAK := $(TARGET)/soak
 
 # Tests the wheel from `make packages`, or WHEEL (tests/apps/soak/README.md).
-soak: weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOAK_FLAGS)
+soak: $(TOOLS)/weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOAK_FLAGS)
 	rm -rf $(SOAK)
 	$(PYTHON) -m venv $(SOAK)/venv
 	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)

@@ -19,7 +19,7 @@ BASELINE = Path(__file__).with_name("instructions.json")
 TOLERANCE = 0.05
 # Noise only increases a count, so a high count is measured again.
 TRIES = 3
-REWRITE = "make instructions-write"
+REWRITE = "make instructions WRITE=1"
 CC = os.environ.get("CC", "cc").split()
 # With debug assertions openraft checks itself, which would be two thirds of a write.
 NOT_COUNTED = "<openraft::raft_state::RaftState<*> as validit::validate::Validate>::validate"

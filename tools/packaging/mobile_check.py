@@ -1,4 +1,4 @@
-"""Checks the mobile packages as far as Linux on x86-64 can (make mobile-check)."""
+"""Checks the mobile packages as far as Linux on x86-64 can (make package-check NAME=mobile)."""
 
 import argparse
 import plistlib

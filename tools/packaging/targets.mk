@@ -11,45 +11,12 @@ $(PACKAGING)/stamp: tools/packaging/requirements.txt
 packages: $(PACKAGING)/stamp $(STAMPS)/node-tools ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
 	$(PACKAGING)/bin/python tools/packaging/build.py $(PACKAGE_FLAGS)
 
-# This machine's wheel without the optional Cargo features. It reuses what `make packages` has compiled.
-MINIMAL_WHEEL := $(TARGET)/packaging/minimal
-minimal-wheel: $(PACKAGING)/stamp
-	rm -rf $(MINIMAL_WHEEL)
-	cd bindings-python && env -u PYO3_PYTHON PATH="$(PACKAGING)/bin:$$PATH" CARGO=$(CURDIR)/tools/packaging/cargo_for_targets.py \
-		CARGO_TARGET_DIR=$(TARGET)/packaging/job-0 maturin build --locked --no-default-features \
-		--profile $(or $(DIST_PROFILE),dist) --target $$(rustc --print host-tuple) --out $(MINIMAL_WHEEL)
-
-check-reproducible: $(PACKAGING)/stamp ## Build the packages again in another folder and compare the bytes
-	tools/packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
-
-install-test: $(PACKAGING)/stamp ## Install the packages as a new user would and follow the tutorials (CASES)
-	$(PACKAGING)/bin/python tools/packaging/install_check.py $(if $(CASES),--cases $(CASES))
-
-# Runs the core's tests under wine, where the standalone SQL logic tests would take over half an hour.
-TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
-test-windows: ## Run the core's tests under Wine
-	$(PYTHON) tools/packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
-		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport pages vfs changes sqlite system cluster,-p quorumlite-$(c)) $(TESTS)
-
-release-check: ## Check that the documents, packages and versions agree
-	$(PYTHON) tools/packaging/release_check.py --dist dist
-
 release-version: ## Copy the version in Cargo.toml to every file that repeats it
 	$(PYTHON) tools/packaging/release_check.py --write
-
-# ---- Android and iOS
 
 # Needs the NDK, in ANDROID_NDK_HOME.
 android-package: $(PACKAGING)/stamp kotlin-build ## Build the Android library
 	$(PACKAGING)/bin/python tools/packaging/android_package.py
-
-# PARTS chooses among arm64-v8a, x86_64, ios and classes.
-mobile-check: $(PACKAGING)/stamp kotlin-build ## Check the mobile builds without the NDK or Xcode
-	$(PACKAGING)/bin/python tools/packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
-
-# The part that needs no cross-compilation.
-android-test:
-	$(MAKE) mobile-check PARTS=classes
 
 # ---- rqlite's clients (docs/moving-from-rqlite.md)
 
@@ -87,9 +54,30 @@ $(IMAGE_TOOLS)/stamp: tools/packaging/container/requirements.txt
 image: $(PACKAGING)/stamp ## Build the container image
 	$(PACKAGING)/bin/python tools/packaging/image.py $(IMAGE) $(PROGRAM)
 
-# Also needs root, iproute2 and procps.
-image-test: image $(IMAGE_TOOLS)/stamp ## Test the container image
+# ---- Checks
+
+PACKAGE_CHECKS_NEED := $(call when,reproducible install mobile,$(PACKAGING)/stamp) $(call when,mobile,kotlin-build) \
+	$(call when,image,image $(IMAGE_TOOLS)/stamp)
+
+package-check: $(PACKAGE_CHECKS_NEED) ## Check the packages (NAME=reproducible, install, release, mobile, image)
+ifeq ($(NAME),reproducible)
+# Builds the packages again in another folder and compares the bytes.
+	tools/packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
+else ifeq ($(NAME),install)
+# Installs the packages as a new user would and follows the tutorials.
+	$(PACKAGING)/bin/python tools/packaging/install_check.py $(if $(CASES),--cases $(CASES))
+else ifeq ($(NAME),release)
+# The documents, packages and versions must agree.
+	$(PYTHON) tools/packaging/release_check.py --dist dist
+else ifeq ($(NAME),mobile)
+# Needs neither the NDK nor Xcode. PARTS chooses among arm64-v8a, x86_64, ios and classes.
+	$(PACKAGING)/bin/python tools/packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
+else ifeq ($(NAME),image)
+# Needs root, iproute2 and procps.
 	$(IMAGE_TOOLS)/bin/check-jsonschema --builtin-schema compose-spec tools/packaging/container/compose.yaml
 	$(IMAGE_TOOLS)/bin/kubernetes-validate --strict tools/packaging/container/kubernetes.yaml
 	PYTHONPATH=tests/conformance unshare --net --pid --kill-child --mount-proc \
 		$(IMAGE_TOOLS)/bin/python tools/packaging/image_check.py $(IMAGE)
+else
+	$(unknown)
+endif

@@ -45,7 +45,7 @@ impl Campaign {
                 Err(reason) => {
                     failed += 1;
                     let bug = self.bug.map(|m| format!(" BUG={m:?}")).unwrap_or_default();
-                    println!("seed {seed} {FAILED} {reason}\n    make sim-replay SEED={seed}{bug}");
+                    println!("seed {seed} {FAILED} {reason}\n    make sim SEED={seed}{bug}");
                 }
             }
             true

@@ -1,4 +1,4 @@
-//! The simulator binary, run by `make sim`, `make sim-replay` and `make sim-bugs`.
+//! The simulator binary, run by `make sim` and `make sim-bugs`.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn main() -> std::process::ExitCode {

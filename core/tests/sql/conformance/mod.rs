@@ -22,7 +22,8 @@ const LEFT_OVER: &str = "SELECT type, name FROM sqlite_schema \
     ORDER BY sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
 
 fn cases() -> Vec<Case> {
-    let directory: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance/cases");
+    let directory: PathBuf =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance/cases");
     case_format::load(&directory).expect("the cases follow tests/conformance/README.md")
 }
 
