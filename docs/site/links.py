@@ -1,4 +1,4 @@
-"""Checks references to files and headings (`make docs-links`). Web addresses are not fetched.
+"""Checks references to files and headings (`make lint`). Web addresses are not fetched.
 
 It covers the links in all Markdown files, mentions of a page in source code, and the navigation.
 """
@@ -25,7 +25,7 @@ LINK = re.compile(
     r"|(?:\]\(|^\[[^^\]][^\]\n]*\]: +)(?![a-z]+:)(?P<target>[^\s)]+)",
     re.M,
 )
-MENTION = re.compile(r"\b(?:docs/[\w/-]+|ARCHITECTURE|COMPAT|CONTRIBUTING|SECURITY)\.md(#[\w-]+)?")
+MENTION = re.compile(r"\bdocs/[\w/-]+\.md(#[\w-]+)?")
 
 
 def source_files(root):

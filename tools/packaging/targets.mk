@@ -1,0 +1,83 @@
+# Releases (docs/platforms.md). Included by the top-level Makefile.
+
+PACKAGING := $(TARGET)/packaging/venv
+PACKAGE_FLAGS = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS)) $(if $(JOBS),--jobs $(JOBS))
+
+$(PACKAGING)/stamp: tools/packaging/requirements.txt
+	$(PYTHON) -m venv $(PACKAGING)
+	$(PACKAGING)/bin/python -m pip install --quiet --requirement $<
+	touch $@
+
+packages: $(PACKAGING)/stamp $(STAMPS)/node-tools ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
+	$(PACKAGING)/bin/python tools/packaging/build.py $(PACKAGE_FLAGS)
+
+release-version: ## Copy the version in Cargo.toml to every file that repeats it
+	$(PYTHON) tools/packaging/release_check.py --write
+
+# Needs the NDK, in ANDROID_NDK_HOME.
+android-package: $(PACKAGING)/stamp kotlin-build ## Build the Android library
+	$(PACKAGING)/bin/python tools/packaging/android_package.py
+
+# ---- rqlite's clients (docs/moving-from-rqlite.md)
+
+CLIENTS := $(TARGET)/rqlite-clients
+CLIENT_SOURCES := tests/conformance/rqlite_clients
+
+$(CLIENTS)/stamp: $(CLIENT_SOURCES)/requirements.txt
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --requirement $<
+	touch $@
+
+$(CLIENT_SOURCES)/node_modules: $(CLIENT_SOURCES)/package.json
+	cd $(@D) && npm install --silent --ignore-scripts --no-package-lock
+	touch $@
+
+$(CLIENTS)/gorqlite: $(CLIENT_SOURCES)/client.go $(CLIENT_SOURCES)/go.mod
+	cd $(CLIENT_SOURCES) && go build -buildvcs=false -o $@
+
+# Needs Node.js and Go. PROGRAM names a quorumlite program to test instead of the debug build.
+http-clients-test: $(CLIENTS)/stamp $(CLIENTS)/gorqlite $(CLIENT_SOURCES)/node_modules $(if $(PROGRAM),,rust-build) ## Run rqlite's client libraries against the HTTP API
+	PYTHONPATH=tests/conformance $(CLIENTS)/bin/python $(CLIENT_SOURCES)/run.py \
+		$(or $(PROGRAM),$(TARGET)/debug/quorumlite) $(CLIENTS) $(CLIENTS_FLAGS)
+
+# ---- The container image (docs/containers.md)
+
+IMAGE := $(TARGET)/quorumlite-image.tar
+IMAGE_TOOLS := $(TARGET)/packaging/image-tools
+
+$(IMAGE_TOOLS)/stamp: tools/packaging/container/requirements.txt
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --requirement $<
+	touch $@
+
+# Needs buildah. PROGRAM names a static quorumlite program, with quorumlite.so beside it, to use instead of a release build.
+image: $(PACKAGING)/stamp ## Build the container image
+	$(PACKAGING)/bin/python tools/packaging/image.py $(IMAGE) $(PROGRAM)
+
+# ---- Checks
+
+PACKAGE_CHECKS_NEED := $(call when,reproducible install mobile,$(PACKAGING)/stamp) $(call when,mobile,kotlin-build) \
+	$(call when,image,image $(IMAGE_TOOLS)/stamp)
+
+package-check: $(PACKAGE_CHECKS_NEED) ## Check the packages (NAME=reproducible, install, release, mobile, image)
+ifeq ($(NAME),reproducible)
+# Builds the packages again in another folder and compares the bytes.
+	tools/packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
+else ifeq ($(NAME),install)
+# Installs the packages as a new user would and follows the tutorials.
+	$(PACKAGING)/bin/python tools/packaging/install_check.py $(if $(CASES),--cases $(CASES))
+else ifeq ($(NAME),release)
+# The documents, packages and versions must agree.
+	$(PYTHON) tools/packaging/release_check.py --dist dist
+else ifeq ($(NAME),mobile)
+# Needs neither the NDK nor Xcode. PARTS chooses among arm64-v8a, x86_64, ios and classes.
+	$(PACKAGING)/bin/python tools/packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
+else ifeq ($(NAME),image)
+# Needs root, iproute2 and procps.
+	$(IMAGE_TOOLS)/bin/check-jsonschema --builtin-schema compose-spec tools/packaging/container/compose.yaml
+	$(IMAGE_TOOLS)/bin/kubernetes-validate --strict tools/packaging/container/kubernetes.yaml
+	PYTHONPATH=tests/conformance unshare --net --pid --kill-child --mount-proc \
+		$(IMAGE_TOOLS)/bin/python tools/packaging/image_check.py $(IMAGE)
+else
+	$(unknown)
+endif
