@@ -105,7 +105,7 @@ impl NativeError {
     fn internal(code: ErrorCode, message: String) -> Self {
         NativeError::Internal {
             info: ErrorInfo {
-                code: code.to_owned(),
+                code: code.to_string(),
                 message,
                 retryable: false,
                 leader: None,

@@ -1,12 +1,13 @@
 //! The calls of a blocking connection, and [`NativeCursor`] for the rest of a large result.
 
+use quorumlite::ErrorCode;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorumlite::driver::split_at_parameters;
 use quorumlite::{Cancel, RowStream, Session, Statement, Value};
 
-use crate::operation::{ErrorCode, Result};
+use crate::operation::Result;
 use crate::rows::Rows;
 use crate::runtime::runtime;
 

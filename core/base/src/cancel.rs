@@ -273,8 +273,8 @@ mod tests {
     fn the_first_cause_is_reported() {
         let state = Cancel::new();
         let read = Cancel::child([&Cancel::new(), &state]);
-        state.fail(Error::config("CONFIG_TEST", "first"));
-        state.fail(Error::config("CONFIG_TEST", "second"));
+        state.fail(Error::new(ErrorCode::ConfigInvalid, "first"));
+        state.fail(Error::new(ErrorCode::ConfigInvalid, "second"));
         state.cancel();
         assert_eq!(read.reason().unwrap().message(), "first");
     }

@@ -98,10 +98,10 @@ pub fn unusable(path: &Path, error: io::Error) -> Error {
 ///
 /// # Errors
 /// `Corruption`, with the code of the first of them.
-pub fn refuse_damage(report: &CheckReport, expected: &[&str]) -> Result<(), Error> {
+pub fn refuse_damage(report: &CheckReport, expected: &[ErrorCode]) -> Result<(), Error> {
     let errors = report.findings.iter().filter(|finding| finding.severity == Severity::Error);
     let errors: Vec<_> =
-        errors.filter(|finding| !expected.contains(&finding.code.as_str())).collect();
+        errors.filter(|finding| !expected.contains(&ErrorCode::from_name(&finding.code))).collect();
     let Some(first) = errors.first() else { return Ok(()) };
     let messages: Vec<&str> = errors.iter().map(|finding| finding.message.as_str()).collect();
     Err(Error::of_kind(

@@ -343,6 +343,7 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+use quorumlite_base::error::ErrorKind;
     use super::*;
 
     #[test]

@@ -94,7 +94,7 @@ async fn a_read_whose_connection_fails_runs_at_most_ten_times() {
             Ok(())
         });
         let result = read.await;
-        assert_eq!(result.as_ref().copied().map_err(Error::code), expected);
+        assert_eq!(result.as_ref().copied().map_err(|error| error.code().as_str()), expected);
         assert_eq!(attempts.load(Ordering::Relaxed), 10);
     }
     node.close().await.unwrap();

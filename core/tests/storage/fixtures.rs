@@ -98,7 +98,7 @@ async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_
             .await
             .unwrap_err(),
     ] {
-        assert_eq!(error.code(), "FORMAT_TOO_OLD", "{error}");
+        assert_eq!(error.code().as_str(), "FORMAT_TOO_OLD", "{error}");
         assert!(
             ["plain backup", "with 0.2"].iter().all(|it| error.message().contains(it)),
             "{error}"

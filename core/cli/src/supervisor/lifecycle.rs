@@ -4,7 +4,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use quorumlite::supervision::{self, ACTIVE_LOCK, BEFORE_LOCK};
-use quorumlite::{Error, ErrorCode, ErrorKind, Lock};
+use quorumlite::{Error, ErrorCode, Lock};
 use tokio::time::{sleep, timeout};
 
 use super::args::{Instances, RunArgs};

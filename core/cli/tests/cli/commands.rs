@@ -182,7 +182,7 @@ fn a_locked_directory_without_a_socket_is_refused() {
     let message = error["error"]["message"].as_str().expect("a message");
     assert!(message.contains(&holder.id().to_string()), "{message}");
     drop(input);
-    assert_eq!(holder.wait().expect("it ends").code().as_str(), Some(0));
+    assert_eq!(holder.wait().expect("it ends").code(), Some(0));
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
         assert!(begun.elapsed() < TEST_TIMEOUT, "{members}");
     }
     drop(input);
-    assert_eq!(shell.wait().expect("it ends").code().as_str(), Some(0));
+    assert_eq!(shell.wait().expect("it ends").code(), Some(0));
 
     assert_eq!(n1.end(Signal::SIGTERM), Some(0));
     let mut members = quorumlite("members");

@@ -106,7 +106,7 @@ fn an_endless_result_is_streamed() {
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.nth(9_999).expect("a row").expect("text"), "10000");
     drop(lines);
-    assert_eq!(child.wait().expect("it ends").code().as_str(), Some(141));
+    assert_eq!(child.wait().expect("it ends").code(), Some(141));
     let mut err = String::new();
     child.stderr.take().expect("a pipe").read_to_string(&mut err).expect("text");
     assert_eq!(err, "");

@@ -84,7 +84,7 @@ impl Terminal {
     }
 
     fn status(mut self) -> Option<i32> {
-        self.process.wait().expect("it ends").code().as_str()
+        self.process.wait().expect("it ends").code()
     }
 }
 

@@ -129,6 +129,6 @@ fn interrupted_write(path: &str) -> Response {
     if !matches!(path, "/db/execute" | "/db/request") {
         return ApiError::new(StatusCode::CONFLICT, code, message).into_response();
     }
-    let result = json!({ "error": message, "code": code });
-    respond(&Flags::default(), &json!({ "results": [result], "error": message, "code": code }))
+    let result = json!({ "error": message, "code": code.as_str() });
+    respond(&Flags::default(), &json!({ "results": [result], "error": message, "code": code.as_str() }))
 }

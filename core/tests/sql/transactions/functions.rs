@@ -6,7 +6,7 @@ use super::*;
 
 fn twice(arguments: Vec<Value>) -> Result<Value> {
     match arguments[0].as_i64() {
-        Some(13) => Err(quorumlite::Error::config("UNLUCKY", "unlucky")),
+        Some(13) => Err(quorumlite::Error::new(quorumlite::ErrorCode::ConfigInvalid, "unlucky")),
         number => Ok(number.map_or(Value::Null, |n| Value::Integer(2 * n))),
     }
 }

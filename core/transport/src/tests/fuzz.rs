@@ -29,7 +29,7 @@ fn stream(random: &mut Random) -> Vec<u8> {
         let frame = match random.below(3) {
             0 => Frame::request(random.next(), random.below(30) as u32, body),
             1 => Frame::response(random.next(), Ok(body)),
-            _ => Frame::response(random.next(), Err(Error::config("CONFIG_X", "no"))),
+            _ => Frame::response(random.next(), Err(Error::new(ErrorCode::ConfigInvalid, "no"))),
         };
         let body = frame.encode_head(&mut bytes);
         bytes.put(body);

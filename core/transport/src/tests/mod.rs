@@ -7,6 +7,7 @@ mod lifecycle;
 mod security;
 mod wire;
 
+use quorumlite_base::error::ErrorCode;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
@@ -144,7 +145,7 @@ impl Handler for ProbeHandler {
                 FAIL => Err(whole_error()),
                 PANIC => panic!("on purpose"),
                 SIZED => Ok(Bytes::from(vec![7; number(&body) as usize])),
-                other => Err(Error::config("TEST_METHOD", format!("{other}"))),
+                other => Err(Error::new(ErrorCode::ConfigInvalid, format!("{other}"))),
             }
         })
     }

@@ -30,17 +30,17 @@ fn the_bytes_of_version_1_do_not_change() {
 
 #[test]
 fn an_error_always_fits_into_a_frame() {
-    let error = Error::new(ErrorKind::Sql, "X".repeat(10_000), "é".repeat(1_000_000))
+    let error = Error::new(ErrorCode::SqlInvalid, "é".repeat(1_000_000))
         .with_leader(Some("l".repeat(1_000_000)));
     let frame = Frame::response(u64::MAX, Err(error));
     assert!(frame.encoded_len() < MAX_HEAD, "{}", frame.encoded_len());
 }
 
 #[test]
-fn an_unknown_kind_of_error_keeps_its_code() {
+fn an_error_of_a_newer_version_is_an_internal_one() {
     let error = WireError { kind: "Novel".into(), code: "NOVEL".into(), ..WireError::default() };
     let error = Error::from(error);
-    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Unavailable, "NOVEL"));
+    assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Unavailable, "INTERNAL"));
 }
 
 proptest! {

@@ -34,7 +34,7 @@ impl Source {
             (0..188).map(|_| format!("{:016x}", crate::random::random_u64().unwrap())).collect();
         let id = Some(RequestId::new(self.index.into(), 1, 0));
         let (mut receipt, mut receipts) = (Receipt { id, ..Receipt::default() }, Vec::new());
-        receipt.set_result(&Err(Error::config("CONFIG", text)), usize::MAX);
+        receipt.set_result(&Err(Error::new(ErrorCode::ConfigInvalid, text)), usize::MAX);
         receipt.append_to(&mut receipts);
         let (database, receipts) = ("main".to_owned(), receipts.into());
         let kind = EntryKind::Commits(Commits { database, receipts, ..Commits::default() });
