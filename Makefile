@@ -21,7 +21,7 @@ KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
 CONSOLE := core/http/console
 CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
-PYTHON_FOLDERS := bindings-python docs/site examples/mixed examples/python tests tools
+PYTHON_FOLDERS := bindings-python docs/site examples/demo examples/mixed examples/python tests tools
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -67,14 +67,14 @@ help: ## List the main targets
 		if (FILENAME != file) print "\n" (file = FILENAME); printf "  %-19s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # Only a demo on a terminal offers the console, so only that one compiles the HTTP server.
-demo: ## Load real data into three processes while their leader is killed
+demo: ## Run a web application on three nodes, and kill the active one under load
 	@echo "== Compiling without optimization or optional features, to start sooner. A release build runs several times faster."
 	@$(MAKE) -j2 demo-build $(STAMPS)/demo-data DEMO_FEATURES=$$(test -t 0 && echo --features=http)
 	$(INSTALL_WHEEL)
 	@rm -f $(STAMPS)/python
-	$(BIN)/python examples/python/cluster.py $(DEMO_FLAGS)
+	$(BIN)/python examples/demo/demo.py
 
-# The README goes on to `quorumlite run`, which needs the extension.
+# `quorumlite run` loads the extension into the application. Of its options, only --health needs a feature.
 demo-build: $(STAMPS)/venv
 	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python -p quorumlite-extension --no-default-features $(DEMO_FEATURES)
 
@@ -248,7 +248,7 @@ example-test: $(EXAMPLES_NEED) ## Run the examples (NAME=python, node, kotlin, s
 ifeq ($(NAME),python)
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected
 	$(BIN)/python examples/python/hello.py | diff - examples/hello.expected
-	$(BIN)/python examples/python/cluster.py --flights 30000
+	$(BIN)/python examples/demo/demo.py </dev/null
 	$(PYTEST) tests/test_examples.py::test_todo_list
 	NOTES_DATA=:memory: $(BIN)/python examples/python/django_notes/manage.py makemigrations --check
 	$(BIN)/python examples/python/django_notes/manage.py test notes
