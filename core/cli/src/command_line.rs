@@ -40,7 +40,7 @@ Examples:
 sqlite3-style options also work: -header, -csv, -box and so on.")]
     #[command(args_override_self = true)]
     Shell(ShellArgs),
-    /// Run a Python or Node.js application with its SQLite files replicated.
+    /// Run an application with its SQLite files replicated.
     ///
     /// The application keeps its own driver, and the files stay plain SQLite: to go back, start it
     /// without `run`.
