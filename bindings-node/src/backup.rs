@@ -7,34 +7,22 @@ use napi_derive::napi;
 use quorumlite::host::absolute;
 use quorumlite::{Backup, BackupStep, BackupSummary, LoadOptions, Upload};
 
+use crate::generated::BackupOptions;
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
-
-/// The options of `backup`, described in `ts/types.ts`.
-#[napi(object, object_to_js = false)]
-pub struct BackupOptions {
-    pub format: String,
-    pub overwrite: bool,
-    pub vacuum: bool,
-    pub compress: bool,
-    pub after: f64,
-}
+use crate::ts;
 
 /// Without a path, the steps of the backup have its bytes.
 #[napi]
-pub fn begin_backup(node: &NativeNode, path: Option<String>, o: BackupOptions) -> Call {
+pub fn begin_backup(
+    node: &NativeNode,
+    path: Option<String>,
+    o: BackupOptions,
+) -> Call<NativeBackup> {
     Call::now(|| {
-        let options = quorumlite::BackupOptions {
-            format: o.format.parse()?,
-            overwrite: o.overwrite,
-            vacuum: o.vacuum,
-            compress: o.compress,
-            after: o.after as u64,
-            ..Default::default()
-        };
         let path = path.map(|path| absolute(path.into()));
-        Ok(NativeBackup { backup: node.node.begin_backup(path, options).into() })
+        Ok(NativeBackup { backup: node.node.begin_backup(path, o.try_into()?).into() })
     })
 }
 
@@ -44,7 +32,7 @@ pub fn begin_load(node: &NativeNode) -> NativeUpload {
 }
 
 #[napi]
-pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call {
+pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call<ts::BackupSummary> {
     let (node, path) = (node.node.clone(), absolute(path.into()));
     Call::abandoned(
         cancel,
@@ -62,7 +50,7 @@ pub struct NativeBackup {
 impl NativeBackup {
     /// Resolves to `{ chunk }`, `{ progress }` or `{ done }`.
     #[napi]
-    pub fn next(&self, cancel: Cancel<'_>) -> Call {
+    pub fn next(&self, cancel: Cancel<'_>) -> Call<ts::NativeBackupStep> {
         let backup = self.backup.clone();
         Call::abandoned(cancel, async move { backup.next().await.map(step) })
     }
@@ -119,7 +107,7 @@ impl NativeUpload {
 
     /// Loads the uploaded file.
     #[napi]
-    pub fn finish(&self, cancel: Cancel<'_>) -> Call {
+    pub fn finish(&self, cancel: Cancel<'_>) -> Call<ts::BackupSummary> {
         let (upload, options) = (self.upload.clone(), LoadOptions::default());
         Call::abandoned(cancel, async move { upload.finish(options).await.map(summary) })
     }

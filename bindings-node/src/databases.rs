@@ -1,4 +1,4 @@
-//! The calls that list, open, create and migrate databases. `ts/node.ts` documents them.
+//! The calls that open, create and migrate databases. `ts/node.ts` documents them.
 
 use std::sync::Arc;
 
@@ -20,13 +20,7 @@ fn migrations(folder: String) -> Migrations {
 }
 
 #[napi]
-pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move { node.databases().await })
-}
-
-#[napi]
-pub fn database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
+pub fn database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<NativeNode> {
     let (node, bigint) = (node.node.clone(), node.bigint);
     Call::abandoned(cancel, async move { Ok(borrowed(node.database(&name).await?, bigint)) })
 }
@@ -37,7 +31,7 @@ pub fn create_database(
     name: String,
     folder: Option<String>,
     cancel: Cancel<'_>,
-) -> Call {
+) -> Call<NativeNode> {
     let (node, bigint, folder) = (node.node.clone(), node.bigint, folder.map(migrations));
     Call::detached(cancel, async move {
         Ok(borrowed(node.create_database(&name, folder).await?, bigint))
@@ -65,7 +59,7 @@ pub fn databases_migrator(
 impl NativeDatabasesMigrator {
     /// Resolves to a `MigrationProgress`, or to null at the end.
     #[napi]
-    pub fn next(&self, cancel: Cancel<'_>) -> Call {
+    pub fn next(&self, cancel: Cancel<'_>) -> Call<Option<MigrationProgress>> {
         let migrator = self.migrator.clone();
         Call::abandoned(
             cancel,

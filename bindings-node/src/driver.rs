@@ -8,10 +8,11 @@ use quorumlite::driver::{self, SharedNode};
 use crate::node::{NativeNode, OpenOptions};
 use crate::operation::{Call, block};
 use crate::runtime::{Handle, unregister};
+use crate::ts;
 
 /// Opens a node that lingers after its last connection has closed.
 #[napi]
-pub fn open_shared(options: OpenOptions) -> Call {
+pub fn open_shared(options: OpenOptions) -> Call<ts::NativeNode> {
     Call::now(|| {
         let shared = block(SharedNode::open(Config::try_from(options.config)?))?;
         Ok(NativeNode::lazy(Handle::Shared(shared), false))
@@ -26,7 +27,7 @@ pub fn close_shared(node: &NativeNode) -> Call {
 
 /// The path to open, and the PRAGMA to run on the new connection.
 #[napi]
-pub fn driver_file(node: &NativeNode, consistency: Option<String>) -> Call {
+pub fn driver_file(node: &NativeNode, consistency: Option<String>) -> Call<(String, String)> {
     Call::now(|| {
         let file = driver::file(&node.node, consistency.map(|it| it.parse()).transpose()?, None)?;
         Ok((file.path.to_string_lossy().into_owned(), file.pragma))

@@ -11,6 +11,7 @@ use quorumlite::EventStream;
 use crate::generated::Event;
 use crate::outcome::Lazy;
 use crate::runtime::call_after;
+use crate::ts;
 
 /// The native side of a stream of events.
 #[napi]
@@ -29,7 +30,7 @@ impl NativeEvents {
 
     /// `{ value }`: the next event, or null at the end; `{}` where that is not known yet.
     #[napi]
-    pub fn take(&self) -> Lazy {
+    pub fn take(&self) -> ts::NativeNextEvent {
         let next = self.events.try_next();
         Lazy::object(move |o| match next {
             Poll::Pending => Ok(()),

@@ -7,10 +7,10 @@ use napi_derive::napi;
 use quorumlite::{Commit, Feed};
 
 use crate::config::seconds;
-use crate::generated::FeedInfo;
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
+use crate::ts;
 use crate::value::{Integer, values};
 
 /// The options of `createFeed`, described in `ts/changes.ts`.
@@ -51,27 +51,7 @@ pub fn create_feed(node: &NativeNode, name: String, o: FeedOptions, cancel: Canc
 }
 
 #[napi]
-pub fn drop_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.drop_feed(&name).await })
-}
-
-#[napi]
-pub fn resume_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.resume_feed(&name).await })
-}
-
-#[napi]
-pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move {
-        Ok(Vec::from_iter(node.feeds().await?.into_iter().map(FeedInfo::from)))
-    })
-}
-
-#[napi]
-pub fn open_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
+pub fn open_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<NativeFeed> {
     let (bigint, node) = (node.bigint, node.node.clone());
     Call::abandoned(cancel, async move { Ok(NativeFeed { feed: node.feed(&name).await?, bigint }) })
 }
@@ -87,7 +67,7 @@ pub struct NativeFeed {
 impl NativeFeed {
     /// Resolves to the next commit, or to null after `timeout` seconds or `close`.
     #[napi]
-    pub fn next(&self, timeout: Option<f64>) -> Call {
+    pub fn next(&self, timeout: Option<f64>) -> Call<Option<ts::NativeCommit>> {
         let (feed, bigint) = (self.feed.clone(), self.bigint);
         Call::detached(None, async move {
             Ok(feed.next(seconds("timeout", timeout)?).await?.map(|next| commit(next, bigint)))
@@ -102,7 +82,7 @@ impl NativeFeed {
     }
 
     #[napi]
-    pub fn ack_statement(&self, position: f64) -> Call {
+    pub fn ack_statement(&self, position: f64) -> Call<String> {
         Call::now(|| Ok(self.feed.ack_statement(position as u64)?.sql))
     }
 

@@ -3,6 +3,8 @@
 use napi_derive::napi;
 
 use crate::config::{seconds, time};
+use crate::node::NativeNode;
+use crate::operation::{Call, Cancel};
 
 #[napi(object, object_to_js = false)]
 pub struct Config {
@@ -278,6 +280,175 @@ impl TryFrom<Restore> for quorumlite::Restore {
         }
         if let Some(v) = from.or_empty {
             out.or_empty = v;
+        }
+        Ok(out)
+    }
+}
+
+#[napi(object, object_to_js = false)]
+pub struct ReadOptions {
+    pub consistency: Option<String>,
+    pub max_staleness: Option<f64>,
+    pub timeout: Option<f64>,
+    pub idle_timeout: Option<f64>,
+}
+
+impl TryFrom<ReadOptions> for quorumlite::ReadOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: ReadOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::ReadOptions::default();
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.parse()?);
+        }
+        if let Some(v) = seconds("max_staleness", from.max_staleness)? {
+            out.max_staleness = Some(v);
+        }
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = seconds("idle_timeout", from.idle_timeout)? {
+            out.idle_timeout = Some(v);
+        }
+        Ok(out)
+    }
+}
+
+#[napi(object, object_to_js = false)]
+pub struct WriteOptions {
+    pub timeout: Option<f64>,
+    pub key: Option<String>,
+}
+
+impl TryFrom<WriteOptions> for quorumlite::WriteOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: WriteOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::WriteOptions::default();
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = from.key {
+            out.key = Some(v);
+        }
+        Ok(out)
+    }
+}
+
+#[napi(object, object_to_js = false)]
+pub struct TransactionOptions {
+    pub retries: Option<u32>,
+    pub mode: Option<String>,
+    pub read_only: Option<bool>,
+    pub consistency: Option<String>,
+    pub timeout: Option<f64>,
+    pub idle_timeout: Option<f64>,
+    pub total_timeout: Option<f64>,
+    pub key: Option<String>,
+}
+
+impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: TransactionOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::TransactionOptions::default();
+        if let Some(v) = from.retries {
+            out.retries = v;
+        }
+        if let Some(v) = from.mode {
+            out.mode = v.parse()?;
+        }
+        if let Some(v) = from.read_only {
+            out.read_only = v;
+        }
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.parse()?);
+        }
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = seconds("idle_timeout", from.idle_timeout)? {
+            out.idle_timeout = v;
+        }
+        if let Some(v) = seconds("total_timeout", from.total_timeout)? {
+            out.total_timeout = v;
+        }
+        if let Some(v) = from.key {
+            out.key = Some(v);
+        }
+        Ok(out)
+    }
+}
+
+#[napi(object, object_to_js = false)]
+pub struct SessionOptions {
+    pub consistency: Option<String>,
+    pub timeout: Option<f64>,
+    pub idle_timeout: Option<f64>,
+    pub total_timeout: Option<f64>,
+    pub after: Option<f64>,
+    pub lossy_text: Option<bool>,
+    pub transaction_mode: Option<String>,
+}
+
+impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: SessionOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::SessionOptions::default();
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.parse()?);
+        }
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = seconds("idle_timeout", from.idle_timeout)? {
+            out.idle_timeout = v;
+        }
+        if let Some(v) = seconds("total_timeout", from.total_timeout)? {
+            out.total_timeout = v;
+        }
+        if let Some(v) = from.after {
+            out.after = v as u64;
+        }
+        if let Some(v) = from.lossy_text {
+            out.lossy_text = v;
+        }
+        if let Some(v) = from.transaction_mode {
+            out.transaction_mode = v.parse()?;
+        }
+        Ok(out)
+    }
+}
+
+#[napi(object, object_to_js = false)]
+pub struct BackupOptions {
+    pub format: Option<String>,
+    pub overwrite: Option<bool>,
+    pub vacuum: Option<bool>,
+    pub compress: Option<bool>,
+    pub after: Option<f64>,
+}
+
+impl TryFrom<BackupOptions> for quorumlite::BackupOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: BackupOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::BackupOptions::default();
+        if let Some(v) = from.format {
+            out.format = v.parse()?;
+        }
+        if let Some(v) = from.overwrite {
+            out.overwrite = v;
+        }
+        if let Some(v) = from.vacuum {
+            out.vacuum = v;
+        }
+        if let Some(v) = from.compress {
+            out.compress = v;
+        }
+        if let Some(v) = from.after {
+            out.after = v as u64;
         }
         Ok(out)
     }
@@ -625,4 +796,89 @@ impl From<quorumlite::Recovery> for Recovery {
             removed: from.removed,
         }
     }
+}
+
+#[napi]
+pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<String>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move { node.databases().await })
+}
+
+#[napi]
+pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<FeedInfo>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move {
+        node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
+    })
+}
+
+#[napi]
+pub fn tokens(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<TokenInfo>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move {
+        node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
+    })
+}
+
+#[napi]
+pub fn content_hash(node: &NativeNode, cancel: Cancel<'_>) -> Call<ContentHash> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.content_hash().await.map(ContentHash::from) })
+}
+
+#[napi]
+pub fn drop_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.drop_feed(&name).await })
+}
+
+#[napi]
+pub fn flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
+}
+
+#[napi]
+pub fn issue_token(
+    node: &NativeNode,
+    name: String,
+    rights: String,
+    expires: Option<f64>,
+    databases: Option<Vec<String>>,
+    cancel: Cancel<'_>,
+) -> Call<String> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move {
+        node.issue_token(&name, rights.parse()?, seconds("expires", expires)?, databases).await
+    })
+}
+
+#[napi]
+pub fn members(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<Member>> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move {
+        node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
+    })
+}
+
+#[napi]
+pub fn resume_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.resume_feed(&name).await })
+}
+
+#[napi]
+pub fn revoke_token(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.revoke_token(&name).await })
+}
+
+#[napi]
+pub fn wait_for_leader(
+    node: &NativeNode,
+    timeout: Option<f64>,
+    cancel: Cancel<'_>,
+) -> Call<String> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.wait_for_leader(seconds("timeout", timeout)?).await })
 }

@@ -10,6 +10,7 @@ use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
 use crate::runtime::call_after;
+use crate::ts;
 
 /// Resolves to a `NativeLock`, or to null if the lock is held and `wait` is false.
 #[napi]
@@ -20,7 +21,7 @@ pub fn take_lock(
     timeout: Option<f64>,
     wait: bool,
     cancel: Cancel<'_>,
-) -> Call {
+) -> Call<Option<NativeLock>> {
     let node = node.node.clone();
     Call::abandoned(cancel, async move {
         let (ttl, timeout) = (seconds("ttl", ttl)?, seconds("timeout", timeout)?);
@@ -34,7 +35,11 @@ pub fn take_lock(
 
 /// Resolves to a `LockHolder` of `ts/lock.ts`, or to null.
 #[napi]
-pub fn lock_holder(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call {
+pub fn lock_holder(
+    node: &NativeNode,
+    name: String,
+    cancel: Cancel<'_>,
+) -> Call<Option<ts::LockHolder>> {
     let node = node.node.clone();
     Call::abandoned(cancel, async move { Ok(node.lock_holder(&name).await?.map(holder)) })
 }
@@ -46,7 +51,7 @@ pub fn next_holder(
     name: String,
     known: Option<f64>,
     cancel: Cancel<'_>,
-) -> Call {
+) -> Call<Option<ts::LockHolder>> {
     let (node, known) = (node.node.clone(), known.map(|token| token as u64));
     let next = async move { Ok(node.next_lock_holder(&name, known).await?.map(holder)) };
     Call::abandoned(cancel, next)

@@ -11,6 +11,7 @@ use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
 use crate::transaction::NativeTransaction;
+use crate::ts;
 
 /// A `Migration` of `ts/migration.ts`; one without `sql` is a function.
 #[napi(object, object_to_js = false)]
@@ -37,7 +38,7 @@ pub fn migrator(
     list: Vec<NativeMigration>,
     dry_run: bool,
     timeout: Option<f64>,
-) -> Call {
+) -> Call<NativeMigrator> {
     let migrations = match folder {
         Some(folder) => Migrations::Folder(absolute(folder.into())),
         None => Migrations::List(list.into_iter().map(migration).collect()),
@@ -60,13 +61,13 @@ pub struct NativeMigrator {
 impl NativeMigrator {
     /// Resolves to `{ version, transaction }`, or to a `MigrationReport` at the end.
     #[napi]
-    pub fn next(&self, cancel: Cancel<'_>) -> Call {
+    pub fn next(&self, cancel: Cancel<'_>) -> Call<ts::NativeMigrationStep> {
         let (migrator, bigint) = (self.migrator.clone(), self.bigint);
         Call::abandoned(cancel, async move { Ok(step(migrator.next().await?, bigint)) })
     }
 
     #[napi]
-    pub fn prepare_retry(&self) -> Call {
+    pub fn prepare_retry(&self) -> Call<bool> {
         let migrator = self.migrator.clone();
         Call::finishing(async move { migrator.prepare_retry().await })
     }

@@ -2,42 +2,27 @@
 
 use napi::bindgen_prelude::JavaScriptClassExt;
 use napi_derive::napi;
-use quorumlite::{Config, Node, ReadOptions, Result, ScriptSummary};
+use quorumlite::{Config, Node, Result, ScriptSummary};
 
 use crate::config::{seconds, voter_policy};
 use crate::convert::{Sql, statements};
 use crate::events::NativeEvents;
-use crate::generated::{ContentHash, Member, Status};
+use crate::generated::{ReadOptions, SessionOptions, Status, TransactionOptions, WriteOptions};
 use crate::operation::{Call, Cancel, block};
 use crate::outcome::Lazy;
 use crate::queue::NativeQueuedWrite;
 use crate::rows::{executed, rows};
 use crate::runtime::{Handle, register, runtime, unregister};
-use crate::session::{NativeSession, SessionOptions};
+use crate::session::NativeSession;
 use crate::stream::NativeStream;
-use crate::transaction::{NativeAttempts, TransactionOptions};
+use crate::transaction::NativeAttempts;
+use crate::ts;
 
 /// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
 #[napi(object, object_to_js = false)]
 pub struct OpenOptions {
     pub config: crate::generated::Config,
     pub bigint: Option<bool>,
-}
-
-/// The options of `query` and `queryStream`.
-#[napi(object, object_to_js = false)]
-pub struct QueryOptions {
-    pub consistency: Option<String>,
-    pub max_staleness: Option<f64>,
-    pub timeout: Option<f64>,
-    pub idle_timeout: Option<f64>,
-}
-
-/// The options of a write.
-#[napi(object, object_to_js = false)]
-pub struct WriteOptions {
-    pub timeout: Option<f64>,
-    pub key: Option<String>,
 }
 
 /// The arguments of an `AdminCommand`, or of `keepVoters`.
@@ -50,19 +35,8 @@ pub struct AdminArguments {
     pub timeout: Option<f64>,
 }
 
-fn read_options(options: Option<QueryOptions>) -> Result<ReadOptions> {
-    let Some(o) = options else { return Ok(ReadOptions::default()) };
-    Ok(ReadOptions {
-        consistency: o.consistency.map(|level| level.parse()).transpose()?,
-        max_staleness: seconds("maxStaleness", o.max_staleness)?,
-        timeout: seconds("timeout", o.timeout)?,
-        idle_timeout: seconds("idleTimeout", o.idle_timeout)?,
-        ..ReadOptions::default()
-    })
-}
-
-fn write_options(o: WriteOptions) -> Result<quorumlite::WriteOptions> {
-    Ok(quorumlite::WriteOptions { timeout: seconds("timeout", o.timeout)?, key: o.key })
+fn read_options(options: Option<ReadOptions>) -> Result<quorumlite::ReadOptions> {
+    options.map_or_else(|| Ok(Default::default()), TryInto::try_into)
 }
 
 fn script_summary(summary: ScriptSummary) -> Lazy {
@@ -75,7 +49,7 @@ fn script_summary(summary: ScriptSummary) -> Lazy {
 }
 
 #[napi]
-pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call {
+pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call<ts::NativeNode> {
     let (config, bigint) = (Config::try_from(options.config), options.bigint.unwrap_or_default());
     Call::abandoned(cancel, async move {
         Ok(NativeNode::lazy(Handle::Owned(Node::open(config?).await?), bigint))
@@ -115,10 +89,15 @@ impl Drop for NativeNode {
 impl NativeNode {
     /// See `Node.execute` in `ts/node.ts`; likewise for the methods below.
     #[napi]
-    pub fn execute(&self, sql: Sql, options: WriteOptions, cancel: Cancel<'_>) -> Call {
+    pub fn execute(
+        &self,
+        sql: Sql,
+        options: WriteOptions,
+        cancel: Cancel<'_>,
+    ) -> Call<ts::NativeResult> {
         let (node, bigint) = (self.node.clone(), self.bigint);
         Call::detached(cancel, async move {
-            Ok(executed(node.execute_with(sql.0, write_options(options)?).await?, bigint))
+            Ok(executed(node.execute_with(sql.0, options.try_into()?).await?, bigint))
         })
     }
 
@@ -128,20 +107,24 @@ impl NativeNode {
         batch: Vec<Sql>,
         options: WriteOptions,
         cancel: Cancel<'_>,
-    ) -> Call {
+    ) -> Call<Vec<ts::NativeResult>> {
         let (node, bigint) = (self.node.clone(), self.bigint);
         Call::detached(cancel, async move {
-            let results =
-                node.execute_batch_with(statements(batch), write_options(options)?).await?;
+            let results = node.execute_batch_with(statements(batch), options.try_into()?).await?;
             Ok(Vec::from_iter(results.into_iter().map(|it| executed(it, bigint))))
         })
     }
 
     /// A write that is cancelled while the queue is full is not queued.
     #[napi]
-    pub fn enqueue(&self, sql: Sql, options: WriteOptions, cancel: Cancel<'_>) -> Call {
+    pub fn enqueue(
+        &self,
+        sql: Sql,
+        options: WriteOptions,
+        cancel: Cancel<'_>,
+    ) -> Call<NativeQueuedWrite> {
         // This fixes the write's position in the queue.
-        let taken = write_options(options).map(|options| self.node.enqueue_with(sql.0, options));
+        let taken = options.try_into().map(|options| self.node.enqueue_with(sql.0, options));
         let bigint = self.bigint;
         Call::abandoned(
             cancel,
@@ -149,21 +132,15 @@ impl NativeNode {
         )
     }
 
-    #[napi]
-    pub fn flush(&self, timeout: Option<f64>, cancel: Cancel<'_>) -> Call {
-        let node = self.node.clone();
-        Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
-    }
-
     /// With `inline`, a read that needs no waiting runs on this thread.
     #[napi]
     pub fn query(
         &self,
         sql: Sql,
-        o: Option<QueryOptions>,
+        o: Option<ReadOptions>,
         inline: bool,
         cancel: Cancel<'_>,
-    ) -> Call {
+    ) -> Call<ts::NativeRows> {
         let (options, bigint) = (read_options(o), self.bigint);
         let read = || self.node.try_query_inline(&sql.0, options.as_ref().ok()?).ok()?;
         if inline && let Some(ended) = Call::try_now(|| Some(rows(read()?, bigint))) {
@@ -177,7 +154,7 @@ impl NativeNode {
     }
 
     #[napi]
-    pub fn query_sync(&self, sql: Sql, options: Option<QueryOptions>) -> Call {
+    pub fn query_sync(&self, sql: Sql, options: Option<ReadOptions>) -> Call<ts::NativeRows> {
         Call::now(|| {
             let options = read_options(options)?;
             let now = self.node.try_query_blocking(&sql.0, &options).transpose();
@@ -192,9 +169,9 @@ impl NativeNode {
     pub fn query_stream(
         &self,
         sql: Sql,
-        options: Option<QueryOptions>,
+        options: Option<ReadOptions>,
         cancel: Cancel<'_>,
-    ) -> Call {
+    ) -> Call<NativeStream> {
         let (node, bigint) = (self.node.clone(), self.bigint);
         Call::abandoned(cancel, async move {
             Ok(NativeStream::new(node.query_stream(sql.0, read_options(options)?).await?, bigint))
@@ -202,7 +179,7 @@ impl NativeNode {
     }
 
     #[napi]
-    pub fn attempts(&self, options: TransactionOptions) -> Call {
+    pub fn attempts(&self, options: TransactionOptions) -> Call<NativeAttempts> {
         let bigint = self.bigint;
         Call::now(|| {
             Ok(NativeAttempts { attempts: self.node.attempts(options.try_into()?).into(), bigint })
@@ -210,56 +187,59 @@ impl NativeNode {
     }
 
     #[napi]
-    pub fn session(&self, options: SessionOptions) -> Call {
-        Call::now(|| NativeSession::open(&self.node, options, self.bigint))
-    }
-
-    #[napi]
-    pub fn execute_script(&self, script: String, o: WriteOptions, cancel: Cancel<'_>) -> Call {
-        let node = self.node.clone();
-        Call::detached(cancel, async move {
-            node.execute_script(script, write_options(o)?).await.map(script_summary)
+    pub fn session(
+        &self,
+        options: SessionOptions,
+        busy_timeout: Option<f64>,
+    ) -> Call<NativeSession> {
+        Call::now(|| {
+            Ok(NativeSession::new(
+                self.node.session(options.try_into()?)?,
+                busy_timeout,
+                self.bigint,
+            ))
         })
     }
 
     #[napi]
-    pub fn execute_script_file(&self, path: String, o: WriteOptions, cancel: Cancel<'_>) -> Call {
+    pub fn execute_script(
+        &self,
+        script: String,
+        o: WriteOptions,
+        cancel: Cancel<'_>,
+    ) -> Call<ts::ScriptSummary> {
         let node = self.node.clone();
         Call::detached(cancel, async move {
-            node.execute_script_file(path, write_options(o)?).await.map(script_summary)
+            node.execute_script(script, o.try_into()?).await.map(script_summary)
         })
     }
 
     #[napi]
-    pub fn status(&self) -> Call {
+    pub fn execute_script_file(
+        &self,
+        path: String,
+        o: WriteOptions,
+        cancel: Cancel<'_>,
+    ) -> Call<ts::ScriptSummary> {
+        let node = self.node.clone();
+        Call::detached(cancel, async move {
+            node.execute_script_file(path, o.try_into()?).await.map(script_summary)
+        })
+    }
+
+    #[napi]
+    pub fn status(&self) -> Call<Status> {
         Call::now(|| self.node.status().map(Status::from))
     }
 
     #[napi]
-    pub fn events(&self) -> Call {
+    pub fn events(&self) -> Call<NativeEvents> {
         Call::now(|| Ok(NativeEvents { events: self.node.events()?.into() }))
     }
 
     #[napi]
-    pub fn metrics_text(&self) -> Call {
+    pub fn metrics_text(&self) -> Call<String> {
         Call::now(|| self.node.metrics_text())
-    }
-
-    #[napi]
-    pub fn members(&self, cancel: Cancel<'_>) -> Call {
-        let node = self.node.clone();
-        Call::detached(cancel, async move {
-            Ok(Vec::from_iter(node.members().await?.into_iter().map(Member::from)))
-        })
-    }
-
-    #[napi]
-    pub fn wait_for_leader(&self, timeout: Option<f64>, cancel: Cancel<'_>) -> Call {
-        let node = self.node.clone();
-        Call::detached(
-            cancel,
-            async move { node.wait_for_leader(seconds("timeout", timeout)?).await },
-        )
     }
 
     #[napi]
@@ -280,12 +260,6 @@ impl NativeNode {
             let policy = voter_policy(voters, o.replace_after, o.remove_after)?;
             node.keep_voters(policy, seconds("timeout", o.timeout)?).await
         })
-    }
-
-    #[napi]
-    pub fn content_hash(&self, cancel: Cancel<'_>) -> Call {
-        let node = self.node.clone();
-        Call::detached(cancel, async move { node.content_hash().await.map(ContentHash::from) })
     }
 
     #[napi]

@@ -1,5 +1,6 @@
 //! [`Call`]: runs one call on the core and returns its outcome to the event loop.
 
+use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -38,12 +39,13 @@ impl Cancellation {
 pub(crate) type Cancel<'a> = Option<ClassInstance<'a, Cancellation>>;
 
 /// A value that can be sent to the event loop's thread and converted there.
-pub(crate) trait Reply: ToNapiValue + Send + 'static {}
+pub trait Reply: ToNapiValue + Send + 'static {}
 impl<T: ToNapiValue + Send + 'static> Reply for T {}
 
 /// JavaScript receives an [`outcome`], or a promise of one. The work starts when this is returned.
-pub enum Call {
-    Ended(Lazy),
+/// `T` is the type of its value, for `ts/generated/native.ts`.
+pub enum Call<T = ()> {
+    Ended(Lazy, PhantomData<T>),
     Pending {
         work: Pin<Box<dyn Future<Output = Lazy> + Send>>,
         cancelled: Option<Arc<Notify>>,
@@ -51,54 +53,55 @@ pub enum Call {
     },
 }
 
-impl Call {
+impl<T: Reply> Call<T> {
     /// Runs `work` on this thread.
-    pub(crate) fn now<T: Reply>(work: impl FnOnce() -> Result<T>) -> Call {
-        Call::Ended(catch_unwind(AssertUnwindSafe(work)).map_or_else(|_| panicked(), outcome))
+    pub(crate) fn now(work: impl FnOnce() -> Result<T>) -> Self {
+        let ended = catch_unwind(AssertUnwindSafe(work)).map_or_else(|_| panicked(), outcome);
+        Call::Ended(ended, PhantomData)
     }
 
     /// Runs `work` on this thread. Returns `None` if it has no result, for whatever reason.
-    pub(crate) fn try_now<T: Reply>(work: impl FnOnce() -> Option<T>) -> Option<Call> {
+    pub(crate) fn try_now(work: impl FnOnce() -> Option<T>) -> Option<Self> {
         let value = catch_unwind(AssertUnwindSafe(work)).ok()??;
-        Some(Call::Ended(outcome(Ok(value))))
+        Some(Call::Ended(outcome(Ok(value)), PhantomData))
     }
 
     /// If the call is cancelled, `work` continues in the background, as a write must.
-    pub(crate) fn detached<T: Reply>(
+    pub(crate) fn detached(
         cancel: Cancel<'_>,
         work: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> Call {
+    ) -> Self {
         Call::pending(cancel, false, work)
     }
 
     /// If the call is cancelled, `work` is dropped: a read stops, and `open` closes its node.
-    pub(crate) fn abandoned<T: Reply>(
+    pub(crate) fn abandoned(
         cancel: Cancel<'_>,
         work: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> Call {
+    ) -> Self {
         Call::pending(cancel, true, work)
     }
 
     /// A call that can neither fail nor be cancelled.
-    pub(crate) fn finishing<T: Reply>(work: impl Future<Output = T> + Send + 'static) -> Call {
+    pub(crate) fn finishing(work: impl Future<Output = T> + Send + 'static) -> Self {
         Call::detached(None, async move { Ok(work.await) })
     }
 
-    fn pending<T: Reply>(
+    fn pending(
         cancel: Cancel<'_>,
         is_abandoned: bool,
         work: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> Call {
+    ) -> Self {
         let work = Box::pin(async move { outcome(work.await) });
         Call::Pending { work, cancelled: cancel.map(|it| it.notify.clone()), is_abandoned }
     }
 }
 
-impl ToNapiValue for Call {
-    unsafe fn to_napi_value(raw: sys::napi_env, call: Call) -> napi::Result<sys::napi_value> {
+impl<T> ToNapiValue for Call<T> {
+    unsafe fn to_napi_value(raw: sys::napi_env, call: Self) -> napi::Result<sys::napi_value> {
         let env = Env::from_raw(raw);
         let (work, cancelled, is_abandoned) = match call {
-            Call::Ended(ended) => return Ok(ended.build(&env)?.raw()),
+            Call::Ended(ended, _) => return Ok(ended.build(&env)?.raw()),
             Call::Pending { work, cancelled, is_abandoned } => (work, cancelled, is_abandoned),
         };
         let runtime = match runtime() {

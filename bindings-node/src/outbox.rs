@@ -9,16 +9,17 @@ use crate::convert::{Sql, statements};
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::{Lazy, failure};
+use crate::ts;
 use crate::value::{JsSqlValue, values};
 
 #[napi]
-pub fn outbox_add(node: &NativeNode, batch: Vec<Sql>) -> Call {
+pub fn outbox_add(node: &NativeNode, batch: Vec<Sql>) -> Call<f64> {
     let added = node.node.outbox().add_batch(statements(batch));
     Call::detached(None, async move { Ok(added.await? as f64) })
 }
 
 #[napi]
-pub fn outbox_list(node: &NativeNode, rejected: bool) -> Call {
+pub fn outbox_list(node: &NativeNode, rejected: bool) -> Call<Vec<ts::NativeOutboxWrite>> {
     let (outbox, bigint) = (node.node.outbox(), node.bigint);
     Call::abandoned(None, async move {
         let writes = if rejected { outbox.rejected().await? } else { outbox.pending().await? };

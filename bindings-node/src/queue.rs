@@ -5,6 +5,7 @@ use quorumlite::QueuedWrite;
 
 use crate::operation::{Call, Cancel};
 use crate::rows::executed;
+use crate::ts;
 
 /// A queued write. It runs even if this object is dropped.
 #[napi]
@@ -17,7 +18,7 @@ pub struct NativeQueuedWrite {
 impl NativeQueuedWrite {
     /// Cancelling the wait does not cancel the write.
     #[napi]
-    pub fn wait(&self, cancel: Cancel<'_>) -> Call {
+    pub fn wait(&self, cancel: Cancel<'_>) -> Call<ts::NativeResult> {
         let (write, bigint) = (self.write.clone(), self.bigint);
         Call::abandoned(cancel, async move { Ok(executed(write.wait().await?, bigint)) })
     }

@@ -4,29 +4,16 @@ use std::sync::Arc;
 
 use napi::bindgen_prelude::Object;
 use napi_derive::napi;
-use quorumlite::{Node, Result, Session, StatementInfo};
+use quorumlite::{Result, Session, StatementInfo};
 use tokio::sync::OnceCell;
 
-use crate::config::seconds;
 use crate::convert::{Sql, statements};
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
 use crate::stream::NativeStream;
 use crate::transaction::NativeTransactionResult;
+use crate::ts;
 use crate::value::Integer;
-
-/// The options of `session`, described in `ts/types.ts`.
-#[napi(object, object_to_js = false)]
-pub struct SessionOptions {
-    pub consistency: Option<String>,
-    pub timeout: Option<f64>,
-    pub idle_timeout: Option<f64>,
-    pub total_timeout: Option<f64>,
-    pub after: Option<f64>,
-    pub lossy_text: Option<bool>,
-    pub transaction_mode: Option<String>,
-    pub busy_timeout: Option<f64>,
-}
 
 /// The native side of a session. When garbage collected, it rolls back.
 #[napi]
@@ -38,23 +25,9 @@ pub struct NativeSession {
 }
 
 impl NativeSession {
-    /// Opens a session without waiting.
-    pub(crate) fn open(node: &Node, o: SessionOptions, bigint: bool) -> Result<Self> {
-        let default = quorumlite::SessionOptions::default();
-        let mode = o.transaction_mode.map(|mode| mode.parse()).transpose()?;
-        let session = node.session(quorumlite::SessionOptions {
-            consistency: o.consistency.map(|level| level.parse()).transpose()?,
-            timeout: seconds("timeout", o.timeout)?,
-            idle_timeout: seconds("idleTimeout", o.idle_timeout)?.unwrap_or(default.idle_timeout),
-            total_timeout: seconds("totalTimeout", o.total_timeout)?
-                .unwrap_or(default.total_timeout),
-            after: o.after.map_or(default.after, |index| index as u64),
-            lossy_text: o.lossy_text.unwrap_or(default.lossy_text),
-            transaction_mode: mode.unwrap_or(default.transaction_mode),
-            ..default
-        })?;
-        let busy_timeout = o.busy_timeout.map(|it| ((it * 1e3).round() as i32, Arc::default()));
-        Ok(NativeSession { session, bigint, busy_timeout })
+    pub(crate) fn new(session: Session, busy_timeout: Option<f64>, bigint: bool) -> Self {
+        let busy_timeout = busy_timeout.map(|it| ((it * 1e3).round() as i32, Arc::default()));
+        NativeSession { session, bigint, busy_timeout }
     }
 
     /// The PRAGMA opens the connection, so it is left to the first statement that needs one.
@@ -77,7 +50,13 @@ impl NativeSession {
     ///
     /// Resolves to `[result, stream]`. If it `streams`, that has the other rows of a large result.
     #[napi]
-    pub fn execute(&self, sql: Sql, inline: bool, streams: bool, cancel: Cancel<'_>) -> Call {
+    pub fn execute(
+        &self,
+        sql: Sql,
+        inline: bool,
+        streams: bool,
+        cancel: Cancel<'_>,
+    ) -> Call<(NativeTransactionResult, Option<NativeStream>)> {
         let bigint = self.bigint;
         let reply = move |(result, rest): (_, Option<_>)| {
             (
@@ -101,7 +80,7 @@ impl NativeSession {
 
     /// Resolves to a stream that computes rows on demand, or to null if the query needs session state.
     #[napi]
-    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<Option<NativeStream>> {
         let (session, bigint) = (self.session.clone(), self.bigint);
         Call::abandoned(cancel, async move {
             Ok(session.query_stream(&sql.0).await?.map(|it| NativeStream::new(it, bigint)))
@@ -109,7 +88,11 @@ impl NativeSession {
     }
 
     #[napi]
-    pub fn execute_batch(&self, batch: Vec<Sql>, cancel: Cancel<'_>) -> Call {
+    pub fn execute_batch(
+        &self,
+        batch: Vec<Sql>,
+        cancel: Cancel<'_>,
+    ) -> Call<Vec<NativeTransactionResult>> {
         let (session, bigint) = (self.configured(), self.bigint);
         Call::abandoned(cancel, async move {
             let results = session.await?.execute_batch(statements(batch)).await?;
@@ -118,7 +101,7 @@ impl NativeSession {
     }
 
     #[napi]
-    pub fn describe(&self, sql: String, cancel: Cancel<'_>) -> Call {
+    pub fn describe(&self, sql: String, cancel: Cancel<'_>) -> Call<ts::StatementInfo> {
         let session = self.session.clone();
         Call::abandoned(cancel, async move { session.describe(sql).await.map(described) })
     }

@@ -7,6 +7,7 @@ use quorumlite::RowStream;
 
 use crate::operation::{Call, Cancel};
 use crate::rows::rows;
+use crate::ts;
 
 /// The native side of a stream of rows. When garbage collected, it ends the read.
 #[napi]
@@ -31,7 +32,7 @@ impl NativeStream {
 
     /// The next rows, at most `limit`, or null at the end.
     #[napi]
-    pub fn next_rows(&self, limit: u32, cancel: Cancel<'_>) -> Call {
+    pub fn next_rows(&self, limit: u32, cancel: Cancel<'_>) -> Call<Option<ts::NativeRows>> {
         let (stream, bigint) = (self.stream.clone(), self.bigint);
         Call::abandoned(cancel, async move {
             Ok(stream.next_rows(limit as usize).await?.map(|next| rows(next, bigint)))

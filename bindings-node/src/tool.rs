@@ -4,7 +4,7 @@ use napi_derive::napi;
 
 /// Runs the tool with these arguments on this thread, and returns its exit status. The process is the tool's from now on.
 #[napi]
-pub fn run_tool(arguments: Vec<String>) -> i32 {
+pub fn run_tool(args: Vec<String>) -> i32 {
     // Restore the default handlers: Node.js's would exit while the tool is closing its node. On
     // Windows the newest handler already runs first.
     #[cfg(unix)]
@@ -12,5 +12,5 @@ pub fn run_tool(arguments: Vec<String>) -> i32 {
         // SAFETY: no function is installed.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
     }
-    quorumlite_cli::main(arguments.into_iter().map(Into::into))
+    quorumlite_cli::main(args.into_iter().map(Into::into))
 }

@@ -6,46 +6,12 @@ use std::sync::Arc;
 use napi_derive::napi;
 use quorumlite::{Attempts, Transaction, TransactionResult};
 
-use crate::config::seconds;
 use crate::convert::{Sql, statements};
 use crate::operation::{Call, Cancel};
-use crate::outcome::Lazy;
 use crate::rows::rows;
 use crate::stream::NativeStream;
+use crate::ts;
 use crate::value::Integer;
-
-/// The options of `transaction`, described in `ts/types.ts`.
-#[napi(object, object_to_js = false)]
-pub struct TransactionOptions {
-    pub retries: Option<u32>,
-    pub read_only: Option<bool>,
-    pub mode: Option<String>,
-    pub consistency: Option<String>,
-    pub timeout: Option<f64>,
-    pub idle_timeout: Option<f64>,
-    pub total_timeout: Option<f64>,
-    pub key: Option<String>,
-}
-
-impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
-    type Error = quorumlite::Error;
-
-    fn try_from(o: TransactionOptions) -> quorumlite::Result<Self> {
-        let default = quorumlite::TransactionOptions::default();
-        Ok(quorumlite::TransactionOptions {
-            retries: o.retries.unwrap_or(default.retries),
-            mode: o.mode.map_or(Ok(default.mode), |mode| mode.parse())?,
-            read_only: o.read_only.unwrap_or(default.read_only),
-            consistency: o.consistency.map(|level| level.parse()).transpose()?,
-            timeout: seconds("timeout", o.timeout)?,
-            idle_timeout: seconds("idleTimeout", o.idle_timeout)?.unwrap_or(default.idle_timeout),
-            total_timeout: seconds("totalTimeout", o.total_timeout)?
-                .unwrap_or(default.total_timeout),
-            key: o.key,
-            ..default
-        })
-    }
-}
 
 /// Tracks the retries of a transaction.
 #[napi]
@@ -57,13 +23,13 @@ pub struct NativeAttempts {
 #[napi]
 impl NativeAttempts {
     #[napi]
-    pub fn begin(&self) -> Call {
+    pub fn begin(&self) -> Call<NativeTransaction> {
         Call::now(|| Ok(NativeTransaction { tx: self.attempts.begin()?, bigint: self.bigint }))
     }
 
     /// Whether to retry after the transaction `last`.
     #[napi]
-    pub fn prepare_retry(&self, last: &NativeTransaction, cancel: Cancel<'_>) -> Call {
+    pub fn prepare_retry(&self, last: &NativeTransaction, cancel: Cancel<'_>) -> Call<bool> {
         let (attempts, last) = (self.attempts.clone(), last.tx.clone());
         Call::abandoned(cancel, async move { Ok(attempts.prepare_retry(&last).await) })
     }
@@ -81,13 +47,13 @@ impl NativeTransaction {
     /// See `Transaction.query` in `ts/transaction.ts`; likewise for the methods below. Cancelling a
     /// statement abandons the transaction.
     #[napi]
-    pub fn query(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+    pub fn query(&self, sql: Sql, cancel: Cancel<'_>) -> Call<ts::NativeRows> {
         let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
         Call::abandoned(cancel, async move { Ok(rows(tx.query(s.sql, s.params).await?, bigint)) })
     }
 
     #[napi]
-    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<NativeStream> {
         let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
         Call::abandoned(cancel, async move {
             Ok(NativeStream::new(tx.query_stream(s.sql, s.params).await?, bigint))
@@ -95,7 +61,7 @@ impl NativeTransaction {
     }
 
     #[napi]
-    pub fn execute(&self, sql: Sql, cancel: Cancel<'_>) -> Call {
+    pub fn execute(&self, sql: Sql, cancel: Cancel<'_>) -> Call<NativeTransactionResult> {
         let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
         Call::abandoned(cancel, async move {
             Ok(NativeTransactionResult { result: tx.execute(s.sql, s.params).await?, bigint })
@@ -103,7 +69,11 @@ impl NativeTransaction {
     }
 
     #[napi]
-    pub fn execute_batch(&self, batch: Vec<Sql>, cancel: Cancel<'_>) -> Call {
+    pub fn execute_batch(
+        &self,
+        batch: Vec<Sql>,
+        cancel: Cancel<'_>,
+    ) -> Call<Vec<NativeTransactionResult>> {
         let (tx, bigint) = (self.tx.clone(), self.bigint);
         Call::abandoned(cancel, async move {
             Ok(NativeTransactionResult::all(tx.execute_batch(statements(batch)).await?, bigint))
@@ -112,7 +82,7 @@ impl NativeTransaction {
 
     /// Resolves to the number for `endSavepoint`.
     #[napi]
-    pub fn begin_savepoint(&self, cancel: Cancel<'_>) -> Call {
+    pub fn begin_savepoint(&self, cancel: Cancel<'_>) -> Call<f64> {
         let tx = self.tx.clone();
         Call::abandoned(cancel, async move { Ok(tx.begin_savepoint().await? as f64) })
     }
@@ -169,7 +139,7 @@ impl NativeTransactionResult {
 
     /// Takes the rows. They are not kept, because the garbage collector cannot see their size.
     #[napi]
-    pub fn rows(&mut self) -> Lazy {
+    pub fn rows(&mut self) -> ts::NativeRows {
         rows(self.result.take_rows(), self.bigint)
     }
 }

@@ -10,9 +10,10 @@ use crate::convert::Sql;
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::rows::rows;
+use crate::ts;
 
 #[napi]
-pub fn open_watch(node: &NativeNode, sql: Sql, cancel: Cancel<'_>) -> Call {
+pub fn open_watch(node: &NativeNode, sql: Sql, cancel: Cancel<'_>) -> Call<NativeWatch> {
     let (bigint, node) = (node.bigint, node.node.clone());
     Call::abandoned(cancel, async move {
         Ok(NativeWatch { watch: node.watch(sql.0.sql, sql.0.params).await?.into(), bigint })
@@ -30,7 +31,7 @@ pub struct NativeWatch {
 impl NativeWatch {
     /// Resolves to the next result, or to null after `timeout` seconds or `close`.
     #[napi]
-    pub fn next(&self, timeout: Option<f64>) -> Call {
+    pub fn next(&self, timeout: Option<f64>) -> Call<Option<ts::NativeRows>> {
         let (watch, bigint) = (self.watch.clone(), self.bigint);
         Call::detached(None, async move {
             Ok(watch.next(seconds("timeout", timeout)?).await?.map(|next| rows(next, bigint)))

@@ -7,7 +7,7 @@ import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import { datesOption, storedDate } from "./dates.js";
 import { OPTIONS } from "./generated/options.js";
-import type { NativeOpenOptions, NativeSql } from "./native.js";
+import type { NativeSql, OpenOptions } from "./native.js";
 import type { Dates } from "./types.js";
 
 /** The longest accepted duration: a day, as in the core. */
@@ -349,13 +349,33 @@ function namesOf(group: Group): string[] {
 /** Checks the options that are given, and the required `url`. Durations become seconds. */
 function checkGroup(group: Group, given: Record<string, unknown>): object {
   const checked: Record<string, unknown> = {};
-  for (const [name, , check] of OPTIONS[group]) {
+  for (const [name, nativeName, check] of OPTIONS[group]) {
     const v = given[name];
     if ((v === undefined || v === null) && check !== "url") continue;
-    checked[check === "duration" ? name.replace(/Ms$/, "") : name] = CHECKS[check](v, name);
+    checked[nativeName] = CHECKS[check](v, name);
   }
   return checked;
 }
+
+/**
+ * Creates the check for a call's options: the fields of the core's `group` except `omit`,
+ * and the `extra` ones. Of these it checks only `signal`.
+ */
+function optionsOf(group: Group, extra: string[], omit?: string) {
+  const names = [...namesOf(group).filter((name) => name !== omit), ...extra];
+  return (v: unknown, call: string) => {
+    const given = options(v, call, names);
+    return { given, native: checkGroup(group, given), signal: signal(given.signal) };
+  };
+}
+
+export const writeOptions = optionsOf("WriteOptions", ["signal"]);
+export const streamOptions = optionsOf("ReadOptions", ["signal"]);
+export const queryOptions = optionsOf("ReadOptions", ["signal"], "idleTimeoutMs");
+export const querySyncOptions = optionsOf("ReadOptions", [], "idleTimeoutMs");
+export const transactionOptions = optionsOf("TransactionOptions", ["signal"]);
+export const sessionOptions = optionsOf("SessionOptions", ["busyTimeoutMs"]);
+export const backupOptions = optionsOf("BackupOptions", ["progress", "signal"]);
 
 /** A data directory. */
 export function directory(dir: unknown): string {
@@ -371,7 +391,7 @@ export function config(dir: unknown, v: unknown): object {
 export function openOptions(
   dir: unknown,
   v: unknown,
-): { native: NativeOpenOptions; dates: Dates | undefined; signal: AbortSignal | undefined } {
+): { native: OpenOptions; dates: Dates | undefined; signal: AbortSignal | undefined } {
   const o = options(v, "open", [...namesOf("Config"), "bigint", "dates", "signal"]);
   const config = { dir: directory(dir), ...checkGroup("Config", o) };
   const bigint = optional(o.bigint, "bigint", boolean);

@@ -6,16 +6,6 @@ import { type NativeNode, native } from "./native.js";
 import { call, onAbort, unwrap } from "./outcome.js";
 import type { BackupOptions, BackupSummary, BackupTarget } from "./types.js";
 
-const OPTIONS = [
-  "format",
-  "overwrite",
-  "vacuum",
-  "compress",
-  "after",
-  "progress",
-  "signal",
-] as const;
-
 /** Implements `Node.backup`. */
 export async function backup(
   node: NativeNode,
@@ -24,21 +14,12 @@ export async function backup(
 ): Promise<BackupSummary> {
   const isStream = typeof to === "object" && to !== null && ("write" in to || "getWriter" in to);
   const path = isStream ? undefined : check.path(to, "path");
-  const o = check.options(options, "backup", OPTIONS);
-  const signal = check.signal(o.signal);
+  const { given: o, native: checked, signal } = check.backupOptions(options, "backup");
   if (o.progress !== undefined && typeof o.progress !== "function") {
     throw new TypeError(`progress must be a function, not ${check.describe(o.progress)}`);
   }
   const onProgress = options?.progress;
-  const steps = unwrap(
-    native.beginBackup(node, path, {
-      format: check.optional(o.format, "format", check.text) ?? "sqlite",
-      overwrite: check.optional(o.overwrite, "overwrite", check.boolean) ?? false,
-      vacuum: check.optional(o.vacuum, "vacuum", check.boolean) ?? false,
-      compress: check.optional(o.compress, "compress", check.boolean) ?? false,
-      after: check.optional(o.after, "after", check.logIndex) ?? 0,
-    }),
-  );
+  const steps = unwrap(native.beginBackup(node, path, checked));
   let sink: Sink | undefined;
   try {
     sink = isStream ? sinkOf(to) : undefined;

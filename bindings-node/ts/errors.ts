@@ -38,9 +38,11 @@ export function registerNames(names: readonly string[]): void {
   }
 }
 
-registerNames(OPTIONS.Config.map(([name]) => name));
-registerNames(["recoverLostQuorum", "readOnly", "maxStalenessMs", "idleTimeoutMs"]);
-registerNames(["transactionMode", "totalTimeoutMs", "replaceAfterMs", "removeAfterMs"]);
+const { Config, ReadOptions, SessionOptions, TransactionOptions } = OPTIONS;
+for (const group of [Config, ReadOptions, SessionOptions, TransactionOptions]) {
+  registerNames(group.map(([name]) => name));
+}
+registerNames(["recoverLostQuorum", "replaceAfterMs", "removeAfterMs"]);
 
 /** These messages name the user's tables, columns and parameters, which must not be renamed. */
 const ABOUT_USERS_NAMES = /^(SQLITE_|SQL_PARAMETERS$)/;

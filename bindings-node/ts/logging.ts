@@ -1,7 +1,7 @@
 /** Forwards log records to the application. */
 
 import { text } from "./arguments.js";
-import { native } from "./native.js";
+import { type NativeLogRecord, native } from "./native.js";
 import { unwrap } from "./outcome.js";
 import type { LogLevel, LogRecord } from "./types.js";
 
@@ -18,7 +18,7 @@ export function startLogging(
   if (typeof callback !== "function") {
     throw new TypeError("callback must be a function that takes a record");
   }
-  const emit = (records: Partial<LogRecord>[]) => {
+  const emit = (records: NativeLogRecord[]) => {
     for (const r of records) {
       callback({ ...(r as LogRecord), nodeId: r.nodeId ?? null, index: r.index ?? null });
     }

@@ -4,8 +4,9 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { isMainThread } from "node:worker_threads";
-import type { Native } from "./native-types.js";
+import type { Native } from "./generated/native.js";
 
+export type * from "./generated/native.js";
 export type * from "./native-types.js";
 
 /** The platform as the prebuilt packages spell it: `linux-x64-gnu`, `darwin-arm64`. */

@@ -3,9 +3,8 @@
 import { existsSync } from "node:fs";
 import * as check from "./arguments.js";
 import { type NativeNode, libraryPath, native } from "./native.js";
-import { Node, nativeOf } from "./node.js";
+import { Node, chosenConsistency, nativeOf } from "./node.js";
 import { unwrap } from "./outcome.js";
-import { chosenConsistency } from "./session-options.js";
 import type { Consistency, NodeOptions } from "./types.js";
 
 /** The options that are added to those of a real driver. */

@@ -25,7 +25,6 @@ import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
 import { toResult, toRows, toRowsSync } from "./rows.js";
 import { type Session, toSession } from "./session.js";
-import { chosenConsistency, sessionOptions } from "./session-options.js";
 import { type RowStream, toStream } from "./stream.js";
 import type { SubscriptionOptions } from "./subscription.js";
 import { type Transaction, runTransaction } from "./transaction.js";
@@ -36,6 +35,7 @@ import type {
   Bindable,
   Dates,
   CallOptions,
+  Consistency,
   ContentHash,
   ExecuteResult,
   FeedInfo,
@@ -64,17 +64,11 @@ import { type Watch, openWatch } from "./watch.js";
 const MADE_BY_OPEN = Symbol("made by open");
 let make: (opened: NativeNode, dates: Dates | undefined) => Node;
 
+/** The `consistency` that the application passed when it opened each node, if any. */
+export const chosenConsistency = new WeakMap<NativeNode, Consistency | undefined>();
+
 /** The native side of a node, for the drivers. */
 export let nativeOf: (node: Node) => NativeNode;
-
-function writeOptions(options: unknown, name: string) {
-  const o = check.options(options, name, ["timeoutMs", "key", "signal"]);
-  return {
-    timeout: check.duration(o.timeoutMs, "timeoutMs"),
-    key: check.optional(o.key, "key", check.text),
-    signal: check.signal(o.signal),
-  };
-}
 
 function memberOptions(options: unknown, name: string) {
   const o = check.options(options, name, ["force", "timeoutMs", "signal"]);
@@ -84,28 +78,6 @@ function memberOptions(options: unknown, name: string) {
     signal: check.signal(o.signal),
   };
 }
-
-const READ_OPTIONS = ["consistency", "maxStalenessMs", "timeoutMs", "signal"] as const;
-
-function readOptions(o: { readonly [name in (typeof READ_OPTIONS)[number]]?: unknown }) {
-  return {
-    consistency: check.optional(o.consistency, "consistency", check.text),
-    maxStaleness: check.duration(o.maxStalenessMs, "maxStalenessMs"),
-    timeout: check.duration(o.timeoutMs, "timeoutMs"),
-  };
-}
-
-const TRANSACTION_OPTIONS = [
-  "retries",
-  "readOnly",
-  "mode",
-  "consistency",
-  "timeoutMs",
-  "idleTimeoutMs",
-  "totalTimeoutMs",
-  "key",
-  "signal",
-] as const;
 
 /**
  * Opens a node in the data directory `dir`, creating it if needed. Without `listen`, the node is
@@ -196,9 +168,9 @@ export class Node {
     options?: WriteOptions,
   ): Promise<ExecuteResult<R>> {
     const statement = check.statement(sql, params, this.#dates);
-    const o = writeOptions(options, "execute");
+    const o = check.writeOptions(options, "execute");
     return toResult<R>(
-      await call(o.signal, (cancel) => this.#native.execute(statement, o, cancel)),
+      await call(o.signal, (cancel) => this.#native.execute(statement, o.native, cancel)),
     );
   }
 
@@ -219,8 +191,10 @@ export class Node {
     options?: WriteOptions,
   ): Promise<ExecuteResult[]> {
     const batch = check.statements(statements, this.#dates);
-    const o = writeOptions(options, "executeBatch");
-    const results = await call(o.signal, (cancel) => this.#native.executeBatch(batch, o, cancel));
+    const o = check.writeOptions(options, "executeBatch");
+    const results = await call(o.signal, (cancel) =>
+      this.#native.executeBatch(batch, o.native, cancel),
+    );
     return Promise.all(results.map((r) => toResult<Row>(r)));
   }
 
@@ -248,9 +222,9 @@ export class Node {
     options?: WriteOptions,
   ): Promise<QueuedWrite> {
     const statement = check.statement(sql, params, this.#dates);
-    const o = writeOptions(options, "enqueue");
+    const o = check.writeOptions(options, "enqueue");
     return toQueuedWrite(
-      await call(o.signal, (cancel) => this.#native.enqueue(statement, o, cancel)),
+      await call(o.signal, (cancel) => this.#native.enqueue(statement, o.native, cancel)),
     );
   }
 
@@ -267,7 +241,7 @@ export class Node {
    */
   async flush(options?: CallOptions): Promise<void> {
     const { timeout, signal } = check.callOptions(options, "flush");
-    await call(signal, (cancel) => this.#native.flush(timeout, cancel));
+    await call(signal, (cancel) => native.flush(this.#native, timeout, cancel));
   }
 
   /**
@@ -293,10 +267,9 @@ export class Node {
     options?: QueryOptions,
   ): Promise<Rows<R>> {
     const statement = check.statement(sql, params, this.#dates);
-    const o = check.options(options, "query", READ_OPTIONS);
-    const given = options ? readOptions(o) : undefined;
-    const rows = await call(check.signal(o.signal), (cancel) =>
-      maybeInline((may) => this.#native.query(statement, given, may && !this.closed, cancel)),
+    const o = options === undefined ? undefined : check.queryOptions(options, "query");
+    const rows = await call(o?.signal, (cancel) =>
+      maybeInline((may) => this.#native.query(statement, o?.native, may && !this.closed, cancel)),
     );
     return toRows<R>(rows);
   }
@@ -313,10 +286,8 @@ export class Node {
     options?: Omit<QueryOptions, "signal">,
   ): Rows<R> {
     const statement = check.statement(sql, params, this.#dates);
-    const names = ["consistency", "maxStalenessMs", "timeoutMs"] as const;
-    const given =
-      options === undefined ? undefined : readOptions(check.options(options, "querySync", names));
-    return toRowsSync<R>(unwrap(this.#native.querySync(statement, given)));
+    const o = options === undefined ? undefined : check.querySyncOptions(options, "querySync");
+    return toRowsSync<R>(unwrap(this.#native.querySync(statement, o?.native)));
   }
 
   /**
@@ -339,12 +310,7 @@ export class Node {
     options?: StreamOptions,
   ): Promise<RowStream<R>> {
     const statement = check.statement(sql, params, this.#dates);
-    const o = check.options(options, "queryStream", [...READ_OPTIONS, "idleTimeoutMs"]);
-    const given = {
-      ...readOptions(o),
-      idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
-    };
-    const signal = check.signal(o.signal);
+    const { native: given, signal } = check.streamOptions(options, "queryStream");
     const opened = await call(
       signal,
       (cancel) => this.#native.queryStream(statement, given, cancel),
@@ -405,23 +371,8 @@ export class Node {
     if (typeof work !== "function") {
       throw new TypeError(`transaction takes a function, not ${check.describe(work)}`);
     }
-    const o = check.options(options, "transaction", TRANSACTION_OPTIONS);
-    const given = {
-      retries: check.optional(o.retries, "retries", check.count),
-      readOnly: check.optional(o.readOnly, "readOnly", check.boolean),
-      mode: check.optional(o.mode, "mode", check.text),
-      consistency: check.optional(o.consistency, "consistency", check.text),
-      timeout: check.duration(o.timeoutMs, "timeoutMs"),
-      idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
-      totalTimeout: check.duration(o.totalTimeoutMs, "totalTimeoutMs"),
-      key: check.optional(o.key, "key", check.text),
-    };
-    return runTransaction(
-      unwrap(this.#native.attempts(given)),
-      work,
-      this.#dates,
-      check.signal(o.signal),
-    );
+    const o = check.transactionOptions(options, "transaction");
+    return runTransaction(unwrap(this.#native.attempts(o.native)), work, this.#dates, o.signal);
   }
 
   /**
@@ -441,7 +392,9 @@ export class Node {
    * ```
    */
   session(options?: SessionOptions): Session {
-    return toSession(unwrap(this.#native.session(sessionOptions(options))), this.#dates);
+    const o = check.sessionOptions(options, "session");
+    const busyTimeout = check.duration(o.given.busyTimeoutMs, "busyTimeoutMs");
+    return toSession(unwrap(this.#native.session(o.native, busyTimeout)), this.#dates);
   }
 
   /**
@@ -567,12 +520,13 @@ export class Node {
     if (expires !== undefined && typeof expires !== "number") {
       throw new TypeError("expires must be a number of milliseconds");
     }
+    const seconds = expires === undefined ? undefined : expires / 1000;
     const databases = check.optional(o.databases, "databases", (list) => {
       if (!Array.isArray(list)) throw new TypeError("databases must be an array of names");
       return list.map((each) => check.text(each, "databases"));
     });
     return call(check.signal(o.signal), (cancel) =>
-      native.issueToken(this.#native, check.text(name, "name"), rights, expires, databases, cancel),
+      native.issueToken(this.#native, check.text(name, "name"), rights, seconds, databases, cancel),
     );
   }
 
@@ -848,7 +802,7 @@ export class Node {
   /** Lists the members of the cluster, and checks whether each is reachable. */
   async members(options?: SignalOptions): Promise<Member[]> {
     const signal = check.signalOption(options, "members");
-    return call(signal, (cancel) => this.#native.members(cancel));
+    return call(signal, (cancel) => native.members(this.#native, cancel));
   }
 
   /**
@@ -859,7 +813,7 @@ export class Node {
    */
   async waitForLeader(options?: CallOptions): Promise<string> {
     const { timeout, signal } = check.callOptions(options, "waitForLeader");
-    return call(signal, (cancel) => this.#native.waitForLeader(timeout, cancel));
+    return call(signal, (cancel) => native.waitForLeader(this.#native, timeout, cancel));
   }
 
   /**
@@ -982,7 +936,7 @@ export class Node {
    */
   async contentHash(options?: SignalOptions): Promise<ContentHash> {
     const signal = check.signalOption(options, "contentHash");
-    return call(signal, (cancel) => this.#native.contentHash(cancel));
+    return call(signal, (cancel) => native.contentHash(this.#native, cancel));
   }
 
   /**

@@ -2,11 +2,10 @@
 
 import { QuorumliteError } from "./errors.js";
 import { native } from "./native.js";
-import { type Node, nativeOf } from "./node.js";
+import { type Node, chosenConsistency, nativeOf } from "./node.js";
 import { inOrder } from "./order.js";
 import type { Session } from "./session.js";
-import { chosenConsistency } from "./session-options.js";
-import type { SessionOptions } from "./types.js";
+import type { Consistency, SessionOptions } from "./types.js";
 
 /** A day, the longest duration that an option accepts. */
 const STANDALONE_BUSY_TIMEOUT_MS = 86_400_000;
@@ -40,7 +39,9 @@ export class SessionPool {
     this.#options = {
       ...options,
       consistency:
-        options.consistency ?? chosenConsistency.get(own) ?? native.driverConsistency(own),
+        options.consistency ??
+        chosenConsistency.get(own) ??
+        (native.driverConsistency(own) as Consistency),
       lossyText: options.lossyText ?? true,
       transactionMode: options.transactionMode ?? "immediate",
       busyTimeoutMs: options.busyTimeoutMs ?? wait,

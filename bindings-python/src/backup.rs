@@ -14,7 +14,7 @@ pub(crate) struct NativeBackup(pub(crate) ProcessLocal<Backup>);
 
 #[pymethods]
 impl NativeBackup {
-    /// The next step: bytes, the fields of a progress, or those of the summary.
+    /// Returns `bytes | tuple[str, int, int] | tuple[int, int]`: output, progress or summary.
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         self.0.finish(py, |backup| async move {
             backup.next().await.map(|step| Success::custom(move |py| step_to_py(py, step)))
@@ -53,6 +53,7 @@ impl NativeUpload {
         self.0.finish(py, |upload| async move { upload.write(chunk).await.map(|()| Success::Done) })
     }
 
+    /// Returns `tuple[int, int, list[str]]`.
     fn finish(&self, py: Python<'_>) -> PyResult<Operation> {
         let cancel = Cancel::new();
         let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };

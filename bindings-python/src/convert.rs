@@ -271,6 +271,11 @@ pub(crate) fn seconds(name: &str, v: Any<'_, '_>) -> PyResult<Option<Duration>> 
     Duration::try_from_secs_f64(n).map(Some).map_err(|_| out_of_range(&n))
 }
 
+/// A lifetime in seconds. An invalid one becomes 0, which the core refuses.
+pub(crate) fn lifetime(v: Any<'_, '_>) -> PyResult<Option<Duration>> {
+    Ok(v.extract::<Option<f64>>()?.map(|n| Duration::try_from_secs_f64(n).unwrap_or_default()))
+}
+
 /// A string option; `None` stays none.
 pub(crate) fn optional_text(name: &str, v: Any<'_, '_>) -> PyResult<Option<String>> {
     if v.is_none() {

@@ -1,4 +1,4 @@
-//! The calls that list, open, create and migrate databases. `_async/databases.py` documents them.
+//! The calls that open, create and migrate databases. `_async/databases.py` documents them.
 
 use pyo3::prelude::*;
 use quorumlite::host::absolute;
@@ -11,13 +11,7 @@ use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 
-#[pyfunction]
-pub(crate) fn list_databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    Operation::start_inline(py, &call, async move { node.databases().await.map(Success::new) })
-}
-
-/// Returns a `NativeNode`.
+/// Returns `NativeNode`.
 #[pyfunction]
 pub(crate) fn open_database(
     py: Python<'_>,
@@ -29,7 +23,7 @@ pub(crate) fn open_database(
     Operation::start_inline(py, &call, async move { node.database(&name).await.map(wrap) })
 }
 
-/// Returns a `NativeNode`.
+/// Returns `NativeNode`.
 #[pyfunction]
 pub(crate) fn create_database(
     py: Python<'_>,
@@ -65,7 +59,7 @@ pub(crate) struct NativeDatabasesMigrator(ProcessLocal<DatabasesMigrator>);
 
 #[pymethods]
 impl NativeDatabasesMigrator {
-    /// Returns the fields of a `quorumlite.MigrationProgress`, or `None` at the end.
+    /// Returns `dict[str, Any] | None`: a `MigrationProgress`, or None at the end.
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
         self.0.run(py, async move {

@@ -9,8 +9,9 @@ use quorumlite::driver::{self, UrlValue};
 
 use crate::errors::to_py;
 use crate::gc::converting;
-use crate::node::{NativeNode, consistency_option};
+use crate::node::NativeNode;
 use crate::operation::Operation;
+use crate::options::parsed;
 use crate::outcome::Success;
 use crate::process::{Process, detached};
 
@@ -22,7 +23,8 @@ pub(crate) fn driver_file(
     consistency: &Bound<'_, PyAny>,
 ) -> PyResult<(OsString, String)> {
     let (call, node) = node.begin(py)?;
-    let consistency = consistency_option(consistency)?;
+    let consistency =
+        (!consistency.is_none()).then(|| parsed("consistency", consistency)).transpose()?;
     let file = detached(py, &call, || driver::file(&node, consistency, None))?;
     Ok((file.path.into(), file.pragma))
 }

@@ -13,9 +13,9 @@ use crate::inbox::Inbox;
 use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
+use crate::options;
 use crate::outcome::Success;
 use crate::rows::tuple_of;
-use crate::{generated, options};
 
 /// `webhook` is a `quorumlite.Webhook` or None.
 #[pyfunction]
@@ -48,40 +48,7 @@ fn to_webhook(webhook: Any<'_, '_>) -> PyResult<Webhook> {
     })
 }
 
-#[pyfunction]
-pub(crate) fn drop_feed(
-    py: Python<'_>,
-    node: &NativeNode,
-    name: Any<'_, '_>,
-) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let name = convert::required_text("name", name)?;
-    let work = async move { node.drop_feed(&name).await.map(|()| Success::Done) };
-    Operation::start_inline(py, &call, work)
-}
-
-#[pyfunction]
-pub(crate) fn resume_feed(
-    py: Python<'_>,
-    node: &NativeNode,
-    name: Any<'_, '_>,
-) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let name = convert::required_text("name", name)?;
-    let work = async move { node.resume_feed(&name).await.map(|()| Success::Done) };
-    Operation::start_inline(py, &call, work)
-}
-
-/// Returns the fields of each `quorumlite.FeedInfo`.
-#[pyfunction]
-pub(crate) fn list_feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    Operation::start_inline(py, &call, async move {
-        node.feeds().await.map(|all| Success::list(all, generated::FeedInfo::from))
-    })
-}
-
-/// Returns a `NativeFeed`.
+/// Returns `NativeFeed`.
 #[pyfunction]
 pub(crate) fn open_feed(
     py: Python<'_>,
@@ -107,7 +74,7 @@ pub(crate) struct NativeFeed(ProcessLocal<State>);
 
 #[pymethods]
 impl NativeFeed {
-    /// Waits until `take` has a commit. The outcome is false at the timeout and after `close`.
+    /// Returns `bool`: true once `take` has a commit, false at the timeout and after `close`.
     fn ready(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (call, state) = self.0.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?;
@@ -117,7 +84,7 @@ impl NativeFeed {
         })
     }
 
-    /// The fields of the next commit, or None if another caller took it.
+    /// Returns `tuple[Any, ...] | None`: the next commit, unless another caller took it.
     fn take(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
         let (_call, state) = self.0.begin(py)?;
         let commit = state.inbox.take(py, state.feed.is_closed())?;

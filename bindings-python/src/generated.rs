@@ -3,7 +3,8 @@
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::{convert, options};
+use crate::convert::{self, Any};
+use crate::{node::NativeNode, operation::Operation, options, outcome::Success};
 
 pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     let mut out = quorumlite::Config::new(options::get(from, "dir", convert::path)?);
@@ -195,6 +196,278 @@ pub(crate) fn restore(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Restore> 
         out.or_empty = v;
     }
     Ok(out)
+}
+
+pub(crate) fn read_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::ReadOptions> {
+    let mut out = quorumlite::ReadOptions::default();
+    for (name, v) in from {
+        match name.extract()? {
+            "consistency" => {
+                out.consistency =
+                    (!v.is_none()).then(|| options::parsed("consistency", &v)).transpose()?
+            }
+            "max_staleness" => {
+                if let Some(v) = convert::seconds("max_staleness", &v)? {
+                    out.max_staleness = Some(v);
+                }
+            }
+            "timeout" => {
+                if let Some(v) = convert::seconds("timeout", &v)? {
+                    out.timeout = Some(v);
+                }
+            }
+            "idle_timeout" => {
+                if let Some(v) = convert::seconds("idle_timeout", &v)? {
+                    out.idle_timeout = Some(v);
+                }
+            }
+            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+        }
+    }
+    Ok(out)
+}
+
+pub(crate) fn write_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::WriteOptions> {
+    let mut out = quorumlite::WriteOptions::default();
+    for (name, v) in from {
+        match name.extract()? {
+            "timeout" => {
+                if let Some(v) = convert::seconds("timeout", &v)? {
+                    out.timeout = Some(v);
+                }
+            }
+            "key" => {
+                out.key = (!v.is_none()).then(|| convert::required_text("key", &v)).transpose()?
+            }
+            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+        }
+    }
+    Ok(out)
+}
+
+pub(crate) fn transaction_options(
+    from: &Bound<'_, PyDict>,
+) -> PyResult<quorumlite::TransactionOptions> {
+    let mut out = quorumlite::TransactionOptions::default();
+    for (name, v) in from {
+        match name.extract()? {
+            "retries" => {
+                if let Some(v) = convert::count("retries", &v)? {
+                    out.retries = v;
+                }
+            }
+            "mode" => out.mode = options::parsed("mode", &v)?,
+            "read_only" => out.read_only = convert::boolean("read_only", &v)?,
+            "consistency" => {
+                out.consistency =
+                    (!v.is_none()).then(|| options::parsed("consistency", &v)).transpose()?
+            }
+            "timeout" => {
+                if let Some(v) = convert::seconds("timeout", &v)? {
+                    out.timeout = Some(v);
+                }
+            }
+            "idle_timeout" => {
+                if let Some(v) = convert::seconds("idle_timeout", &v)? {
+                    out.idle_timeout = v;
+                }
+            }
+            "total_timeout" => {
+                if let Some(v) = convert::seconds("total_timeout", &v)? {
+                    out.total_timeout = v;
+                }
+            }
+            "key" => {
+                out.key = (!v.is_none()).then(|| convert::required_text("key", &v)).transpose()?
+            }
+            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+        }
+    }
+    Ok(out)
+}
+
+pub(crate) fn session_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::SessionOptions> {
+    let mut out = quorumlite::SessionOptions::default();
+    for (name, v) in from {
+        match name.extract()? {
+            "consistency" => {
+                out.consistency =
+                    (!v.is_none()).then(|| options::parsed("consistency", &v)).transpose()?
+            }
+            "timeout" => {
+                if let Some(v) = convert::seconds("timeout", &v)? {
+                    out.timeout = Some(v);
+                }
+            }
+            "idle_timeout" => {
+                if let Some(v) = convert::seconds("idle_timeout", &v)? {
+                    out.idle_timeout = v;
+                }
+            }
+            "total_timeout" => {
+                if let Some(v) = convert::seconds("total_timeout", &v)? {
+                    out.total_timeout = v;
+                }
+            }
+            "after" => out.after = options::index("after", &v)?,
+            "lossy_text" => out.lossy_text = convert::boolean("lossy_text", &v)?,
+            "transaction_mode" => out.transaction_mode = options::parsed("transaction_mode", &v)?,
+            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+        }
+    }
+    Ok(out)
+}
+
+pub(crate) fn backup_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::BackupOptions> {
+    let mut out = quorumlite::BackupOptions::default();
+    for (name, v) in from {
+        match name.extract()? {
+            "format" => out.format = options::parsed("format", &v)?,
+            "overwrite" => out.overwrite = convert::boolean("overwrite", &v)?,
+            "vacuum" => out.vacuum = convert::boolean("vacuum", &v)?,
+            "compress" => out.compress = convert::boolean("compress", &v)?,
+            "after" => out.after = options::index("after", &v)?,
+            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+        }
+    }
+    Ok(out)
+}
+
+/// Returns `list[str]`.
+#[pyfunction]
+fn databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_inline(py, &call, async move { node.databases().await.map(Success::new) })
+}
+
+/// Returns `list[dict[str, Any]]`.
+#[pyfunction]
+fn feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_inline(py, &call, async move {
+        node.feeds()
+            .await
+            .map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
+            .map(Success::new)
+    })
+}
+
+/// Returns `list[dict[str, Any]]`.
+#[pyfunction]
+fn tokens(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_inline(py, &call, async move {
+        node.tokens()
+            .await
+            .map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
+            .map(Success::new)
+    })
+}
+
+/// Returns `dict[str, Any]`.
+#[pyfunction]
+fn content_hash(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_detached(py, &call, async move {
+        node.content_hash().await.map(ContentHash::from).map(Success::new)
+    })
+}
+
+/// Returns `None`.
+#[pyfunction]
+fn drop_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.drop_feed(&name).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `None`.
+#[pyfunction]
+fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.flush(timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `str`.
+#[pyfunction]
+fn issue_token(
+    py: Python<'_>,
+    node: &NativeNode,
+    name: Any<'_, '_>,
+    rights: Any<'_, '_>,
+    expires: Any<'_, '_>,
+    databases: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    let rights = options::parsed("rights", rights)?;
+    let expires = convert::lifetime(expires)?;
+    let databases = databases.extract()?;
+    Operation::start_detached(py, &call, async move {
+        node.issue_token(&name, rights, expires, databases).await.map(Success::new)
+    })
+}
+
+/// Returns `list[dict[str, Any]]`.
+#[pyfunction]
+fn members(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_detached(py, &call, async move {
+        node.members()
+            .await
+            .map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
+            .map(Success::new)
+    })
+}
+
+/// Returns `None`.
+#[pyfunction]
+fn resume_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.resume_feed(&name).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `None`.
+#[pyfunction]
+fn revoke_token(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.revoke_token(&name).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `str`.
+#[pyfunction]
+fn wait_for_leader(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.wait_for_leader(timeout).await.map(Success::new)
+    })
+}
+
+pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add_function(wrap_pyfunction!(databases, module)?)?;
+    module.add_function(wrap_pyfunction!(feeds, module)?)?;
+    module.add_function(wrap_pyfunction!(tokens, module)?)?;
+    module.add_function(wrap_pyfunction!(content_hash, module)?)?;
+    module.add_function(wrap_pyfunction!(drop_feed, module)?)?;
+    module.add_function(wrap_pyfunction!(flush, module)?)?;
+    module.add_function(wrap_pyfunction!(issue_token, module)?)?;
+    module.add_function(wrap_pyfunction!(members, module)?)?;
+    module.add_function(wrap_pyfunction!(resume_feed, module)?)?;
+    module.add_function(wrap_pyfunction!(revoke_token, module)?)?;
+    module.add_function(wrap_pyfunction!(wait_for_leader, module)?)?;
+    Ok(())
 }
 
 pub(crate) struct Status {

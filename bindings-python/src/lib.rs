@@ -1,5 +1,8 @@
 //! The native module `quorumlite._quorumlite`: converts, calls the core, maps errors. It is
 //! private; the public package around it is written in Python (`python/quorumlite`).
+//!
+//! `_quorumlite.pyi` is generated from these files. Where a Rust type hides the Python type, as
+//! `Operation` does, the doc comment gives it in backquotes after the word "Returns".
 
 mod arrow;
 mod backup;
@@ -32,7 +35,6 @@ mod rows;
 mod session;
 mod signals;
 mod stream;
-mod tokens;
 mod tool;
 mod transaction;
 mod watch;
@@ -45,13 +47,10 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::{
         backup::{NativeBackup, NativeUpload},
-        databases::{
-            NativeDatabasesMigrator, create_database, databases_migrator, list_databases,
-            open_database,
-        },
+        databases::{NativeDatabasesMigrator, create_database, databases_migrator, open_database},
         directory::{check, recover_lost_quorum},
         driver::{close_lingering, driver_file, parse_url, register_vfs},
-        feed::{NativeFeed, create_feed, drop_feed, list_feeds, open_feed, resume_feed},
+        feed::{NativeFeed, create_feed, open_feed},
         locks::{NativeLock, lock_holder, next_lock_holder, take_lock},
         logging::start_logging,
         migrations::{NativeMigrator, migrator},
@@ -63,7 +62,6 @@ mod _quorumlite {
         rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows},
         session::NativeSession,
         stream::{NativeEvents, NativeStream},
-        tokens::{issue_token, list_tokens, revoke_token},
         tool::run_tool,
         transaction::{NativeAttempts, NativeTransaction, TransactionResult},
         watch::{NativeWatch, open_watch},
@@ -78,6 +76,7 @@ mod _quorumlite {
         // Initialize under the import lock, so that a fork never sees partial state.
         crate::process::Process::current();
         crate::errors::prepare(module.py())?;
+        crate::generated::add_verbs(module)?;
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;
         // The type stubs would have to repeat this list.
         module.delattr("__all__")

@@ -48,10 +48,8 @@ impl<T> ProcessLocal<T> {
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
-        let (_call, value) = self.begin(py)?;
-        let work = work(value);
-        let work = async move { work.await.map_err(Failure::from) };
-        Operation::start(self.process, work).map_err(|f| f.into_py(py))
+        let (call, value) = self.begin(py)?;
+        Operation::start_detached(py, &call, work(value))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 
-/// Returns a `NativeLock`, or None if the lock is held and `wait` is false.
+/// Returns `Any`: a `NativeLock`, or None if the lock is held and `wait` is false.
 #[pyfunction]
 pub(crate) fn take_lock(
     py: Python<'_>,
@@ -32,7 +32,7 @@ pub(crate) fn take_lock(
     })
 }
 
-/// Returns the fields of a `quorumlite.LockHolder`, or None.
+/// Returns `tuple[str, int] | None`: the fields of a `quorumlite.LockHolder`.
 #[pyfunction]
 pub(crate) fn lock_holder(
     py: Python<'_>,
@@ -45,7 +45,7 @@ pub(crate) fn lock_holder(
     Operation::start_inline(py, &call, work)
 }
 
-/// Resolves once the holder's token differs from `known`.
+/// Returns `tuple[str, int] | None`, once the holder's token differs from `known`.
 #[pyfunction]
 pub(crate) fn next_lock_holder(
     py: Python<'_>,
@@ -96,7 +96,7 @@ impl NativeLock {
         self.lock.process.forked()
     }
 
-    /// Returns whether it is no longer held, within `timeout`.
+    /// Returns `bool`: whether it is no longer held, within `timeout`.
     fn lost(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, lock) = self.lock.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);

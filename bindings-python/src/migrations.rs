@@ -11,21 +11,19 @@ use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::transaction::NativeTransaction;
 
-/// Version, name, the text unless it is a function, and whether foreign keys are off.
-type Fields = (u64, String, Option<String>, bool);
-
-/// Reads migrations from `folder`, or else from `listed`.
+/// Reads migrations from `folder`, or else from `listed`: version, name, the SQL unless it is a
+/// function, and whether foreign keys are off.
 #[pyfunction]
 pub(crate) fn migrator(
     py: Python<'_>,
     node: &NativeNode,
     folder: Any<'_, '_>,
-    listed: Vec<Fields>,
+    listed: Vec<(u64, String, Option<String>, bool)>,
     dry_run: Any<'_, '_>,
     timeout: Any<'_, '_>,
 ) -> PyResult<NativeMigrator> {
     let (_call, node) = node.begin(py)?;
-    let migration = |(version, name, sql, keys_off): Fields| match sql {
+    let migration = |(version, name, sql, keys_off): (_, String, Option<String>, _)| match sql {
         Some(sql) => Migration::sql(version, name, sql).foreign_keys_off(keys_off),
         None => Migration::external(version, name).foreign_keys_off(keys_off),
     };
@@ -44,7 +42,7 @@ pub(crate) struct NativeMigrator(ProcessLocal<Migrator>);
 
 #[pymethods]
 impl NativeMigrator {
-    /// Returns the next step; see [`step_to_py`].
+    /// Returns `tuple[int, NativeTransaction] | list[list[int]]`: see [`step_to_py`].
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
         self.0.run(py, async move {
@@ -52,6 +50,7 @@ impl NativeMigrator {
         })
     }
 
+    /// Returns `bool`.
     fn prepare_retry(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
         self.0.run(py, async move { Ok(Success::new(migrator.prepare_retry().await)) })

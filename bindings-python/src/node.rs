@@ -5,19 +5,15 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quorumlite::driver::SharedNode;
 use quorumlite::host::absolute;
-use quorumlite::{
-    BackupOptions, Cancel, Consistency, LoadOptions, Node, ReadOptions, SessionOptions,
-    TransactionOptions, VoterPolicy, WriteOptions,
-};
+use quorumlite::{Cancel, LoadOptions, Node, ReadOptions, VoterPolicy};
 
 use crate::backup::{NativeBackup, NativeUpload, load_summary};
 use crate::convert::{self, Any};
 use crate::errors::{Failure, to_py};
-use crate::generated;
+use crate::generated::{self, read_options, write_options};
 use crate::handle::Handle;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
-use crate::options::parsed;
 use crate::outcome::Success;
 use crate::process::{Call, Process, detached};
 use crate::queue;
@@ -27,7 +23,11 @@ use crate::signals;
 use crate::stream::{NativeEvents, NativeStream};
 use crate::transaction::NativeAttempts;
 
+/// The options of a call, by the names of the core's fields.
+type Options<'a, 'py> = &'a Bound<'py, PyDict>;
+
 /// Starts to open a node. A `shared` one lingers after its last connection has closed.
+/// Returns `NativeNode`.
 #[pyfunction]
 #[pyo3(signature = (options, shared = false))]
 pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResult<Operation> {
@@ -56,30 +56,6 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResu
     .map_err(|f| f.into_py(py))
 }
 
-pub(crate) fn consistency_option(v: Any<'_, '_>) -> PyResult<Option<Consistency>> {
-    (!v.is_none()).then(|| parsed("consistency", v)).transpose()
-}
-
-fn read_options(
-    consistency: Any<'_, '_>,
-    max_staleness: Any<'_, '_>,
-    timeout: Any<'_, '_>,
-) -> PyResult<ReadOptions> {
-    Ok(ReadOptions {
-        consistency: consistency_option(consistency)?,
-        max_staleness: convert::seconds("max_staleness", max_staleness)?,
-        timeout: convert::seconds("timeout", timeout)?,
-        ..ReadOptions::default()
-    })
-}
-
-fn write_options(timeout: Any<'_, '_>, key: Any<'_, '_>) -> PyResult<WriteOptions> {
-    Ok(WriteOptions {
-        timeout: convert::seconds("timeout", timeout)?,
-        key: convert::optional_text("key", key)?,
-    })
-}
-
 fn script_summary(s: quorumlite::ScriptSummary) -> Success {
     Success::new((s.statements, s.rows_affected, s.index, s.commands))
 }
@@ -102,29 +78,21 @@ impl NativeNode {
         let (process, key) = (self.handle.process, self.handle.key);
         move |node| Success::new(NativeNode { handle: Handle::borrowed(process, key, node) })
     }
+}
 
-    fn start<F>(&self, py: Python<'_>, work: F) -> PyResult<Operation>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        Operation::start(self.handle.process, async move { work.await.map_err(Failure::from) })
-            .map_err(|f| f.into_py(py))
-    }
-
-    /// Starts a read, which stops if it is cancelled.
-    fn start_read<F>(
-        &self,
-        py: Python<'_>,
-        options: ReadOptions,
-        work: impl FnOnce(ReadOptions) -> F,
-    ) -> PyResult<Operation>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        let cancel = Cancel::new();
-        let work = work(ReadOptions { cancel: Some(cancel.clone()), ..options });
-        Ok(self.start(py, work)?.ending_with(move || cancel.cancel()))
-    }
+/// Starts a read, which stops if it is cancelled.
+fn start_read<F>(
+    py: Python<'_>,
+    call: &Call,
+    options: ReadOptions,
+    work: impl FnOnce(ReadOptions) -> F,
+) -> PyResult<Operation>
+where
+    F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
+{
+    let cancel = Cancel::new();
+    let work = work(ReadOptions { cancel: Some(cancel.clone()), ..options });
+    Ok(Operation::start_detached(py, call, work)?.ending_with(move || cancel.cancel()))
 }
 
 #[pymethods]
@@ -146,177 +114,144 @@ impl NativeNode {
         self.begin(py).map(|(_call, node)| node.is_owner())
     }
 
+    /// Returns `Result`.
     fn execute(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-        key: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let options = write_options(timeout, key)?;
-        self.start(py, async move {
+        let options = write_options(options)?;
+        Operation::start_detached(py, &call, async move {
             node.execute_with(statement, options).await.map(rows::Result::new).map(Success::new)
         })
     }
 
+    /// Returns `list[Result]`.
     fn execute_batch(
         &self,
         py: Python<'_>,
         statements: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-        key: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let statements = convert::statements(statements)?;
-        let options = write_options(timeout, key)?;
-        self.start(py, async move {
+        let options = write_options(options)?;
+        Operation::start_detached(py, &call, async move {
             node.execute_batch_with(statements, options)
                 .await
                 .map(|all| Success::list(all, rows::Result::new))
         })
     }
 
+    /// Returns `NativeQueuedWrite`.
     fn enqueue(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-        key: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let options = write_options(timeout, key)?;
+        let options = write_options(options)?;
         queue::enqueue(self.handle.process, &node, statement, options).map_err(|f| f.into_py(py))
     }
 
-    fn flush(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.flush(timeout).await.map(|()| Success::Done) })
-    }
-
+    /// Returns `Rows`.
     fn query(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
-        consistency: Any<'_, '_>,
-        max_staleness: Any<'_, '_>,
-        timeout: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let options = read_options(consistency, max_staleness, timeout)?;
+        let options = read_options(options)?;
         Operation::start_inline(py, &call, async move {
             node.query_with(statement, options).await.map(Rows::new).map(Success::new)
         })
     }
 
-    /// A blocking `query`. It runs on the calling thread if it needs no waiting.
+    /// A blocking `query`. It runs on the calling thread if it needs no waiting. Returns `Rows`.
     fn query_wait(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
-        consistency: Any<'_, '_>,
-        max_staleness: Any<'_, '_>,
-        timeout: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Py<PyAny>> {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let options = read_options(consistency, max_staleness, timeout)?;
+        let options = read_options(options)?;
         let read = |cancel| {
             let options = ReadOptions { cancel: Some(cancel), ..options.clone() };
             node.try_query_blocking(&statement, &options)
         };
         match signals::interruptible(py, &call, self.handle.key, read)? {
             Some(rows) => Ok(Py::new(py, Rows::new(rows))?.into_any()),
-            None => self
-                .start_read(py, options, async move |options| {
-                    node.query_with(statement, options).await.map(Rows::new).map(Success::new)
-                })?
-                .wait(py),
+            None => start_read(py, &call, options, async move |options| {
+                node.query_with(statement, options).await.map(Rows::new).map(Success::new)
+            })?
+            .wait(py),
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
+    /// Returns `NativeStream`.
     fn query_stream(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
-        consistency: Any<'_, '_>,
-        max_staleness: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-        idle_timeout: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let mut options = read_options(consistency, max_staleness, timeout)?;
-        options.idle_timeout = convert::seconds("idle_timeout", idle_timeout)?;
-        self.start_read(py, options, async move |options| {
+        let options = read_options(options)?;
+        start_read(py, &call, options, async move |options| {
             node.query_stream(statement, options).await.map(NativeStream::new).map(Success::new)
         })
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
-    fn session(
-        &self,
-        py: Python<'_>,
-        consistency: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-        idle_timeout: Any<'_, '_>,
-        total_timeout: Any<'_, '_>,
-        after: u64,
-        transaction_mode: Any<'_, '_>,
-    ) -> PyResult<NativeSession> {
+    fn session(&self, py: Python<'_>, options: Options<'_, '_>) -> PyResult<NativeSession> {
         let (_call, node) = self.begin(py)?;
-        let mut options = SessionOptions {
-            consistency: consistency_option(consistency)?,
-            timeout: convert::seconds("timeout", timeout)?,
-            after,
-            transaction_mode: parsed("transaction_mode", transaction_mode)?,
-            ..SessionOptions::default()
-        };
-        options.idle_timeout =
-            convert::seconds("idle_timeout", idle_timeout)?.unwrap_or(options.idle_timeout);
-        options.total_timeout =
-            convert::seconds("total_timeout", total_timeout)?.unwrap_or(options.total_timeout);
+        let options = generated::session_options(options)?;
         let session = node.session(options).map_err(|e| to_py(py, e))?;
         Ok(NativeSession { own: ProcessLocal::new(session), node: self.handle.key })
     }
 
+    /// Returns `tuple[int, int, int, int]`.
     fn execute_script(
         &self,
         py: Python<'_>,
         script: Any<'_, '_>,
-        timeout: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let script = convert::statement(script, py.None().bind(py))?.sql;
-        let options = write_options(timeout, py.None().bind(py))?;
-        self.start(
-            py,
-            async move { node.execute_script(script, options).await.map(script_summary) },
-        )
+        let options = write_options(options)?;
+        Operation::start_detached(py, &call, async move {
+            node.execute_script(script, options).await.map(script_summary)
+        })
     }
 
+    /// Returns `tuple[int, int, int, int]`.
     fn execute_script_file(
         &self,
         py: Python<'_>,
         path: Any<'_, '_>,
-        timeout: Any<'_, '_>,
+        options: Options<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let path = absolute(convert::path("path", path)?);
         let script = std::fs::File::open(&path)?;
         let is_file = script.metadata()?.is_file();
-        let options = write_options(timeout, py.None().bind(py))?;
-        self.start(py, async move {
+        let options = write_options(options)?;
+        Operation::start_detached(py, &call, async move {
             match is_file {
                 true => node.execute_script_file(path, options).await.map(script_summary),
                 false => node.execute_script_from(script, options).await.map(script_summary),
@@ -325,27 +260,15 @@ impl NativeNode {
     }
 
     /// Without a path its steps have the bytes.
-    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
     fn backup(
         &self,
         py: Python<'_>,
         path: Any<'_, '_>,
-        format: Any<'_, '_>,
-        overwrite: Any<'_, '_>,
-        vacuum: Any<'_, '_>,
-        compress: Any<'_, '_>,
-        after: u64,
+        options: Options<'_, '_>,
     ) -> PyResult<NativeBackup> {
         let (_call, node) = self.begin(py)?;
         let path = convert::optional_path("path", path)?.map(absolute);
-        let options = BackupOptions {
-            format: parsed("format", format)?,
-            overwrite: convert::boolean("overwrite", overwrite)?,
-            vacuum: convert::boolean("vacuum", vacuum)?,
-            compress: convert::boolean("compress", compress)?,
-            after,
-            ..BackupOptions::default()
-        };
+        let options = generated::backup_options(options)?;
         Ok(NativeBackup(ProcessLocal::new(node.begin_backup(path, options))))
     }
 
@@ -354,43 +277,20 @@ impl NativeNode {
         Ok(NativeUpload(ProcessLocal::new(node.begin_load())))
     }
 
+    /// Returns `tuple[int, int, list[str]]`.
     fn load(&self, py: Python<'_>, path: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let path = absolute(convert::path("path", path)?);
         let cancel = Cancel::new();
         let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
         let work = async move { node.load(path, options).await.map(load_summary) };
-        Ok(self.start(py, work)?.ending_with(move || cancel.cancel()))
+        Ok(Operation::start_detached(py, &call, work)?.ending_with(move || cancel.cancel()))
     }
 
     /// Creates the retry state of a transaction.
-    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
-    fn attempts(
-        &self,
-        py: Python<'_>,
-        retries: u32,
-        mode: Any<'_, '_>,
-        read_only: Any<'_, '_>,
-        consistency: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-        idle_timeout: Any<'_, '_>,
-        total_timeout: Any<'_, '_>,
-        key: Any<'_, '_>,
-    ) -> PyResult<NativeAttempts> {
+    fn attempts(&self, py: Python<'_>, options: Options<'_, '_>) -> PyResult<NativeAttempts> {
         let (_call, node) = self.begin(py)?;
-        let mut options = TransactionOptions {
-            retries,
-            mode: parsed("mode", mode)?,
-            read_only: convert::boolean("read_only", read_only)?,
-            consistency: consistency_option(consistency)?,
-            timeout: convert::seconds("timeout", timeout)?,
-            key: convert::optional_text("key", key)?,
-            ..TransactionOptions::default()
-        };
-        options.idle_timeout =
-            convert::seconds("idle_timeout", idle_timeout)?.unwrap_or(options.idle_timeout);
-        options.total_timeout =
-            convert::seconds("total_timeout", total_timeout)?.unwrap_or(options.total_timeout);
+        let options = generated::transaction_options(options)?;
         Ok(NativeAttempts(ProcessLocal::new(node.attempts(options))))
     }
 
@@ -409,19 +309,6 @@ impl NativeNode {
         detached(py, &call, || node.metrics_text())
     }
 
-    fn members(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        self.start(py, async move {
-            node.members().await.map(|all| Success::list(all, generated::Member::from))
-        })
-    }
-
-    fn wait_for_leader(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.wait_for_leader(timeout).await.map(Success::new) })
-    }
-
     /// Starts `Node::admin`. `arguments` holds the fields of `AdminCommand` that the command uses.
     fn admin(
         &self,
@@ -430,7 +317,7 @@ impl NativeNode {
         arguments: &Bound<'_, PyDict>,
         timeout: Any<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let mut command = quorumlite::AdminCommand { name, ..Default::default() };
         if let Some(id) = arguments.get_item("node_id")? {
             command.node_id = convert::required_text("node_id", &id)?;
@@ -439,7 +326,9 @@ impl NativeNode {
             command.force = convert::boolean("force", &force)?;
         }
         let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.admin(command, timeout).await.map(|()| Success::Done) })
+        Operation::start_detached(py, &call, async move {
+            node.admin(command, timeout).await.map(|()| Success::Done)
+        })
     }
 
     fn keep_voters(
@@ -450,7 +339,7 @@ impl NativeNode {
         remove_after: Any<'_, '_>,
         timeout: Any<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let mut policy = convert::count("voters", voters)?.map(VoterPolicy::new);
         if let Some(away) = convert::seconds("replace_after", replace_after)? {
             policy = policy.map(|policy| policy.replace_after(away));
@@ -459,16 +348,8 @@ impl NativeNode {
             policy = policy.map(|policy| policy.remove_after(away));
         }
         let timeout = convert::seconds("timeout", timeout)?;
-        self.start(
-            py,
-            async move { node.keep_voters(policy, timeout).await.map(|()| Success::Done) },
-        )
-    }
-
-    fn content_hash(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        self.start(py, async move {
-            node.content_hash().await.map(generated::ContentHash::from).map(Success::new)
+        Operation::start_detached(py, &call, async move {
+            node.keep_voters(policy, timeout).await.map(|()| Success::Done)
         })
     }
 

@@ -122,6 +122,15 @@ impl Operation {
         Self::spawn(process, work).map(|(operation, _)| operation)
     }
 
+    /// Like [`Operation::start`], for a future of the core.
+    pub(crate) fn start_detached<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
+    where
+        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
+    {
+        let work = async move { work.await.map_err(Failure::from) };
+        Self::start(call.process(), work).map_err(|f| f.into_py(py))
+    }
+
     /// Like [`Operation::start`], but cancellation drops `work`.
     pub(crate) fn start_abandonable<F>(process: &'static Process, work: F) -> Result<Self, Failure>
     where

@@ -12,7 +12,7 @@ use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::{tuple_of, value_to_py};
 
-/// Returns the write's ID.
+/// Returns `int`: the write's ID.
 #[pyfunction]
 pub(crate) fn outbox_add(
     py: Python<'_>,
@@ -25,7 +25,7 @@ pub(crate) fn outbox_add(
     Operation::start_inline(py, &call, work)
 }
 
-/// Returns the fields of each `quorumlite.OutboxWrite`.
+/// Returns `list[tuple[int, Any, Any]]`: the fields of each `quorumlite.OutboxWrite`.
 #[pyfunction]
 pub(crate) fn outbox_list(
     py: Python<'_>,

@@ -41,7 +41,7 @@ pub(crate) struct NativeQueuedWrite(ProcessLocal<QueuedWrite>);
 
 #[pymethods]
 impl NativeQueuedWrite {
-    /// Waits for the result. Cancelling the wait does not cancel the write.
+    /// Cancelling the wait does not cancel the write. Returns `Result`.
     fn wait(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, write) = self.0.begin(py)?;
         let process = self.0.process;

@@ -521,13 +521,13 @@ impl Result {
 
 #[pymethods]
 impl Result {
-    /// Rows that the statement itself inserted, updated or deleted.
+    /// The number of rows that the statement itself inserted, updated or deleted.
     #[getter]
     fn rows_affected(&self) -> u64 {
         self.rows_affected
     }
 
-    /// The rowid of the last row that this statement inserted; 0 if it inserted none.
+    /// The rowid of the last row that the statement inserted, or 0.
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
         self.last_insert_rowid

@@ -22,6 +22,7 @@ pub(crate) struct NativeSession {
 #[pymethods]
 impl NativeSession {
     /// If it is `blocking`, the statement runs on the calling thread where possible.
+    /// Returns `TransactionResult`.
     fn execute(
         &self,
         py: Python<'_>,
@@ -43,6 +44,7 @@ impl NativeSession {
         })
     }
 
+    /// Returns `list[TransactionResult]`.
     fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
         let statements = convert::statements(statements)?;
@@ -50,6 +52,7 @@ impl NativeSession {
             .run(py, async move { session.execute_batch(statements).await.map(statement_results) })
     }
 
+    /// Returns `tuple[tuple[str | None, ...], tuple[Any, ...], bool, str]`.
     fn describe(&self, py: Python<'_>, sql: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
         let sql = convert::statement(sql, py.None().bind(py))?.sql;

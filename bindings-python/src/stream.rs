@@ -26,14 +26,14 @@ impl NativeStream {
 
 #[pymethods]
 impl NativeStream {
-    /// The names of the columns, in order.
+    /// Returns `tuple[str, ...]`: the names of the columns, in order.
     #[getter]
     fn columns<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let rows = self.0.get().map_err(|f| f.into_py(py))?;
         converting(py, || PyTuple::new(py, rows.columns().iter()))
     }
 
-    /// The next rows, at most `most`, or None at the end.
+    /// Returns `Rows | None`: at most `most` rows, or None at the end.
     fn next_rows(&self, py: Python<'_>, most: usize) -> PyResult<Operation> {
         let (_call, abandoned) = self.0.begin(py)?;
         let operation = self.0.finish(py, async move |rows| {

@@ -25,6 +25,7 @@ impl NativeTransaction {
 
 #[pymethods]
 impl NativeTransaction {
+    /// Returns `Rows`.
     fn query(
         &self,
         py: Python<'_>,
@@ -39,6 +40,7 @@ impl NativeTransaction {
         })
     }
 
+    /// Returns `NativeStream`.
     fn query_stream(
         &self,
         py: Python<'_>,
@@ -55,6 +57,7 @@ impl NativeTransaction {
         })
     }
 
+    /// Returns `TransactionResult`.
     fn execute(
         &self,
         py: Python<'_>,
@@ -69,13 +72,14 @@ impl NativeTransaction {
         })
     }
 
+    /// Returns `list[TransactionResult]`.
     fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
         let statements = convert::statements(statements)?;
         self.0.run(py, async move { tx.execute_batch(statements).await.map(statement_results) })
     }
 
-    /// Returns the number for `end_savepoint`.
+    /// Returns `int`: the number for `end_savepoint`.
     fn begin_savepoint(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
         self.0.run(py, async move { tx.begin_savepoint().await.map(Success::new) })
@@ -86,6 +90,7 @@ impl NativeTransaction {
         self.0.run(py, async move { tx.end_savepoint(number, keep).await.map(|()| Success::Done) })
     }
 
+    /// Returns `int`.
     fn commit(&self, py: Python<'_>) -> PyResult<Operation> {
         self.0.finish(py, async |tx| tx.commit().await.map(Success::new))
     }
@@ -115,7 +120,7 @@ impl NativeAttempts {
         attempts.begin().map(NativeTransaction::new).map_err(|e| to_py(py, e))
     }
 
-    /// Whether to run it again after that transaction.
+    /// Returns `bool`: whether to run it again after that transaction.
     fn prepare_retry(
         &self,
         py: Python<'_>,
@@ -126,8 +131,8 @@ impl NativeAttempts {
     }
 }
 
-/// The result of a statement. In an optimistic transaction, reading a counter before the commit can
-/// cause a conflict; after it, the counters hold the committed values.
+/// The result of a statement in a transaction or session. In an optimistic transaction, reading a
+/// counter before the commit can cause a conflict.
 #[pyclass(frozen, module = "quorumlite")]
 pub(crate) struct TransactionResult(quorumlite::TransactionResult);
 
@@ -141,19 +146,19 @@ pub(crate) fn statement_results(results: Vec<quorumlite::TransactionResult>) -> 
 
 #[pymethods]
 impl TransactionResult {
-    /// Rows that the statement itself inserted, updated or deleted.
+    /// The number of rows that the statement itself inserted, updated or deleted.
     #[getter]
     fn rows_affected(&self) -> u64 {
         self.0.rows_affected()
     }
 
-    /// The rowid of the last row that this statement inserted; 0 if it inserted none.
+    /// The rowid of the last row that the statement inserted, or 0.
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
         self.0.last_insert_rowid()
     }
 
-    /// The rows of a RETURNING clause.
+    /// The rows of a query or a RETURNING clause.
     #[getter]
     fn rows(&self) -> Rows {
         Rows::new(self.0.rows().clone())

@@ -11,7 +11,7 @@ use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
 
-/// Returns a `NativeWatch`.
+/// Returns `NativeWatch`.
 #[pyfunction]
 pub(crate) fn open_watch(
     py: Python<'_>,
@@ -38,7 +38,7 @@ pub(crate) struct NativeWatch(ProcessLocal<State>);
 
 #[pymethods]
 impl NativeWatch {
-    /// Waits until `take` has a result. The outcome is false at the timeout and after `close`.
+    /// Returns `bool`: true once `take` has a result, false at the timeout and after `close`.
     fn ready(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (call, state) = self.0.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?;

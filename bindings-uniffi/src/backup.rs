@@ -6,6 +6,7 @@ use quorumlite::host::absolute;
 use quorumlite::{Backup, BackupProgress, BackupSummary, LoadOptions, Upload};
 
 use crate::cancellation::Cancellation;
+use crate::generated::BackupOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 
@@ -24,28 +25,6 @@ impl From<BackupFormat> for quorumlite::BackupFormat {
             BackupFormat::Sqlite => quorumlite::BackupFormat::Sqlite,
             BackupFormat::Sql => quorumlite::BackupFormat::Sql,
         }
-    }
-}
-
-/// See the core's `BackupOptions`.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
-pub struct BackupOptions {
-    /// The output format.
-    pub format: BackupFormat,
-    /// Whether to replace an existing file.
-    pub overwrite: bool,
-    /// Whether to omit free pages.
-    pub vacuum: bool,
-    /// Whether it is compressed with gzip.
-    pub compress: bool,
-    /// The lowest log index that the backup must include.
-    pub after: u64,
-}
-
-impl From<BackupOptions> for quorumlite::BackupOptions {
-    fn from(options: BackupOptions) -> Self {
-        let BackupOptions { format, overwrite, vacuum, compress, after } = options;
-        Self { format: format.into(), overwrite, vacuum, compress, after, ..Self::default() }
     }
 }
 

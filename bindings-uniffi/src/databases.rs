@@ -1,4 +1,4 @@
-//! The calls that list, open, create, drop and migrate databases.
+//! The calls that open, create and migrate databases.
 
 use std::sync::Arc;
 
@@ -15,12 +15,6 @@ fn migrations(folder: String) -> Migrations {
 
 #[uniffi::export]
 impl NativeNode {
-    /// Lists the databases.
-    pub async fn databases(&self) -> Result<Vec<String>> {
-        let node = self.node.clone();
-        cancellable(async move { node.databases().await }).await
-    }
-
     /// A handle on a database. It does not keep this one open.
     pub async fn database(&self, name: String) -> Result<Arc<NativeNode>> {
         let node = self.node.clone();
@@ -37,12 +31,6 @@ impl NativeNode {
         detachable(async move { node.create_database(&name, folder).await })
             .await
             .map(NativeNode::borrowed)
-    }
-
-    /// Deletes a database.
-    pub async fn drop_database(&self, name: String) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.drop_database(&name).await }).await
     }
 
     /// Creates a migrator for the databases that match `pattern`.

@@ -7,7 +7,6 @@ use quorumlite::{Feed, FeedOptions};
 use crate::cancellation::Cancellation;
 use crate::commit::Commit;
 use crate::config::seconds;
-use crate::generated::FeedInfo;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 
@@ -45,25 +44,6 @@ impl NativeNode {
         let webhook = webhook.map(quorumlite::Webhook::try_from).transpose()?;
         let options = FeedOptions { tables, snapshot, max_bytes, webhook };
         detachable(async move { node.create_feed(&name, options).await }).await
-    }
-
-    /// Deletes a feed and its records.
-    pub async fn drop_feed(&self, name: String) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.drop_feed(&name).await }).await
-    }
-
-    /// Lets a restored cluster send a feed's webhook.
-    pub async fn resume_feed(&self, name: String) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.resume_feed(&name).await }).await
-    }
-
-    /// Lists the feeds by name.
-    pub async fn feeds(&self) -> Result<Vec<FeedInfo>> {
-        let node = self.node.clone();
-        let feeds = cancellable(async move { node.feeds().await }).await?;
-        Ok(feeds.into_iter().map(Into::into).collect())
     }
 
     /// Opens a consumer of a feed. Returns `None` if cancelled.

@@ -2,7 +2,12 @@
 
 #![allow(missing_docs, reason = "the core documents these types")]
 
+use quorumlite::TransactionMode;
+
+use crate::backup::BackupFormat;
 use crate::config::{seconds, time};
+use crate::node::NativeNode;
+use crate::operation::{Result, cancellable, detachable};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
 pub enum Role {
@@ -708,5 +713,298 @@ impl From<quorumlite::Recovery> for Recovery {
             last_log_index: from.last_log_index,
             removed: from.removed,
         }
+    }
+}
+
+#[derive(Debug, Clone, Default, uniffi::Record)]
+pub struct ReadOptions {
+    #[uniffi(default = None)]
+    pub consistency: Option<Consistency>,
+    #[uniffi(default = None)]
+    pub max_staleness: Option<f64>,
+    #[uniffi(default = None)]
+    pub timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub idle_timeout: Option<f64>,
+}
+
+impl TryFrom<ReadOptions> for quorumlite::ReadOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: ReadOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::ReadOptions::default();
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.into());
+        }
+        if let Some(v) = seconds("max_staleness", from.max_staleness)? {
+            out.max_staleness = Some(v);
+        }
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = seconds("idle_timeout", from.idle_timeout)? {
+            out.idle_timeout = Some(v);
+        }
+        Ok(out)
+    }
+}
+
+#[derive(Debug, Clone, Default, uniffi::Record)]
+pub struct TransactionOptions {
+    #[uniffi(default = None)]
+    pub retries: Option<u32>,
+    #[uniffi(default = None)]
+    pub mode: Option<TransactionMode>,
+    #[uniffi(default = None)]
+    pub read_only: Option<bool>,
+    #[uniffi(default = None)]
+    pub consistency: Option<Consistency>,
+    #[uniffi(default = None)]
+    pub timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub idle_timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub total_timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub key: Option<String>,
+}
+
+impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: TransactionOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::TransactionOptions::default();
+        if let Some(v) = from.retries {
+            out.retries = v;
+        }
+        if let Some(v) = from.mode {
+            out.mode = v;
+        }
+        if let Some(v) = from.read_only {
+            out.read_only = v;
+        }
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.into());
+        }
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = seconds("idle_timeout", from.idle_timeout)? {
+            out.idle_timeout = v;
+        }
+        if let Some(v) = seconds("total_timeout", from.total_timeout)? {
+            out.total_timeout = v;
+        }
+        if let Some(v) = from.key {
+            out.key = Some(v);
+        }
+        Ok(out)
+    }
+}
+
+#[derive(Debug, Clone, Default, uniffi::Record)]
+pub struct SessionOptions {
+    #[uniffi(default = None)]
+    pub consistency: Option<Consistency>,
+    #[uniffi(default = None)]
+    pub timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub idle_timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub total_timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub after: Option<u64>,
+    #[uniffi(default = None)]
+    pub lossy_text: Option<bool>,
+    #[uniffi(default = None)]
+    pub transaction_mode: Option<TransactionMode>,
+}
+
+impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: SessionOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::SessionOptions::default();
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.into());
+        }
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = seconds("idle_timeout", from.idle_timeout)? {
+            out.idle_timeout = v;
+        }
+        if let Some(v) = seconds("total_timeout", from.total_timeout)? {
+            out.total_timeout = v;
+        }
+        if let Some(v) = from.after {
+            out.after = v;
+        }
+        if let Some(v) = from.lossy_text {
+            out.lossy_text = v;
+        }
+        if let Some(v) = from.transaction_mode {
+            out.transaction_mode = v;
+        }
+        Ok(out)
+    }
+}
+
+#[derive(Debug, Clone, Default, uniffi::Record)]
+pub struct BackupOptions {
+    #[uniffi(default = None)]
+    pub format: Option<BackupFormat>,
+    #[uniffi(default = None)]
+    pub overwrite: Option<bool>,
+    #[uniffi(default = None)]
+    pub vacuum: Option<bool>,
+    #[uniffi(default = None)]
+    pub compress: Option<bool>,
+    #[uniffi(default = None)]
+    pub after: Option<u64>,
+}
+
+impl From<BackupOptions> for quorumlite::BackupOptions {
+    fn from(from: BackupOptions) -> Self {
+        let mut out = quorumlite::BackupOptions::default();
+        if let Some(v) = from.format {
+            out.format = v.into();
+        }
+        if let Some(v) = from.overwrite {
+            out.overwrite = v;
+        }
+        if let Some(v) = from.vacuum {
+            out.vacuum = v;
+        }
+        if let Some(v) = from.compress {
+            out.compress = v;
+        }
+        if let Some(v) = from.after {
+            out.after = v;
+        }
+        out
+    }
+}
+
+#[uniffi::export]
+impl NativeNode {
+    pub async fn databases(&self) -> Result<Vec<String>> {
+        let node = self.node.clone();
+        cancellable(async move { node.databases().await }).await
+    }
+
+    pub async fn feeds(&self) -> Result<Vec<FeedInfo>> {
+        let node = self.node.clone();
+        cancellable(async move {
+            node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
+        })
+        .await
+    }
+
+    pub async fn tokens(&self) -> Result<Vec<TokenInfo>> {
+        let node = self.node.clone();
+        cancellable(async move {
+            node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
+        })
+        .await
+    }
+
+    pub async fn content_hash(&self) -> Result<ContentHash> {
+        let node = self.node.clone();
+        detachable(async move { node.content_hash().await.map(ContentHash::from) }).await
+    }
+
+    pub async fn drop_feed(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.drop_feed(&name).await }).await
+    }
+
+    pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.flush(seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn issue_token(
+        &self,
+        name: String,
+        rights: Rights,
+        expires: Option<f64>,
+        databases: Option<Vec<String>>,
+    ) -> Result<String> {
+        let node = self.node.clone();
+        detachable(async move {
+            node.issue_token(&name, rights.into(), seconds("expires", expires)?, databases).await
+        })
+        .await
+    }
+
+    pub async fn members(&self) -> Result<Vec<Member>> {
+        let node = self.node.clone();
+        detachable(async move {
+            node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
+        })
+        .await
+    }
+
+    pub async fn resume_feed(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.resume_feed(&name).await }).await
+    }
+
+    pub async fn revoke_token(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.revoke_token(&name).await }).await
+    }
+
+    pub async fn wait_for_leader(&self, timeout: Option<f64>) -> Result<String> {
+        let node = self.node.clone();
+        detachable(async move { node.wait_for_leader(seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn demote(&self, node_id: String, force: bool, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.demote(&node_id, force, seconds("timeout", timeout)?).await })
+            .await
+    }
+
+    pub async fn drop_database(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.drop_database(&name).await }).await
+    }
+
+    pub async fn leave(&self, force: bool, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.leave(force, seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn promote(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.promote(&node_id, seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn remove_member(
+        &self,
+        node_id: String,
+        force: bool,
+        timeout: Option<f64>,
+    ) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move {
+            node.remove_member(&node_id, force, seconds("timeout", timeout)?).await
+        })
+        .await
+    }
+
+    pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.reset_clock(seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn transfer_leadership(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(
+            async move { node.transfer_leadership(&node_id, seconds("timeout", timeout)?).await },
+        )
+        .await
     }
 }

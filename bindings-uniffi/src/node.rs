@@ -10,10 +10,9 @@ use crate::cancellation::Cancellation;
 use crate::config::{seconds, write_options};
 use crate::direct::{Registration, Target};
 use crate::events::NativeEvents;
-use crate::generated::{Config, ContentHash, Member, Status};
+use crate::generated::{Config, ReadOptions, Status};
 use crate::operation::{Result, cancellable, detachable, inline};
 use crate::queue::NativeQueuedWrite;
-use crate::read_options::ReadOptions;
 use crate::rows::Rows;
 use crate::runtime::{register, runtime, unregister};
 use crate::value::{ExecuteResult, Statement};
@@ -105,12 +104,6 @@ impl NativeNode {
         cancellable(enqueued).await.map(NativeQueuedWrite::new)
     }
 
-    /// Waits until every write queued so far has succeeded or failed.
-    pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.flush(timeout).await }).await
-    }
-
     /// Runs a query. Cancellation stops it, here or on the leader, and returns `None`.
     pub async fn query(
         &self,
@@ -154,25 +147,6 @@ impl NativeNode {
         Ok(self.node.metrics_text()?)
     }
 
-    /// Lists the members with their reachability and applied index.
-    pub async fn members(&self) -> Result<Vec<Member>> {
-        let node = self.node.clone();
-        let members = detachable(async move { node.members().await }).await?;
-        Ok(members.into_iter().map(Into::into).collect())
-    }
-
-    /// Waits for a leader and returns its ID.
-    pub async fn wait_for_leader(&self, timeout: Option<f64>) -> Result<String> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.wait_for_leader(timeout).await }).await
-    }
-
-    /// Transfers leadership to another voter and waits until it is the leader.
-    pub async fn transfer_leadership(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.transfer_leadership(&node_id, timeout).await }).await
-    }
-
     /// Suspends or resumes the node's connections to its cluster.
     pub async fn set_suspended(&self, suspended: bool) -> Result<()> {
         let node = self.node.clone();
@@ -180,35 +154,6 @@ impl NativeNode {
             async move { if suspended { node.suspend().await } else { node.resume().await } },
         )
         .await
-    }
-
-    /// Promotes a learner to voter once it has caught up.
-    pub async fn promote(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.promote(&node_id, timeout).await }).await
-    }
-
-    /// Makes a voter a learner, until it is promoted again.
-    pub async fn demote(&self, node_id: String, force: bool, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.demote(&node_id, force, timeout).await }).await
-    }
-
-    /// Removes a member from the cluster.
-    pub async fn remove_member(
-        &self,
-        node_id: String,
-        force: bool,
-        timeout: Option<f64>,
-    ) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.remove_member(&node_id, force, timeout).await }).await
-    }
-
-    /// Removes this node from its cluster.
-    pub async fn leave(&self, force: bool, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.leave(force, timeout).await }).await
     }
 
     /// Sets the number of voters that the cluster maintains; `None` disables this.
@@ -228,18 +173,6 @@ impl NativeNode {
             policy = policy.map(|policy| policy.remove_after(delay));
         }
         detachable(async move { node.keep_voters(policy, timeout).await }).await
-    }
-
-    /// Resets the log's time to the leader's clock if it has run ahead.
-    pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
-        detachable(async move { node.reset_clock(timeout).await }).await
-    }
-
-    /// A hash of the pages of the local databases, and the applied index that it belongs to.
-    pub async fn content_hash(&self) -> Result<ContentHash> {
-        let node = self.node.clone();
-        detachable(async move { node.content_hash().await }).await.map(Into::into)
     }
 
     /// Stops the node and releases its directory, unless another handle has it open. Repeated calls

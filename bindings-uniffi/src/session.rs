@@ -2,57 +2,16 @@
 
 use std::sync::Arc;
 
-use quorumlite::{ScriptSummary, Session, StatementInfo, TransactionMode};
+use quorumlite::{ScriptSummary, Session, StatementInfo};
 
 use crate::cancellation::Cancellation;
-use crate::config::{seconds, write_options};
+use crate::config::write_options;
 use crate::direct::{Registration, Target};
-use crate::generated::Consistency;
+use crate::generated::SessionOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable, inline};
 use crate::transaction_result::NativeTransactionResult;
 use crate::value::Statement;
-
-/// The options of `session`. Durations are in seconds.
-#[derive(Debug, Clone, Default, uniffi::Record)]
-pub struct SessionOptions {
-    /// The read consistency level; by default the node's.
-    #[uniffi(default = None)]
-    pub consistency: Option<Consistency>,
-    /// The deadline of each statement. By default, writes that make progress have none.
-    #[uniffi(default = None)]
-    pub timeout: Option<f64>,
-    /// How long a transaction may wait between two statements.
-    #[uniffi(default = None)]
-    pub idle_timeout: Option<f64>,
-    /// How long a transaction may take from its first statement on.
-    #[uniffi(default = None)]
-    pub total_timeout: Option<f64>,
-    /// The lowest log index that the session must see.
-    #[uniffi(default = 0)]
-    pub after: u64,
-    /// The mode of a plain BEGIN; deferred by default.
-    #[uniffi(default = None)]
-    pub transaction_mode: Option<TransactionMode>,
-}
-
-impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
-    type Error = quorumlite::Error;
-
-    fn try_from(o: SessionOptions) -> quorumlite::Result<Self> {
-        let default = quorumlite::SessionOptions::default();
-        Ok(quorumlite::SessionOptions {
-            consistency: o.consistency.map(Into::into),
-            timeout: seconds("timeout", o.timeout)?,
-            idle_timeout: seconds("idle_timeout", o.idle_timeout)?.unwrap_or(default.idle_timeout),
-            total_timeout: seconds("total_timeout", o.total_timeout)?
-                .unwrap_or(default.total_timeout),
-            after: o.after,
-            transaction_mode: o.transaction_mode.unwrap_or(default.transaction_mode),
-            ..default
-        })
-    }
-}
 
 /// The native handle of a session. Dropping it rolls back any open transaction. A cancelled
 /// statement returns `None` and aborts its transaction.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use quorumlite::{RowStream, Watch};
 
 use crate::cancellation::Cancellation;
+use crate::generated::ReadOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable};
-use crate::read_options::ReadOptions;
 use crate::rows::Rows;
 use crate::value::Statement;
 

@@ -3,67 +3,17 @@
 
 use std::sync::Arc;
 
-use quorumlite::{Attempts, Transaction, TransactionMode};
+use quorumlite::{Attempts, Transaction};
 
 use crate::cancellation::Cancellation;
-use crate::config::seconds;
 use crate::direct::{Registration, Target};
-use crate::generated::Consistency;
+use crate::generated::TransactionOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 use crate::rows::Rows;
 use crate::stream::NativeStream;
 use crate::transaction_result::NativeTransactionResult;
 use crate::value::Statement;
-
-/// The options of `attempts`. Durations are in seconds.
-#[derive(Debug, Clone, Default, uniffi::Record)]
-pub struct TransactionOptions {
-    /// The maximum number of retries after conflicts.
-    #[uniffi(default = None)]
-    pub retries: Option<u32>,
-    /// How concurrent writes are handled.
-    #[uniffi(default = None)]
-    pub mode: Option<TransactionMode>,
-    /// Allows only reads, all from one snapshot.
-    #[uniffi(default = false)]
-    pub read_only: bool,
-    /// The read consistency level; by default the node's.
-    #[uniffi(default = None)]
-    pub consistency: Option<Consistency>,
-    /// The deadline of each call; by default the node's.
-    #[uniffi(default = None)]
-    pub timeout: Option<f64>,
-    /// How long it may wait between two statements.
-    #[uniffi(default = None)]
-    pub idle_timeout: Option<f64>,
-    /// How long it may take from its first statement on.
-    #[uniffi(default = None)]
-    pub total_timeout: Option<f64>,
-    /// An idempotency key.
-    #[uniffi(default = None)]
-    pub key: Option<String>,
-}
-
-impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
-    type Error = quorumlite::Error;
-
-    fn try_from(o: TransactionOptions) -> quorumlite::Result<Self> {
-        let default = quorumlite::TransactionOptions::default();
-        Ok(quorumlite::TransactionOptions {
-            retries: o.retries.unwrap_or(default.retries),
-            mode: o.mode.unwrap_or(default.mode),
-            read_only: o.read_only,
-            consistency: o.consistency.map(Into::into),
-            timeout: seconds("timeout", o.timeout)?,
-            idle_timeout: seconds("idle_timeout", o.idle_timeout)?.unwrap_or(default.idle_timeout),
-            total_timeout: seconds("total_timeout", o.total_timeout)?
-                .unwrap_or(default.total_timeout),
-            key: o.key,
-            ..default
-        })
-    }
-}
 
 /// The native handle that retries a transaction.
 #[derive(uniffi::Object)]

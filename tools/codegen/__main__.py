@@ -1,4 +1,4 @@
-"""Generates each language's options, status types and error codes (see docs/CONTRIBUTING.md).
+"""Generates the parts of the bindings that repeat other files (see docs/CONTRIBUTING.md).
 
 `make generate` writes the files. With `--check`, this only reports those that are out of date.
 It needs Python and rustfmt, and compiles nothing.
@@ -6,7 +6,9 @@ It needs Python and rustfmt, and compiles nothing.
 
 import sys
 
+import declarations
 import error_codes
+import java
 import kotlin
 import python
 import reference
@@ -21,13 +23,15 @@ HEADERS = {
     ".kt": f"// {NOTICE}",
     ".md": f"<!-- {NOTICE} -->",
     ".py": f"# {NOTICE}\n# ruff: noqa\n# fmt: off",
+    ".pyi": f"# {NOTICE}\n# ruff: noqa\n# fmt: off",
     ".rs": f"// {NOTICE}",
     ".swift": f"// {NOTICE}\n// swift-format-ignore-file",
     ".ts": f"// {NOTICE}",
 }
 
 problems = list(error_codes.find_unused())
-for target in (rust, python, typescript, kotlin, swift, reference):
+# `declarations` reads what `rust` writes.
+for target in (rust, declarations, python, typescript, kotlin, java, swift, reference):
     for name, lines in target.FILES.items():
         path = ROOT / name
         text = "\n".join([HEADERS[path.suffix], "", *lines()]).rstrip() + "\n"

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+TEMPLATES = Path(__file__).resolve().parent / "templates"
 
 # Enums that are enums in Kotlin and Swift too.
 ENUM_FILES = {
@@ -23,6 +24,14 @@ INPUT_FILES = {
     "Config": "cluster/src/config.rs",
     "Backups": "cluster/src/archive/options.rs",
     "Restore": "cluster/src/archive/options.rs",
+}
+# The options of single calls, each with the fields that only Rust has.
+CALL_FILES = {
+    "ReadOptions": ("src/local/options.rs", {"cancel", "max_bytes"}),
+    "WriteOptions": ("src/local/options.rs", set()),
+    "TransactionOptions": ("src/connection/options.rs", {"long_running"}),
+    "SessionOptions": ("src/session/options.rs", {"settings"}),
+    "BackupOptions": ("src/backup/make.rs", {"cancel", "tables"}),
 }
 # Structs that the core returns.
 OUTPUT_FILES = {
@@ -51,7 +60,7 @@ KINDS = {
     "Duration": "duration",
     "SystemTime": "time",
     "BTreeMap<String, String>": "map",
-    **dict.fromkeys(ENUM_FILES, "enum"),
+    **dict.fromkeys([*ENUM_FILES, "BackupFormat", "TransactionMode"], "enum"),
     **dict.fromkeys(LABEL_FILES, "text"),
     **dict.fromkeys(INPUT_FILES | OUTPUT_FILES, "struct"),
 }
@@ -90,7 +99,7 @@ class Field:
     def check(self) -> str:
         """Names the check that a binding applies to this option's value."""
         if self.kind == "u64":
-            return "index" if self.name.endswith("index") else "bytes"
+            return "index" if self.name.endswith(("index", "after")) else "bytes"
         return "addresses" if self.repeated else "url" if self.name == "url" else self.kind
 
 
@@ -142,7 +151,7 @@ def read_enum(name: str, file: str) -> Type:
     return Type(name, doc, [Field(snake(v), summary(comment), name) for comment, v in variants])
 
 
-def read_struct(name: str, file: str) -> Type:
+def read_struct(name: str, file: str, omit=()) -> Type:
     doc, body = block(file, f"pub struct {name}")
     if name != "Config":
         found = members(file, body, r"pub (\w+)", r": (.*),")
@@ -150,7 +159,7 @@ def read_struct(name: str, file: str) -> Type:
         _, setters = block(file, "impl Config")
         found = [("The data directory. It is created if it does not exist.", "dir", "PathBuf")]
         found += members(file, setters, r"pub fn (\w+)", r"\(mut self, \w+: (.*)\) -> Self")
-    return Type(name, doc, [parse_field(*item) for item in found])
+    return Type(name, doc, [parse_field(*item) for item in found if item[1] not in omit])
 
 
 def read_input(name: str, file: str) -> Type:
@@ -172,5 +181,6 @@ ENUMS = {name: read_enum(name, file) for name, file in ENUM_FILES.items()}
 LABELS = {name: read_enum(name, file) for name, file in LABEL_FILES.items()}
 INPUTS = {name: read_input(name, file) for name, file in INPUT_FILES.items()}
 OUTPUTS = {name: read_struct(name, file) for name, file in OUTPUT_FILES.items()}
+CALLS = {name: read_struct(name, *where) for name, where in CALL_FILES.items()}
 CONFIG = INPUTS["Config"]
 OPTIONS = CONFIG.fields[1:]

@@ -1,7 +1,7 @@
 """Kotlin: data classes with their conversions, Java's `ConfigBuilder`, and `ErrorCode`."""
 
 import error_codes
-from definitions import CONFIG, ENUMS, INPUTS, OPTIONS, OUTPUTS, Field, Type
+from definitions import CALLS, CONFIG, ENUMS, INPUTS, OPTIONS, OUTPUTS, Field, Type
 from style import Style, block_comment, camel
 
 STYLE = Style(camel, "null")
@@ -59,13 +59,16 @@ def option_class(struct: Type):
     yield "    /** Omits secrets, so that they cannot reach a log. */"
     yield f'    override fun toString(): String = "{struct.name}({shown})"\n}}'
     yield f"\ninternal fun {struct.name}.toNative() = {FFI}.{struct.name}("
-    for f in struct.fields:
-        name = camel(f.name)
-        call = f'.let {{ {CHECKS.get(f.check, f.check)}(it, "{name}") }}'
-        if f.kind in ("bool", "enum", "struct", "time"):
-            call = "" if f.kind == "bool" else ".toNative()"
-        yield f"    {name} = {name}{nullable(f)}{call},"
+    yield from (to_native(f, nullable(f)) for f in struct.fields)
     yield ")"
+
+
+def to_native(f: Field, nullable: str) -> str:
+    name = camel(f.name)
+    call = f'.let {{ {CHECKS.get(f.check, f.check)}(it, "{name}") }}'
+    if f.kind in ("enum", "struct", "time"):
+        call = ".toNative()"
+    return f"    {name} = {name}{'' if f.kind == 'bool' else nullable + call},"
 
 
 def types():
@@ -78,6 +81,11 @@ def types():
         yield f"\ninternal fun {FFI}.{name}.toPublic() = {name}.entries[ordinal]"
     for struct in INPUTS.values():
         yield from option_class(struct)
+    for name, struct in CALLS.items():
+        if name != "WriteOptions":
+            yield f"\ninternal fun {name[0].lower()}{name[1:]}("
+            yield from (f"    {camel(f.name)}: {type_of(f)}? = null," for f in struct.fields)
+            yield from [f") = {FFI}.{name}(", *(to_native(f, "?") for f in struct.fields), ")"]
     for name, struct in OUTPUTS.items():
         yield f"\n{block_comment(STYLE.doc(struct))}\npublic data class {name}("
         for f in struct.fields:

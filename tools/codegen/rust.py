@@ -7,7 +7,20 @@ import subprocess
 import zlib
 
 import error_codes
-from definitions import CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, ROOT, Field, Type, snake
+import verbs
+from definitions import (
+    CALLS,
+    CONFIG,
+    ENUMS,
+    INPUTS,
+    LABELS,
+    OPTIONS,
+    OUTPUTS,
+    ROOT,
+    Field,
+    Type,
+    snake,
+)
 from style import Style, wrap
 
 STATUS = ["Status", "Member", "SnapshotProgress", "FeedInfo", "TokenInfo"]
@@ -28,7 +41,7 @@ def declare(struct: Type, derive: str, types: dict[str, str], attribute=lambda f
     for f in struct.fields:
         rust = types.get(f.kind, f.type)
         rust = f"Vec<{rust}>" if f.repeated else rust
-        optional = f.optional or (struct.name in INPUTS and not f.required)
+        optional = f.optional or (struct.name in INPUTS | CALLS and not f.required)
         yield f"{attribute(f)} pub {f.name}: {f'Option<{rust}>' if optional else rust},"
     yield "}"
 
@@ -85,9 +98,29 @@ def inputs(derive: str, types: dict[str, str], values: dict[str, str]):
         yield "out.validate()?; Ok(out) }}" if struct is CONFIG else "Ok(out) }}"
 
 
+def calls(names, derive: str, types: dict[str, str], value, attribute=lambda f: ""):
+    for struct in map(CALLS.get, names):
+        yield from declare(struct, derive, types, attribute)
+        body = f"let mut out = quorumlite::{struct.name}::default();"
+        for f in struct.fields:
+            given = f"from.{f.name}"
+            given = f'seconds("{f.name}", {given})?' if f.kind == "duration" else given
+            body += assign(struct, f, given, value(f))
+        name = struct.name
+        if "?" in body:
+            yield f"\nimpl TryFrom<{name}> for quorumlite::{name} {{"
+            yield "type Error = quorumlite::Error;\n"
+            yield f"fn try_from(from: {name}) -> quorumlite::Result<Self> {{ {body} Ok(out) }}}}"
+        else:
+            yield f"\nimpl From<{name}> for quorumlite::{name} {{"
+            yield f"fn from(from: {name}) -> Self {{ {body} out }}}}"
+
+
 def uniffi():
     yield '#![allow(missing_docs, reason = "the core documents these types")]\n'
+    yield "use quorumlite::TransactionMode;\n\nuse crate::backup::BackupFormat;"
     yield "use crate::config::{seconds, time};"
+    yield "use crate::node::NativeNode;\nuse crate::operation::{Result, cancellable, detachable};"
     for name, enum in ENUMS.items():
         variants = [f.name.title().replace("_", "") for f in enum.fields]
         yield "\n#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]"
@@ -99,18 +132,31 @@ def uniffi():
     # Options hold secrets, so they do not derive Debug.
     yield from inputs("#[derive(Clone, Default, uniffi::Record)] pub", UNIFFI, {"enum": "v.into()"})
     yield from outputs(OUTPUTS, "#[derive(Debug, Clone, PartialEq, uniffi::Record)] pub", UNIFFI)
+    yield from calls(
+        [name for name in CALLS if name != "WriteOptions"],  # Writes take separate arguments.
+        "#[derive(Debug, Clone, Default, uniffi::Record)] pub",
+        UNIFFI,
+        lambda f: "v.into()" if f.kind == "enum" and f.type != "TransactionMode" else "v",
+        lambda f: "#[uniffi(default = None)]",
+    )
+    yield from verbs.uniffi()
 
 
 def node():
     yield "use napi_derive::napi;\n\nuse crate::config::{seconds, time};"
+    yield "use crate::node::NativeNode;\nuse crate::operation::{Call, Cancel};"
     values = {"enum": "v.parse()?", "u64": "v as u64"}
-    yield from inputs("#[napi(object, object_to_js = false)] pub", NAPI, values)
+    derive = "#[napi(object, object_to_js = false)] pub"
+    yield from inputs(derive, NAPI, values)
+    yield from calls(CALLS, derive, NAPI, lambda f: values.get(f.kind, "v"))
     derive = "#[napi(object, object_from_js = false, use_nullable = true)] pub"
     yield from outputs(OUTPUTS, derive, NAPI)
+    yield from verbs.node()
 
 
 def python():
-    yield "use pyo3::prelude::*;\nuse pyo3::types::PyDict;\n\nuse crate::{convert, options};"
+    yield "use pyo3::prelude::*;\nuse pyo3::types::PyDict;\n\nuse crate::convert::{self, Any};"
+    yield "use crate::{node::NativeNode, operation::Operation, options, outcome::Success};"
     checks = {
         "text": "convert::required_text",
         "url": "convert::required_text",
@@ -138,6 +184,21 @@ def python():
             else:
                 yield assign(struct, f, f"options::optional{arguments}")
         yield "Ok(out) }"
+    for name, struct in CALLS.items():
+        # Iterating avoids creating a Python string for each name on every call.
+        yield f"\npub(crate) fn {snake(name)}(from: &Bound<'_, PyDict>)"
+        yield f"-> PyResult<quorumlite::{name}> {{ let mut out = quorumlite::{name}::default();"
+        yield "for (name, v) in from { match name.extract()? {"
+        for f in struct.fields:
+            if f.check in nullable:
+                given = f'convert::{nullable[f.check]}("{f.name}", &v)?'
+                yield f'"{f.name}" => {{ {assign(struct, f, given)} }}'
+                continue
+            value = f'{checks.get(f.check, f"options::{f.check}")}("{f.name}", &v)'
+            value = f"(!v.is_none()).then(|| {value}).transpose()" if f.optional else value
+            yield f'"{f.name}" => out.{f.name} = {value}?,'
+        yield "_ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())), }} Ok(out) }"
+    yield from verbs.python()
     yield from outputs(OUTPUTS, "pub(crate)", PLAIN)
     # pyo3's derive macro interns the keys, which can release the GIL (see calls.rs).
     for name, struct in OUTPUTS.items():

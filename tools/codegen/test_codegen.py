@@ -60,6 +60,30 @@ def test_a_new_option_and_status_field_reach_every_language(copy):
     assert generate(copy, "--check").returncode == 0
 
 
+def test_a_new_call_option_reaches_every_native_module(copy):
+    place = "core/src/local/options.rs", "pub struct ReadOptions {\n"
+    insert(copy, place, "/// A nap.\n    pub nap_time: Option<Duration>,")
+    written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
+    text = "".join((copy / name).read_text("utf-8") for name in written)
+    assert text.count("out.nap_time = Some(v);") == 3
+    assert '["napTimeMs", "napTime", "duration"]' in text
+    assert "napTime: Duration? = null" in text
+
+
+def test_a_new_method_reaches_java_and_the_declarations(copy):
+    kotlin = "bindings-uniffi/kotlin/src/main/kotlin/io/quorumlite/Node.kt", ": AutoCloseable {\n"
+    insert(copy, kotlin, "/** Naps. */\n    public suspend fun nap(time: Duration?): Long = 0")
+    node = "bindings-node/src/node.rs", "#[napi]\nimpl NativeNode {\n"
+    insert(copy, node, "#[napi]\n    pub fn nap(&self, time: Option<f64>) -> Call<f64> {\n    }")
+    python = "bindings-python/src/node.rs", "#[pymethods]\nimpl NativeNode {\n"
+    insert(copy, python, "/// Returns `int`.\n    fn nap(&self) -> PyResult<Operation> {\n    }")
+    written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
+    text = "".join((copy / name).read_text("utf-8") for name in written)
+    assert "public fun nap(time: Duration?): CompletableFuture<Long>" in text
+    assert "nap(time: number | undefined): Pending<number>;" in text
+    assert "def nap(self) -> Operation[int]: ..." in text
+
+
 @pytest.mark.parametrize(
     ("place", "text", "message"),
     [

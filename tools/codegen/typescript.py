@@ -1,7 +1,7 @@
 """TypeScript: interfaces, the table that ts/arguments.ts checks options with, and `ErrorCode`."""
 
 import error_codes
-from definitions import CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, Field
+from definitions import CALLS, CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, Field
 from style import FIELDS, Style, block_comment, camel
 
 TYPES = {"text": "string", "path": "string | URL", "bool": "boolean", "time": "Date"}
@@ -45,13 +45,14 @@ def types():
 
 
 def options():
-    yield "/** For each option: its name here, its name in the core, and its check. */"
+    yield "/** For each option: its public name, its name in the native addon, and its check. */"
     yield "export const OPTIONS = {"
-    for name, struct in INPUTS.items():
+    for name, struct in (INPUTS | CALLS).items():
         yield f"  {name}: ["
         for f in OPTIONS if struct is CONFIG else struct.fields:
             check = f.type if f.kind == "struct" else f.check
-            yield f'    ["{rename(f.name)}", "{f.name}", "{check}"],'
+            public = camel(f.name) + "Ms" * (f.kind == "duration")
+            yield f'    ["{public}", "{camel(f.name)}", "{check}"],'
         yield "  ],"
     yield "} as const;"
 

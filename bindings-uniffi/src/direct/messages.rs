@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorumlite::StatementInfo;
 
 use super::blocking::NativeCursor;
-use crate::read_options::ReadOptions;
+use crate::generated::ReadOptions;
 use crate::rows::Rows;
 use crate::transaction_result::NativeTransactionResult;
 use crate::value::{ExecuteResult, Statement};

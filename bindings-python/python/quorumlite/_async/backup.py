@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import os
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from .._quorumlite import NativeNode
@@ -50,12 +50,12 @@ async def _read_chunk(file: Any) -> bytes:
 async def write_backup(
     node: NativeNode,
     target: object,
-    options: tuple[str, bool, bool, bool, int],
+    options: Mapping[str, object],
     progress: Callable[[BackupProgress], object] | None,
 ) -> BackupSummary:
     """Implement ``AsyncNode.backup``."""
     file = _file_object(target, "write")
-    backup = node.backup(target if file is None else None, *options)
+    backup = node.backup(target if file is None else None, options)
     try:
         while True:
             step = await run(backup.next)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from .. import _quorumlite
 from .._generated import ContentHash, Member, Status, make_content_hash, make_member, make_status
 from .._handle import Handle
 from .._quorumlite import NativeNode
@@ -45,7 +46,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
 
     async def members(self) -> list[Member]:
         """List the members of the cluster, and check whether each is reachable."""
-        return [make_member(fields) for fields in await run(self._native.members)]
+        return [make_member(fields) for fields in await run(_quorumlite.members, self._native)]
 
     async def content_hash(self) -> ContentHash:
         """Hash the pages of the local databases. Nodes at the same log index agree.
@@ -53,7 +54,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
         Raises:
             CorruptionError: The local database is damaged.
         """
-        return make_content_hash(await run(self._native.content_hash))
+        return make_content_hash(await run(_quorumlite.content_hash, self._native))
 
     async def wait_for_leader(self, timeout: float | None = None) -> str:
         """Wait up to ``timeout`` seconds for a leader, and return its node ID.
@@ -61,7 +62,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: There is still no leader at the timeout (``NO_LEADER``).
         """
-        return await run(self._native.wait_for_leader, timeout)
+        return await run(_quorumlite.wait_for_leader, self._native, timeout)
 
     async def transfer_leadership(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make another voter the leader, waiting up to ``timeout`` seconds.

@@ -34,7 +34,7 @@ class AsyncDatabaseMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: The node's consistency level cannot be met.
         """
-        return await run(_quorumlite.list_databases, self._native)
+        return await run(_quorumlite.databases, self._native)
 
     async def database(self, name: str) -> Self:
         """Return a handle on the database ``name``.

@@ -163,7 +163,7 @@ class AsyncFeedMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: The node's consistency level cannot be met.
         """
-        return [*map(make_feed_info, await run(_quorumlite.list_feeds, self._native))]
+        return [*map(make_feed_info, await run(_quorumlite.feeds, self._native))]
 
     def feed(self, name: str) -> Request[AsyncFeed]:
         """Open a consumer.

@@ -109,7 +109,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> result.rows_affected, result.last_insert_rowid
             (1, 2)
         """
-        return await run(self._native.execute, sql, params, timeout, key)
+        return await run(self._native.execute, sql, params, {"timeout": timeout, "key": key})
 
     async def execute_batch(
         self,
@@ -132,7 +132,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> [result.last_insert_rowid for result in results]
             [2, 3]
         """
-        return await run(self._native.execute_batch, statements, timeout, key)
+        return await run(self._native.execute_batch, statements, {"timeout": timeout, "key": key})
 
     async def enqueue(
         self,
@@ -163,7 +163,8 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> write.done
             True
         """
-        return AsyncQueuedWrite._wrap(await run(self._native.enqueue, sql, params, timeout, key))
+        options = {"timeout": timeout, "key": key}
+        return AsyncQueuedWrite._wrap(await run(self._native.enqueue, sql, params, options))
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """Wait until every write queued so far has succeeded or failed.
@@ -173,7 +174,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         Raises:
             TimeoutError: Some writes are unfinished at the timeout. They stay queued.
         """
-        await run(self._native.flush, timeout)
+        await run(_quorumlite.flush, self._native, timeout)
 
     @property
     def outbox(self) -> AsyncOutbox:
@@ -220,11 +221,10 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
+        options = {"consistency": consistency, "max_staleness": max_staleness, "timeout": timeout}
         if IS_ASYNC:
-            return await run(
-                self._native.query, sql, params, consistency, max_staleness, timeout, quick=True
-            )
-        return self._native.query_wait(sql, params, consistency, max_staleness, timeout)
+            return await run(self._native.query, sql, params, options, quick=True)
+        return self._native.query_wait(sql, params, options)
 
     async def query_stream(
         self,
@@ -254,8 +254,13 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             ...         print(row["name"])
             ann
         """
-        options = (consistency, max_staleness, timeout, idle_timeout)
-        native = await run(self._native.query_stream, sql, params, *options)
+        options = {
+            "consistency": consistency,
+            "max_staleness": max_staleness,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+        }
+        native = await run(self._native.query_stream, sql, params, options)
         return AsyncRowStream._wrap(native, self)
 
     def watch(self, sql: str, params: Params = None) -> WatchRequest[AsyncWatch]:
@@ -323,9 +328,16 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> result.rows_affected
             1
         """
-        attempts = self._native.attempts(
-            0, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
-        )
+        options = {
+            "mode": mode,
+            "read_only": read_only,
+            "consistency": consistency,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+            "total_timeout": total_timeout,
+            "key": key,
+        }
+        attempts = self._native.attempts({"retries": 0, **options})
         return AsyncTransaction._wrap(attempts.begin())
 
     async def run_in_transaction(
@@ -363,9 +375,17 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> await node.run_in_transaction(withdraw)
             70
         """
-        attempts = self._native.attempts(
-            retries, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
-        )
+        options = {
+            "retries": retries,
+            "mode": mode,
+            "read_only": read_only,
+            "consistency": consistency,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+            "total_timeout": total_timeout,
+            "key": key,
+        }
+        attempts = self._native.attempts(options)
         while True:
             native = attempts.begin()
             try:
@@ -405,10 +425,15 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             ...     print(session.last_insert_rowid)
             2
         """
-        native = self._native.session(
-            consistency, timeout, idle_timeout, total_timeout, after, transaction_mode
-        )
-        return AsyncSession._wrap(native, self)
+        options = {
+            "consistency": consistency,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+            "total_timeout": total_timeout,
+            "after": after,
+            "transaction_mode": transaction_mode,
+        }
+        return AsyncSession._wrap(self._native.session(options), self)
 
     async def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
         """Run a SQL script, such as the output of ``.dump``.
@@ -426,7 +451,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> summary.statements, summary.rows_affected
             (2, 1)
         """
-        return ScriptSummary(*await run(self._native.execute_script, script, timeout))
+        return ScriptSummary(*await run(self._native.execute_script, script, {"timeout": timeout}))
 
     async def execute_script_file(
         self, path: Path, *, timeout: float | None = None
@@ -439,7 +464,9 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             OSError: The file cannot be opened.
             Error: As for ``execute_script``.
         """
-        return ScriptSummary(*await run(self._native.execute_script_file, path, timeout))
+        return ScriptSummary(
+            *await run(self._native.execute_script_file, path, {"timeout": timeout})
+        )
 
     async def backup(
         self,
@@ -480,7 +507,13 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> summary.bytes > 0
             True
         """
-        options = (format, overwrite, vacuum, compress, after)
+        options = {
+            "format": format,
+            "overwrite": overwrite,
+            "vacuum": vacuum,
+            "compress": compress,
+            "after": after,
+        }
         return await write_backup(self._native, path, options, progress)
 
     async def load(self, path: Path | SupportsRead[MaybeAwaitable[bytes]]) -> BackupSummary:

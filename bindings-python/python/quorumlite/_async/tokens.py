@@ -58,4 +58,4 @@ class AsyncTokenMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: The node's consistency level cannot be met.
         """
-        return [*map(make_token_info, await run(_quorumlite.list_tokens, self._native))]
+        return [*map(make_token_info, await run(_quorumlite.tokens, self._native))]

@@ -6,7 +6,7 @@ from __future__ import annotations
 import io
 import os
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from .._quorumlite import NativeNode
@@ -45,12 +45,12 @@ def _read_chunk(file: Any) -> bytes:
 def write_backup(
     node: NativeNode,
     target: object,
-    options: tuple[str, bool, bool, bool, int],
+    options: Mapping[str, object],
     progress: Callable[[BackupProgress], object] | None,
 ) -> BackupSummary:
     """Implement ``Node.backup``."""
     file = _file_object(target, "write")
-    backup = node.backup(target if file is None else None, *options)
+    backup = node.backup(target if file is None else None, options)
     try:
         while True:
             step = backup.next().wait()

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from .. import _quorumlite
 from .._generated import ContentHash, Member, Status, make_content_hash, make_member, make_status
 from .._handle import Handle
 from .._quorumlite import NativeNode
@@ -44,7 +45,7 @@ class ClusterMethods(Handle[NativeNode]):
 
     def members(self) -> list[Member]:
         """List the members of the cluster, and check whether each is reachable."""
-        return [make_member(fields) for fields in self._native.members().wait()]
+        return [make_member(fields) for fields in _quorumlite.members(self._native).wait()]
 
     def content_hash(self) -> ContentHash:
         """Hash the pages of the local databases. Nodes at the same log index agree.
@@ -52,7 +53,7 @@ class ClusterMethods(Handle[NativeNode]):
         Raises:
             CorruptionError: The local database is damaged.
         """
-        return make_content_hash(self._native.content_hash().wait())
+        return make_content_hash(_quorumlite.content_hash(self._native).wait())
 
     def wait_for_leader(self, timeout: float | None = None) -> str:
         """Wait up to ``timeout`` seconds for a leader, and return its node ID.
@@ -60,7 +61,7 @@ class ClusterMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: There is still no leader at the timeout (``NO_LEADER``).
         """
-        return self._native.wait_for_leader(timeout).wait()
+        return _quorumlite.wait_for_leader(self._native, timeout).wait()
 
     def transfer_leadership(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make another voter the leader, waiting up to ``timeout`` seconds.

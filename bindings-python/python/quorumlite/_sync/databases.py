@@ -33,7 +33,7 @@ class DatabaseMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: The node's consistency level cannot be met.
         """
-        return _quorumlite.list_databases(self._native).wait()
+        return _quorumlite.databases(self._native).wait()
 
     def database(self, name: str) -> Self:
         """Return a handle on the database ``name``.

@@ -159,7 +159,7 @@ class FeedMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: The node's consistency level cannot be met.
         """
-        return [*map(make_feed_info, _quorumlite.list_feeds(self._native).wait())]
+        return [*map(make_feed_info, _quorumlite.feeds(self._native).wait())]
 
     def feed(self, name: str) -> Feed:
         """Open a consumer.

@@ -107,7 +107,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> result.rows_affected, result.last_insert_rowid
             (1, 2)
         """
-        return self._native.execute(sql, params, timeout, key).wait()
+        return self._native.execute(sql, params, {"timeout": timeout, "key": key}).wait()
 
     def execute_batch(
         self,
@@ -130,7 +130,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> [result.last_insert_rowid for result in results]
             [2, 3]
         """
-        return self._native.execute_batch(statements, timeout, key).wait()
+        return self._native.execute_batch(statements, {"timeout": timeout, "key": key}).wait()
 
     def enqueue(
         self,
@@ -161,7 +161,8 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> write.done
             True
         """
-        return QueuedWrite._wrap(self._native.enqueue(sql, params, timeout, key).wait())
+        options = {"timeout": timeout, "key": key}
+        return QueuedWrite._wrap(self._native.enqueue(sql, params, options).wait())
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until every write queued so far has succeeded or failed.
@@ -171,7 +172,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         Raises:
             TimeoutError: Some writes are unfinished at the timeout. They stay queued.
         """
-        self._native.flush(timeout).wait()
+        _quorumlite.flush(self._native, timeout).wait()
 
     @property
     def outbox(self) -> Outbox:
@@ -218,7 +219,8 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
-        return self._native.query_wait(sql, params, consistency, max_staleness, timeout)
+        options = {"consistency": consistency, "max_staleness": max_staleness, "timeout": timeout}
+        return self._native.query_wait(sql, params, options)
 
     def query_stream(
         self,
@@ -248,8 +250,13 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             ...         print(row["name"])
             ann
         """
-        options = (consistency, max_staleness, timeout, idle_timeout)
-        native = self._native.query_stream(sql, params, *options).wait()
+        options = {
+            "consistency": consistency,
+            "max_staleness": max_staleness,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+        }
+        native = self._native.query_stream(sql, params, options).wait()
         return RowStream._wrap(native, self)
 
     def watch(self, sql: str, params: Params = None) -> Watch:
@@ -317,9 +324,16 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> result.rows_affected
             1
         """
-        attempts = self._native.attempts(
-            0, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
-        )
+        options = {
+            "mode": mode,
+            "read_only": read_only,
+            "consistency": consistency,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+            "total_timeout": total_timeout,
+            "key": key,
+        }
+        attempts = self._native.attempts({"retries": 0, **options})
         return Transaction._wrap(attempts.begin())
 
     def run_in_transaction(
@@ -357,9 +371,17 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> node.run_in_transaction(withdraw)
             70
         """
-        attempts = self._native.attempts(
-            retries, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
-        )
+        options = {
+            "retries": retries,
+            "mode": mode,
+            "read_only": read_only,
+            "consistency": consistency,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+            "total_timeout": total_timeout,
+            "key": key,
+        }
+        attempts = self._native.attempts(options)
         while True:
             native = attempts.begin()
             try:
@@ -399,10 +421,15 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             ...     print(session.last_insert_rowid)
             2
         """
-        native = self._native.session(
-            consistency, timeout, idle_timeout, total_timeout, after, transaction_mode
-        )
-        return Session._wrap(native, self)
+        options = {
+            "consistency": consistency,
+            "timeout": timeout,
+            "idle_timeout": idle_timeout,
+            "total_timeout": total_timeout,
+            "after": after,
+            "transaction_mode": transaction_mode,
+        }
+        return Session._wrap(self._native.session(options), self)
 
     def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
         """Run a SQL script, such as the output of ``.dump``.
@@ -420,7 +447,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> summary.statements, summary.rows_affected
             (2, 1)
         """
-        return ScriptSummary(*self._native.execute_script(script, timeout).wait())
+        return ScriptSummary(*self._native.execute_script(script, {"timeout": timeout}).wait())
 
     def execute_script_file(self, path: Path, *, timeout: float | None = None) -> ScriptSummary:
         """Run a script from a file of any size, as ``execute_script`` does.
@@ -431,7 +458,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             OSError: The file cannot be opened.
             Error: As for ``execute_script``.
         """
-        return ScriptSummary(*self._native.execute_script_file(path, timeout).wait())
+        return ScriptSummary(*self._native.execute_script_file(path, {"timeout": timeout}).wait())
 
     def backup(
         self,
@@ -472,7 +499,13 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> summary.bytes > 0
             True
         """
-        options = (format, overwrite, vacuum, compress, after)
+        options = {
+            "format": format,
+            "overwrite": overwrite,
+            "vacuum": vacuum,
+            "compress": compress,
+            "after": after,
+        }
         return write_backup(self._native, path, options, progress)
 
     def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:

@@ -58,4 +58,4 @@ class TokenMethods(Handle[NativeNode]):
         Raises:
             UnavailableError: The node's consistency level cannot be met.
         """
-        return [*map(make_token_info, _quorumlite.list_tokens(self._native).wait())]
+        return [*map(make_token_info, _quorumlite.tokens(self._native).wait())]

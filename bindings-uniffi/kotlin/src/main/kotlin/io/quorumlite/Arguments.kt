@@ -3,7 +3,6 @@
 package io.quorumlite
 
 import io.quorumlite.ffi.Params
-import io.quorumlite.ffi.ReadOptions
 import io.quorumlite.ffi.Value
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.days
@@ -45,7 +44,7 @@ internal fun seconds(v: Duration?, name: String): Double? {
 /** A non-negative count; `null` stays `null`. */
 internal fun count(v: Int?, name: String): UInt? {
     if (v == null) return null
-    require(v >= 0) { "$name must be a number of members, not $v" }
+    require(v >= 0) { "$name must be 0 or more, not $v" }
     return v.toUInt()
 }
 
@@ -127,16 +126,3 @@ internal fun logIndex(v: Long, name: String): ULong {
 
 /** Seconds since 1970. */
 internal fun java.time.Instant.toNative(): Double = epochSecond + nano / 1e9
-
-internal fun readOptions(
-    consistency: Consistency?,
-    maxStaleness: Duration?,
-    timeout: Duration?,
-    idleTimeout: Duration? = null,
-): ReadOptions =
-    ReadOptions(
-        consistency?.toNative(),
-        seconds(maxStaleness, "maxStaleness"),
-        seconds(timeout, "timeout"),
-        seconds(idleTimeout, "idleTimeout"),
-    )

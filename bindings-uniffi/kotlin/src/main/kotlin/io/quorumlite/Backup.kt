@@ -1,6 +1,5 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.BackupOptions
 import io.quorumlite.ffi.BackupStep
 import io.quorumlite.ffi.NativeBackup
 import io.quorumlite.ffi.NativeUpload
@@ -42,21 +41,7 @@ private const val CHUNK_BYTES = 1 shl 20
 internal fun summary(s: io.quorumlite.ffi.BackupSummary): BackupSummary =
     BackupSummary(s.index.toLong(), s.bytes.toLong(), s.warnings)
 
-internal fun backupOptions(
-    format: BackupFormat,
-    overwrite: Boolean,
-    vacuum: Boolean,
-    compress: Boolean,
-    after: Long,
-): BackupOptions {
-    require(after >= 0) { "after must be an index in the log, not $after" }
-    val kind =
-        when (format) {
-            BackupFormat.SQLITE -> io.quorumlite.ffi.BackupFormat.SQLITE
-            BackupFormat.SQL -> io.quorumlite.ffi.BackupFormat.SQL
-        }
-    return BackupOptions(kind, overwrite, vacuum, compress, after.toULong())
-}
+internal fun BackupFormat.toNative() = io.quorumlite.ffi.BackupFormat.valueOf(name)
 
 /** Runs [backup] to completion and closes it. */
 internal suspend fun runBackup(backup: NativeBackup, to: OutputStream?, progress: (BackupProgress) -> Unit): BackupSummary {

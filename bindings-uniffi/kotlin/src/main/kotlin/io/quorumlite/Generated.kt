@@ -415,6 +415,70 @@ internal fun Restore.toNative() = io.quorumlite.ffi.Restore(
     orEmpty = orEmpty,
 )
 
+internal fun readOptions(
+    consistency: Consistency? = null,
+    maxStaleness: Duration? = null,
+    timeout: Duration? = null,
+    idleTimeout: Duration? = null,
+) = io.quorumlite.ffi.ReadOptions(
+    consistency = consistency?.toNative(),
+    maxStaleness = maxStaleness?.let { seconds(it, "maxStaleness") },
+    timeout = timeout?.let { seconds(it, "timeout") },
+    idleTimeout = idleTimeout?.let { seconds(it, "idleTimeout") },
+)
+
+internal fun transactionOptions(
+    retries: Int? = null,
+    mode: TransactionMode? = null,
+    readOnly: Boolean? = null,
+    consistency: Consistency? = null,
+    timeout: Duration? = null,
+    idleTimeout: Duration? = null,
+    totalTimeout: Duration? = null,
+    key: String? = null,
+) = io.quorumlite.ffi.TransactionOptions(
+    retries = retries?.let { count(it, "retries") },
+    mode = mode?.toNative(),
+    readOnly = readOnly,
+    consistency = consistency?.toNative(),
+    timeout = timeout?.let { seconds(it, "timeout") },
+    idleTimeout = idleTimeout?.let { seconds(it, "idleTimeout") },
+    totalTimeout = totalTimeout?.let { seconds(it, "totalTimeout") },
+    key = key?.let { text(it, "key") },
+)
+
+internal fun sessionOptions(
+    consistency: Consistency? = null,
+    timeout: Duration? = null,
+    idleTimeout: Duration? = null,
+    totalTimeout: Duration? = null,
+    after: Long? = null,
+    lossyText: Boolean? = null,
+    transactionMode: TransactionMode? = null,
+) = io.quorumlite.ffi.SessionOptions(
+    consistency = consistency?.toNative(),
+    timeout = timeout?.let { seconds(it, "timeout") },
+    idleTimeout = idleTimeout?.let { seconds(it, "idleTimeout") },
+    totalTimeout = totalTimeout?.let { seconds(it, "totalTimeout") },
+    after = after?.let { logIndex(it, "after") },
+    lossyText = lossyText,
+    transactionMode = transactionMode?.toNative(),
+)
+
+internal fun backupOptions(
+    format: BackupFormat? = null,
+    overwrite: Boolean? = null,
+    vacuum: Boolean? = null,
+    compress: Boolean? = null,
+    after: Long? = null,
+) = io.quorumlite.ffi.BackupOptions(
+    format = format?.toNative(),
+    overwrite = overwrite,
+    vacuum = vacuum,
+    compress = compress,
+    after = after?.let { logIndex(it, "after") },
+)
+
 /** The state of a node and its cluster at one moment, as that node sees it. */
 public data class Status(
     /** This node's ID. */

@@ -3,8 +3,6 @@ package io.quorumlite
 import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.NativeNode
-import io.quorumlite.ffi.SessionOptions
-import io.quorumlite.ffi.TransactionOptions
 import java.io.InputStream
 import java.io.OutputStream
 import java.util.concurrent.atomic.AtomicBoolean
@@ -49,6 +47,7 @@ public class Node internal constructor(
      * val id = node.execute("INSERT INTO person(name) VALUES (?)", "ann").lastInsertRowid
      * ```
      *
+     * @param timeout the deadline; by default the node's.
      * @param key an idempotency key, unique to this write. If any process repeats an applied write with the
      *   same key within a day, it gets the first result. A failed write does not use up its key.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
@@ -179,6 +178,7 @@ public class Node internal constructor(
      * @param consistency how fresh the result must be; by default the node's level.
      * @param maxStaleness the maximum age of this node's data, for [Consistency.NONE] and
      *   [Consistency.SESSION].
+     * @param timeout the deadline; by default the node's.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Forbidden if the statement writes.
      * @throws QuorumliteException.Busy if the result exceeds 64 MiB. Use [queryStream] instead.
@@ -330,7 +330,7 @@ public class Node internal constructor(
      * }
      * ```
      *
-     * @param retries the maximum number of retries. After two conflicts it takes the write lock.
+     * @param retries the maximum number of retries; 10 by default. After two conflicts it takes the write lock.
      * @param readOnly only reads, from one snapshot.
      * @param consistency how fresh the snapshot is; by default the node's level.
      * @param mode how concurrent writes are handled.
@@ -355,18 +355,7 @@ public class Node internal constructor(
         key: String? = null,
         work: suspend (Transaction) -> T,
     ): T {
-        require(retries >= 0) { "retries must be 0 or more, not $retries" }
-        val options =
-            TransactionOptions(
-                retries = retries.toUInt(),
-                mode = mode.toNative(),
-                readOnly = readOnly,
-                consistency = consistency?.toNative(),
-                timeout = seconds(timeout, "timeout"),
-                idleTimeout = seconds(idleTimeout, "idleTimeout"),
-                totalTimeout = seconds(totalTimeout, "totalTimeout"),
-                key = key?.let { text(it, "key") },
-            )
+        val options = transactionOptions(retries, mode, readOnly, consistency, timeout, idleTimeout, totalTimeout, key)
         return runTransaction(mapErrors { open().attempts(options) }, work)
     }
 
@@ -387,7 +376,7 @@ public class Node internal constructor(
      * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 60 seconds by default.
      * @param totalTimeout how long a transaction may last; unlimited by default.
      * @param after the lowest log index that it must see, such as another session's [Session.index].
-     * @param transactionMode the mode of a plain BEGIN.
+     * @param transactionMode the mode of a plain BEGIN; deferred by default.
      */
     public fun session(
         consistency: Consistency? = null,
@@ -397,16 +386,7 @@ public class Node internal constructor(
         after: Long = 0,
         transactionMode: TransactionMode = TransactionMode.DEFERRED,
     ): Session {
-        require(after >= 0) { "after must be an index in the log, not $after" }
-        val options =
-            SessionOptions(
-                consistency = consistency?.toNative(),
-                timeout = seconds(timeout, "timeout"),
-                idleTimeout = seconds(idleTimeout, "idleTimeout"),
-                totalTimeout = seconds(totalTimeout, "totalTimeout"),
-                after = after.toULong(),
-                transactionMode = transactionMode.toNative(),
-            )
+        val options = sessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode = transactionMode)
         return Session(mapErrors { open().session(options) })
     }
 
@@ -441,11 +421,12 @@ public class Node internal constructor(
      * val bytes = node.backup("backup.db", overwrite = true).bytes
      * ```
      *
+     * @param format an SQLite file, which is the default, or SQL text.
      * @param overwrite replaces an existing file.
      * @param vacuum omits free pages, at the cost of a second pass.
      * @param compress uses gzip, which [load], [Config.boot] and [executeScriptFile] accept.
      * @param after the lowest log index that the backup must include.
-     * @param progress is called periodically. An exception from it aborts the backup.
+     * @param progress is called periodically, and must not block. An exception from it aborts the backup.
      * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
      * @throws QuorumliteException.Corruption if the local database is damaged.
@@ -633,6 +614,7 @@ public class Node internal constructor(
      * ```
      *
      * @param ttl how long the lock stays held after its last renewal; 15 seconds by default.
+     * @param timeout the deadline for acquiring the lock.
      * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT`).
      * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_INVALID`).
      */

@@ -22,13 +22,15 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
      * @throws QuorumliteException.Forbidden if the statement needs a session, as BEGIN and ATTACH do.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`DISK_ERROR`).
      */
-    public suspend fun add(sql: String, vararg params: Any?): Long = addBatch(listOf(Statement(sql, params.asList())))
+    public suspend fun add(sql: String, vararg params: Any?): Long = add(Statement(sql, params.asList()))
 
     /** Adds a write with positional parameters. */
-    public suspend fun add(sql: String, params: List<Any?>): Long = addBatch(listOf(Statement(sql, params)))
+    public suspend fun add(sql: String, params: List<Any?>): Long = add(Statement(sql, params))
 
     /** Adds a write with named parameters. */
-    public suspend fun add(sql: String, params: Map<String, Any?>): Long = addBatch(listOf(Statement(sql, params)))
+    public suspend fun add(sql: String, params: Map<String, Any?>): Long = add(Statement(sql, params))
+
+    internal suspend fun add(s: Statement): Long = addBatch(listOf(s))
 
     /**
      * Like [add], for several statements that are applied or rejected together.

@@ -20,12 +20,7 @@ public enum class TransactionMode {
     DEFERRED,
 }
 
-internal fun TransactionMode.toNative(): io.quorumlite.ffi.TransactionMode =
-    when (this) {
-        TransactionMode.OPTIMISTIC -> io.quorumlite.ffi.TransactionMode.OPTIMISTIC
-        TransactionMode.IMMEDIATE -> io.quorumlite.ffi.TransactionMode.IMMEDIATE
-        TransactionMode.DEFERRED -> io.quorumlite.ffi.TransactionMode.DEFERRED
-    }
+internal fun TransactionMode.toNative() = io.quorumlite.ffi.TransactionMode.valueOf(name)
 
 /**
  * An interactive transaction, passed to the callback of [Node.transaction].

@@ -2,6 +2,7 @@
 
 package io.quorumlite.future
 
+import io.quorumlite.Transaction
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.CompletionException
 import java.util.concurrent.CompletionStage
@@ -16,8 +17,13 @@ import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.SupervisorJob
 import kotlinx.coroutines.asCoroutineDispatcher
+import kotlinx.coroutines.cancel
+import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.future.await
+import kotlinx.coroutines.isActive
+import kotlinx.coroutines.job
+import kotlinx.coroutines.joinAll
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
 import kotlinx.coroutines.yield
@@ -89,4 +95,21 @@ internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: 
             throw e.cause ?: e
         }
     return stage.await()
+}
+
+/**
+ * Runs [work] in [tx], then awaits its pending statements so that they precede the commit.
+ * Cancellation stops its statements, including one that it is blocked on.
+ */
+internal suspend fun <T> runWork(tx: Transaction, work: Function<AsyncTransaction, out CompletionStage<T>>): T {
+    val calls = newScope()
+    try {
+        // A separate coroutine, so that this one can react to cancellation while `work` blocks.
+        val done = newScope().promise(CoroutineStart.DEFAULT) { runCatching { work.await(AsyncTransaction(tx, calls)) } }
+        val result = done.await()
+        calls.coroutineContext.job.children.toList().joinAll()
+        return result.getOrThrow()
+    } finally {
+        if (!currentCoroutineContext().isActive) calls.cancel()
+    }
 }

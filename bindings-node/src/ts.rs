@@ -1,0 +1,17 @@
+//! Names for the objects that are built property by property. Each is also a TypeScript type, which
+//! `ts/generated/native.ts` uses where a signature here has that name.
+
+use crate::outcome::Lazy;
+
+pub(crate) type BackupSummary = Lazy;
+pub(crate) type LockHolder = Lazy;
+pub(crate) type NativeBackupStep = Lazy;
+pub(crate) type NativeCommit = Lazy;
+pub(crate) type NativeMigrationStep = Lazy;
+pub(crate) type NativeNextEvent = Lazy;
+pub(crate) type NativeNode = Lazy;
+pub(crate) type NativeOutboxWrite = Lazy;
+pub(crate) type NativeResult = Lazy;
+pub(crate) type NativeRows = Lazy;
+pub(crate) type ScriptSummary = Lazy;
+pub(crate) type StatementInfo = Lazy;
