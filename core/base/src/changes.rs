@@ -1,10 +1,8 @@
 //! The options of a change feed, and the commits that it delivers.
 
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use crate::error::{Error, ErrorCode, Result};
 use crate::value::Value;
 
 /// The definition of a feed.
@@ -42,30 +40,10 @@ pub enum WebhookFormat {
     Debezium,
 }
 
-impl WebhookFormat {
-    /// The name of the format in every language.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            WebhookFormat::Rqlite => "rqlite",
-            WebhookFormat::Debezium => "debezium",
-        }
-    }
-}
-
-impl FromStr for WebhookFormat {
-    type Err = Error;
-
-    fn from_str(name: &str) -> Result<Self> {
-        match name {
-            "rqlite" => Ok(WebhookFormat::Rqlite),
-            "debezium" => Ok(WebhookFormat::Debezium),
-            other => Err(Error::new(
-                ErrorCode::ConfigFeed,
-                format!("unknown webhook format {other:?}; use \"rqlite\" or \"debezium\""),
-            )),
-        }
-    }
-}
+enum_names!(WebhookFormat, ConfigFeed, "webhook format" {
+    Rqlite = "rqlite",
+    Debezium = "debezium",
+});
 
 /// The changes of one transaction, or a chunk of about 256 KiB of a larger one.
 #[derive(Debug, Clone, PartialEq)]
@@ -123,15 +101,10 @@ pub enum ChangeOp {
     Reset,
 }
 
-impl ChangeOp {
-    /// The name of the kind in every language.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            ChangeOp::Insert => "insert",
-            ChangeOp::Update => "update",
-            ChangeOp::Delete => "delete",
-            ChangeOp::Schema => "schema",
-            ChangeOp::Reset => "reset",
-        }
-    }
-}
+enum_names!(ChangeOp {
+    Insert = "insert",
+    Update = "update",
+    Delete = "delete",
+    Schema = "schema",
+    Reset = "reset",
+});

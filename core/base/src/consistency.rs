@@ -1,7 +1,5 @@
 //! [`Consistency`]: the read consistency levels.
 
-use crate::error::{Error, ErrorCode, Result};
-
 /// How fresh the result of a read must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Consistency {
@@ -24,40 +22,11 @@ pub enum Consistency {
     Acknowledged,
 }
 
-impl Consistency {
-    /// The name of the level, as every language spells it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Consistency::None => "none",
-            Consistency::Session => "session",
-            Consistency::Weak => "weak",
-            Consistency::Linearizable => "linearizable",
-            Consistency::Strong => "strong",
-            Consistency::Acknowledged => "acknowledged",
-        }
-    }
-}
-
-impl std::str::FromStr for Consistency {
-    type Err = Error;
-
-    fn from_str(s: &str) -> Result<Self> {
-        Ok(match s {
-            "none" => Consistency::None,
-            "session" => Consistency::Session,
-            "weak" => Consistency::Weak,
-            "acknowledged" => Consistency::Acknowledged,
-            "linearizable" => Consistency::Linearizable,
-            "strong" => Consistency::Strong,
-            other => {
-                return Err(Error::new(
-                    ErrorCode::ConfigInvalid,
-                    format!(
-                        "unknown consistency {other:?}; use one of \"none\", \"session\", \
-                         \"weak\", \"acknowledged\", \"linearizable\", \"strong\""
-                    ),
-                ));
-            }
-        })
-    }
-}
+enum_names!(Consistency, ConfigInvalid, "consistency" {
+    None = "none",
+    Session = "session",
+    Weak = "weak",
+    Acknowledged = "acknowledged",
+    Linearizable = "linearizable",
+    Strong = "strong",
+});

@@ -37,46 +37,18 @@ pub enum ErrorKind {
     Forbidden,
 }
 
-impl ErrorKind {
-    /// The stable name of the kind, as the language bindings show it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            ErrorKind::Sql => "Sql",
-            ErrorKind::Constraint => "Constraint",
-            ErrorKind::Conflict => "Conflict",
-            ErrorKind::Unavailable => "Unavailable",
-            ErrorKind::Timeout => "Timeout",
-            ErrorKind::Busy => "Busy",
-            ErrorKind::Config => "Config",
-            ErrorKind::Corruption => "Corruption",
-            ErrorKind::Closed => "Closed",
-            ErrorKind::Forbidden => "Forbidden",
-        }
-    }
-
-    /// The kind with this [`ErrorKind::as_str`] name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Some(match name {
-            "Sql" => ErrorKind::Sql,
-            "Constraint" => ErrorKind::Constraint,
-            "Conflict" => ErrorKind::Conflict,
-            "Unavailable" => ErrorKind::Unavailable,
-            "Timeout" => ErrorKind::Timeout,
-            "Busy" => ErrorKind::Busy,
-            "Config" => ErrorKind::Config,
-            "Corruption" => ErrorKind::Corruption,
-            "Closed" => ErrorKind::Closed,
-            "Forbidden" => ErrorKind::Forbidden,
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for ErrorKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
+enum_names!(ErrorKind {
+    Sql = "Sql",
+    Constraint = "Constraint",
+    Conflict = "Conflict",
+    Unavailable = "Unavailable",
+    Timeout = "Timeout",
+    Busy = "Busy",
+    Config = "Config",
+    Corruption = "Corruption",
+    Closed = "Closed",
+    Forbidden = "Forbidden",
+});
 
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -56,61 +56,25 @@ pub enum EventKind {
     Missed,
 }
 
-impl EventKind {
-    /// The stable name of the kind, as the language bindings show it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            EventKind::LeaderChanged => "leader_changed",
-            EventKind::MemberJoined => "member_joined",
-            EventKind::MemberRemoved => "member_removed",
-            EventKind::MemberChanged => "member_changed",
-            EventKind::PeerUnreachable => "peer_unreachable",
-            EventKind::PeerReachable => "peer_reachable",
-            EventKind::Stopped => "stopped",
-            EventKind::SnapshotBegun => "snapshot_begun",
-            EventKind::SnapshotInstalled => "snapshot_installed",
-            EventKind::BackupMade => "backup_made",
-            EventKind::BackupFailed => "backup_failed",
-            EventKind::Alarm => "alarm",
-            EventKind::AlarmCleared => "alarm_cleared",
-            EventKind::OutboxChanged => "outbox_changed",
-            EventKind::Connected => "connected",
-            EventKind::Disconnected => "disconnected",
-            EventKind::Missed => "missed",
-        }
-    }
-
-    /// The inverse of [`EventKind::as_str`].
-    #[doc(hidden)]
-    pub fn from_name(name: &str) -> Option<EventKind> {
-        Some(match name {
-            "leader_changed" => EventKind::LeaderChanged,
-            "member_joined" => EventKind::MemberJoined,
-            "member_removed" => EventKind::MemberRemoved,
-            "member_changed" => EventKind::MemberChanged,
-            "peer_unreachable" => EventKind::PeerUnreachable,
-            "peer_reachable" => EventKind::PeerReachable,
-            "stopped" => EventKind::Stopped,
-            "snapshot_begun" => EventKind::SnapshotBegun,
-            "snapshot_installed" => EventKind::SnapshotInstalled,
-            "backup_made" => EventKind::BackupMade,
-            "backup_failed" => EventKind::BackupFailed,
-            "alarm" => EventKind::Alarm,
-            "alarm_cleared" => EventKind::AlarmCleared,
-            "outbox_changed" => EventKind::OutboxChanged,
-            "connected" => EventKind::Connected,
-            "disconnected" => EventKind::Disconnected,
-            "missed" => EventKind::Missed,
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for EventKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
+enum_names!(EventKind {
+    LeaderChanged = "leader_changed",
+    MemberJoined = "member_joined",
+    MemberRemoved = "member_removed",
+    MemberChanged = "member_changed",
+    PeerUnreachable = "peer_unreachable",
+    PeerReachable = "peer_reachable",
+    Stopped = "stopped",
+    SnapshotBegun = "snapshot_begun",
+    SnapshotInstalled = "snapshot_installed",
+    BackupMade = "backup_made",
+    BackupFailed = "backup_failed",
+    Alarm = "alarm",
+    AlarmCleared = "alarm_cleared",
+    OutboxChanged = "outbox_changed",
+    Connected = "connected",
+    Disconnected = "disconnected",
+    Missed = "missed",
+});
 
 /// A change on a node or in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

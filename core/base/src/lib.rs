@@ -18,6 +18,9 @@ compile_error!(
      (full-text indexes get different rows), so the replicas of a cluster would differ"
 );
 
+#[macro_use]
+pub mod enum_names;
+
 pub mod address;
 pub mod boxed;
 pub mod cancel;

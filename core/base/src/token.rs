@@ -1,10 +1,5 @@
 //! Device tokens, as the transport, the state machine and applications see them.
 
-use std::fmt;
-use std::str::FromStr;
-
-use crate::error::{Error, ErrorCode};
-
 /// What a device may do with its token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rights {
@@ -14,36 +9,7 @@ pub enum Rights {
     Write,
 }
 
-impl Rights {
-    /// `"read"` or `"write"`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Rights::Read => "read",
-            Rights::Write => "write",
-        }
-    }
-}
-
-impl fmt::Display for Rights {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-impl FromStr for Rights {
-    type Err = Error;
-
-    fn from_str(name: &str) -> Result<Self, Error> {
-        match name {
-            "read" => Ok(Rights::Read),
-            "write" => Ok(Rights::Write),
-            _ => Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("rights must be \"read\" or \"write\", not {name:?}"),
-            )),
-        }
-    }
-}
+enum_names!(Rights, ConfigInvalid, "rights" { Read = "read", Write = "write" });
 
 /// A device token that was issued and not revoked. The token itself is not stored.
 #[derive(Debug, Clone, PartialEq, Eq)]

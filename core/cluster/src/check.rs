@@ -24,15 +24,7 @@ pub enum Severity {
     Note,
 }
 
-impl Severity {
-    /// `error` or `note`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Severity::Error => "error",
-            Severity::Note => "note",
-        }
-    }
-}
+quorumlite_base::enum_names!(Severity { Error = "error", Note = "note" });
 
 /// One thing that [`check`] found.
 #[derive(Debug, Clone, PartialEq, Eq)]

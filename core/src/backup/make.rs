@@ -2,7 +2,6 @@
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
@@ -28,20 +27,10 @@ pub enum BackupFormat {
     Sql,
 }
 
-impl FromStr for BackupFormat {
-    type Err = Error;
-
-    fn from_str(s: &str) -> Result<Self> {
-        match s {
-            "sqlite" => Ok(BackupFormat::Sqlite),
-            "sql" => Ok(BackupFormat::Sql),
-            other => Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("unknown backup format {other:?}; use \"sqlite\" or \"sql\""),
-            )),
-        }
-    }
-}
+quorumlite_base::enum_names!(BackupFormat, ConfigInvalid, "backup format" {
+    Sqlite = "sqlite",
+    Sql = "sql",
+});
 
 /// The options of a backup.
 #[derive(Debug, Clone, Default)]

@@ -1,10 +1,8 @@
 //! [`TransactionOptions`].
 
-use std::str::FromStr;
 use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// How a transaction treats concurrent writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -21,23 +19,11 @@ pub enum TransactionMode {
     Immediate,
 }
 
-impl FromStr for TransactionMode {
-    type Err = Error;
-
-    fn from_str(s: &str) -> Result<Self> {
-        match s {
-            "optimistic" => Ok(TransactionMode::Optimistic),
-            "deferred" => Ok(TransactionMode::Deferred),
-            "immediate" => Ok(TransactionMode::Immediate),
-            other => Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "unknown transaction mode {other:?}; use \"optimistic\", \"deferred\" or \"immediate\""
-                ),
-            )),
-        }
-    }
-}
+quorumlite_base::enum_names!(TransactionMode, ConfigInvalid, "transaction mode" {
+    Optimistic = "optimistic",
+    Deferred = "deferred",
+    Immediate = "immediate",
+});
 
 /// The options of a transaction. Unset fields default to the node's configuration.
 #[derive(Debug, Clone)]

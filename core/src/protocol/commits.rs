@@ -64,9 +64,7 @@ impl Commits {
 }
 
 fn decode_change(change: Change, tables: &[Table]) -> Option<changes::Change> {
-    use ChangeOp::{Delete, Insert, Reset, Schema, Update};
-    let op =
-        [Insert, Update, Delete, Schema, Reset].into_iter().find(|op| op.as_str() == change.op)?;
+    let op = ChangeOp::from_name(&change.op)?;
     let (table, columns) = tables.get(change.table as usize)?.clone();
     let row = |row: Vec<proto::Value>| {
         (!row.is_empty()).then(|| row.into_iter().map(value_from_proto).collect())

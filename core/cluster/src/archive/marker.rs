@@ -51,10 +51,9 @@ impl Marker {
         let (timeline, file) = key.split_once('/')?;
         let parts: Vec<_> = file.strip_suffix(EXTENSION)?.split('-').collect();
         let ["timeline", reason, other, index, supersedes, time] = parts[..] else { return None };
-        let reasons = [Reason::Restore, Reason::Copy, Reason::Original, Reason::Missing];
         let marker = Marker {
             timeline: timeline.to_owned(),
-            reason: reasons.into_iter().find(|known| known.as_str() == reason)?,
+            reason: Reason::from_name(reason)?,
             other: other.to_owned(),
             index: index.parse().ok()?,
             supersedes: supersedes.parse().ok()?,
@@ -69,21 +68,16 @@ impl Marker {
     }
 }
 
-impl Reason {
-    fn as_str(self) -> &'static str {
-        match self {
-            Reason::Restore => "restore",
-            Reason::Copy => "copy",
-            Reason::Original => "original",
-            Reason::Missing => "missing",
-        }
-    }
-}
+quorumlite_base::enum_names!(Reason {
+    Restore = "restore",
+    Copy = "copy",
+    Original = "original",
+    Missing = "missing",
+});
 
 impl fmt::Display for Marker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Marker { timeline, reason, other, index, supersedes, time } = self;
-        let reason = reason.as_str();
         write!(f, "{timeline}/timeline-{reason}-{other}-{index}-{supersedes}-{time}{EXTENSION}")
     }
 }
