@@ -31,7 +31,7 @@ pub struct Hello {
 pub struct Welcome {
     /// If present, the other fields are unset.
     #[prost(message, optional, tag = "1")]
-    pub error: ::core::option::Option<::quorumlite_transport::WireError>,
+    pub error: ::core::option::Option<::quorumlite_base::error::WireError>,
     /// The highest version that both support.
     #[prost(uint32, tag = "2")]
     pub version: u32,
@@ -133,7 +133,7 @@ pub mod reply {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Body {
         #[prost(message, tag = "3")]
-        Error(::quorumlite_transport::WireError),
+        Error(::quorumlite_base::error::WireError),
         /// The owner is closing and did not start the call.
         #[prost(message, tag = "4")]
         Moved(super::Empty),

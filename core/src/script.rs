@@ -129,7 +129,7 @@ impl Runner {
         for statement in part {
             state.check()?;
             self.run(state, &statement, &Limits { is_lossy: true, ..renewed() })
-                .map_err(|e| e.context(format_args!("line {}", statement.line)))?;
+                .map_err(|e| e.keep_reason().context(format_args!("line {}", statement.line)))?;
         }
         match is_last {
             true if self.begun.is_some() => Err(unfinished_script()),
@@ -246,7 +246,7 @@ impl Runner {
         _ = state.roll_back();
         match self.summary.commands {
             0 => error,
-            _ => error.with_advice("the transactions before it are applied"),
+            _ => error.keep_reason().with_advice("the transactions before it are applied"),
         }
     }
 }

@@ -2,9 +2,15 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 pub use crate::error_code::ErrorCode;
+
+include!("../proto/generated.rs");
+
+/// Longer messages are truncated in a [`WireError`], so that it always fits in a frame.
+const MAX_WIRE_MESSAGE_BYTES: usize = 32 << 10;
 
 /// The result type of every fallible call in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -81,6 +87,8 @@ struct Inner {
     sqlite_code: Option<i32>,
     index: Option<u64>,
     effect: Effect,
+    statement: Option<usize>,
+    reason: Option<Range<usize>>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -106,6 +114,8 @@ impl Error {
             sqlite_code: None,
             index: None,
             effect: Effect::None,
+            statement: None,
+            reason: None,
             source: None,
         }))
     }
@@ -154,14 +164,31 @@ impl Error {
 
     /// Prepends `context` to the message.
     pub fn context(mut self, context: impl fmt::Display) -> Self {
+        let length = self.0.message.len();
         self.0.message = format!("{context}: {}", self.0.message);
+        let added = self.0.message.len() - length;
+        self.0.reason = self.0.reason.take().map(|it| it.start + added..it.end + added);
         self
+    }
+
+    /// Makes the present message the [reason](Error::reason), unless the error has one.
+    #[doc(hidden)]
+    pub fn keep_reason(mut self) -> Self {
+        self.0.reason.get_or_insert(0..self.0.message.len());
+        self
+    }
+
+    /// Records which statement of a batch has failed, counting from 1, and says so in the message.
+    #[doc(hidden)]
+    pub fn in_statement(mut self, number: usize) -> Self {
+        self.0.statement = Some(number);
+        self.keep_reason().context(format_args!("statement {number}"))
     }
 
     /// Replaces the message.
     #[doc(hidden)]
     pub fn with_message(mut self, message: String) -> Self {
-        self.0.message = message;
+        (self.0.message, self.0.reason) = (message, None);
         self
     }
 
@@ -185,6 +212,17 @@ impl Error {
     /// A human-readable description of what happened and how to fix it.
     pub fn message(&self) -> &str {
         &self.0.message
+    }
+
+    /// The message without what a batch or a script has added, such as the line.
+    #[doc(hidden)]
+    pub fn reason(&self) -> &str {
+        self.0.reason.clone().and_then(|part| self.0.message.get(part)).unwrap_or(self.message())
+    }
+
+    /// Which statement of a batch of several has failed, counting from 1.
+    pub fn statement(&self) -> Option<usize> {
+        self.0.statement
     }
 
     /// Whether the same call may succeed later without any change.
@@ -250,5 +288,74 @@ impl fmt::Debug for Error {
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         self.0.source.as_deref().map(|s| s as &(dyn StdError + 'static))
+    }
+}
+
+impl WireError {
+    /// Encodes `error` with at most `max_bytes` of its message.
+    pub fn of(Error(error): &Error, max_bytes: usize) -> WireError {
+        let reason = error.reason.clone().unwrap_or_default();
+        WireError {
+            kind: error.kind.to_string(),
+            code: error.code.to_string(),
+            message: truncate(&error.message, max_bytes),
+            sqlite_code: error.sqlite_code,
+            retryable: error.retryable,
+            leader: error.leader.as_ref().map(|leader| truncate(leader, 128)),
+            index: error.index,
+            maybe_applied: error.effect == Effect::Unknown,
+            statement: error.statement.map(|number| number as u64),
+            reason_start: reason.start as u64,
+            reason_end: reason.end as u64,
+        }
+    }
+}
+
+impl From<&Error> for WireError {
+    fn from(error: &Error) -> WireError {
+        WireError::of(error, MAX_WIRE_MESSAGE_BYTES)
+    }
+}
+
+impl From<WireError> for Error {
+    fn from(wire: WireError) -> Error {
+        let bounded = |at: u64| (at as usize).min(wire.message.len());
+        let reason = bounded(wire.reason_start)..bounded(wire.reason_end);
+        Error(Box::new(Inner {
+            // A newer node may send an unknown kind.
+            kind: ErrorKind::from_name(&wire.kind).unwrap_or(ErrorKind::Unavailable),
+            code: ErrorCode::from_name(&wire.code),
+            message: wire.message,
+            retryable: wire.retryable,
+            leader: wire.leader,
+            sqlite_code: wire.sqlite_code,
+            index: wire.index,
+            effect: if wire.maybe_applied { Effect::Unknown } else { Effect::None },
+            statement: wire.statement.map(|number| number as usize),
+            reason: (reason.end > 0).then_some(reason),
+            source: None,
+        }))
+    }
+}
+
+fn truncate(text: &str, max_bytes: usize) -> String {
+    let end = (0..=text.len().min(max_bytes)).rfind(|at| text.is_char_boundary(*at));
+    text[..end.unwrap_or(0)].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_statement_and_the_reason_survive_additions_and_the_wire() {
+        let error = Error::new(ErrorCode::SqlInvalid, "statement 9: née").in_statement(2);
+        let error = error.context("line 7").with_advice("try again");
+        assert_eq!(error.message(), "line 7: statement 2: statement 9: née: try again");
+        for error in [Error::from(WireError::from(&error)), error.clone()] {
+            assert_eq!((error.statement(), error.reason()), (Some(2), "statement 9: née"));
+        }
+        assert_eq!(Error::from(WireError::of(&error, 36)).reason(), "statement 9: n");
+        assert_eq!(error.with_message("other".into()).reason(), "other");
     }
 }

@@ -130,7 +130,7 @@ pub struct CommitResponse {
     pub index: u64,
     /// No attempt that is not in the log by `index` will ever be.
     #[prost(message, optional, tag = "2")]
-    pub refusal: ::core::option::Option<::quorumlite_pages::proto::Failure>,
+    pub refusal: ::core::option::Option<::quorumlite_base::error::WireError>,
 }
 /// All leases that a node holds or waits for. The leader ends any others, and answers when one has
 /// another status than the node knows, or when it is time to renew them.
@@ -680,7 +680,7 @@ pub struct OutboxRecord {
     pub statements: ::prost::alloc::vec::Vec<Statement>,
     /// Present if the write was rejected.
     #[prost(message, optional, tag = "3")]
-    pub error: ::core::option::Option<::quorumlite_transport::WireError>,
+    pub error: ::core::option::Option<::quorumlite_base::error::WireError>,
     #[prost(string, tag = "4")]
     pub database: ::prost::alloc::string::String,
 }
@@ -725,7 +725,7 @@ pub struct GroupResult {
     #[prost(message, optional, tag = "1")]
     pub done: ::core::option::Option<ExecuteResponse>,
     #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<::quorumlite_transport::WireError>,
+    pub error: ::core::option::Option<::quorumlite_base::error::WireError>,
 }
 /// The results of a write, one per statement.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -218,7 +218,7 @@ pub struct Supervise {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reply {
     #[prost(message, optional, tag = "1")]
-    pub failure: ::core::option::Option<Failure>,
+    pub failure: ::core::option::Option<::quorumlite_base::error::WireError>,
     #[prost(message, optional, tag = "2")]
     pub opened: ::core::option::Option<Opened>,
     /// It is missing if the lock is busy.
@@ -229,24 +229,6 @@ pub struct Reply {
     pub index: u64,
     #[prost(bool, tag = "5")]
     pub is_lock_wanted: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Failure {
-    #[prost(string, tag = "1")]
-    pub kind: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub code: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(bool, tag = "4")]
-    pub may_be_applied: bool,
-    #[prost(bool, tag = "5")]
-    pub is_retryable: bool,
-    /// The log index from which the cause is visible.
-    #[prost(uint64, optional, tag = "6")]
-    pub index: ::core::option::Option<u64>,
-    #[prost(sint32, optional, tag = "7")]
-    pub sqlite_code: ::core::option::Option<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {

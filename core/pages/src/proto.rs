@@ -7,7 +7,6 @@
 use std::ops::Range;
 
 use prost::Message;
-use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind};
 
 use crate::delta::{Delta, unchecked_ranges};
 use crate::page::{Position, Shape};
@@ -86,32 +85,6 @@ impl Change {
             && state.version != 0
             && self.base_checksum == base.checksum
             && (state.is_independent() || (state.id, state.page_size) == (base.id, base.page_size))
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure {
-            kind: error.kind().as_str().to_owned(),
-            code: error.code().to_string(),
-            message: error.message().to_owned(),
-            may_be_applied: error.effect() == Effect::Unknown,
-            is_retryable: error.retryable(),
-            index: error.index(),
-            sqlite_code: error.sqlite_code(),
-        }
-    }
-}
-
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
-        let kind = ErrorKind::from_name(&failure.kind).unwrap_or(ErrorKind::Unavailable);
-        let effect = if failure.may_be_applied { Effect::Unknown } else { Effect::None };
-        let error = Error::of_kind(kind, ErrorCode::from_name(&failure.code), failure.message)
-            .with_effect(effect);
-        let error = error.with_retryable(failure.is_retryable);
-        let error = failure.sqlite_code.into_iter().fold(error, Error::with_sqlite_code);
-        failure.index.into_iter().fold(error, Error::with_index)
     }
 }
 

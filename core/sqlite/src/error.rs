@@ -82,11 +82,5 @@ pub(crate) fn too_much_memory() -> Error {
 
 /// Adds to `error` which of `count` statements has failed, if there are several. `position` counts from 0.
 pub fn locate(error: Error, position: usize, count: usize) -> Error {
-    if count > 1 { error.context(format_args!("statement {}", position + 1)) } else { error }
-}
-
-/// Splits the error of a batch into the one-based number of the failed statement and the rest of the message.
-pub fn location(error: &Error) -> Option<(usize, &str)> {
-    let (number, message) = error.message().strip_prefix("statement ")?.split_once(": ")?;
-    Some((number.parse().ok()?, message))
+    if count > 1 { error.in_statement(position + 1) } else { error }
 }

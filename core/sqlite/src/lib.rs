@@ -39,7 +39,7 @@ pub use authorizer::{Access, Control, Origin, Scope};
 pub use batch::Request;
 pub use connection::{Connection, Cursor, Limits, MAX_RESULT_BYTES, Outcome, initialize};
 pub use copy::with_sequences;
-pub use error::{deferred_violation, locate, location, sqlite_error, write_in_query};
+pub use error::{deferred_violation, locate, sqlite_error, write_in_query};
 pub use hooks::timed_out;
 pub use inspect::{ColumnInfo, StatementInfo, integrity_check, quick_check};
 pub use per_database::PerDatabase;

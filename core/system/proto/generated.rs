@@ -157,23 +157,10 @@ pub struct Outcome {
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<ExecuteResult>,
     #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<StoredError>,
+    pub error: ::core::option::Option<::quorumlite_base::error::WireError>,
     /// The request succeeded, and its results were too large.
     #[prost(bool, tag = "3")]
     pub is_dropped: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StoredError {
-    #[prost(string, tag = "1")]
-    pub kind: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub code: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(sint32, optional, tag = "4")]
-    pub sqlite_code: ::core::option::Option<i32>,
-    #[prost(bool, tag = "5")]
-    pub is_retryable: bool,
 }
 /// A change of a lock, token or feed. Every replica decides its result when it applies it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -219,7 +206,7 @@ pub mod command {
         Acknowledge(super::Acknowledgement),
         /// Makes this the result of the request, unless it has one. No copy of it can commit afterwards.
         #[prost(message, tag = "13")]
-        Refuse(super::StoredError),
+        Refuse(::quorumlite_base::error::WireError),
     }
 }
 /// A request for a lock.

@@ -44,7 +44,7 @@ pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions};
 pub use health::{Condition, Health};
 pub use image::Image;
 pub use lookup::{Lookup, Lookups};
-pub use outcome::{CommandResult, result_dropped};
+pub use outcome::{CommandResult, result_dropped, stored_error};
 pub use proto::command::Action;
 pub use space::{Usage, no_space};
 pub use state::applied::{Applied, Position};

@@ -1,11 +1,11 @@
 //! Converts the result of a request to the [`Outcome`] that its retries get, and back.
 
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result, WireError};
 use quorumlite_base::statement::{ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
-use crate::proto::{self, Outcome, Receipt, StoredError};
+use crate::proto::{self, Outcome, Receipt};
 use crate::values::{result_from_proto, result_to_proto};
 
 /// The most bytes of rows in an outcome, including the names of their columns.
@@ -27,7 +27,7 @@ pub(crate) fn encode(result: &CommandResult, max_bytes: usize) -> Vec<u8> {
     match result {
         Ok(results) if row_bytes(results) > MAX_ROW_BYTES => outcome.is_dropped = true,
         Ok(results) => outcome.results = results.iter().map(result_to_proto).collect(),
-        Err(error) => outcome.error = Some(error.into()),
+        Err(error) => outcome.error = Some(stored_error(error)),
     }
     match outcome.encode_to_vec() {
         encoded if encoded.len() > max_bytes => shrink(&encoded),
@@ -39,7 +39,7 @@ pub(crate) fn encode(result: &CommandResult, max_bytes: usize) -> Vec<u8> {
 pub(crate) fn shrink(outcome: &[u8]) -> Vec<u8> {
     let message = "the write has failed, and the details are no longer stored".to_owned();
     let error = Outcome::decode(outcome).ok().and_then(|outcome| outcome.error);
-    let error = error.map(|error| StoredError { message, ..error });
+    let error = error.map(|error| WireError { message, statement: None, reason_end: 0, ..error });
     Outcome { results: Vec::new(), is_dropped: error.is_none(), error }.encode_to_vec()
 }
 
@@ -75,25 +75,8 @@ fn row_bytes(results: &[ExecuteResult]) -> usize {
     names.sum::<usize>() + values.sum::<usize>()
 }
 
-impl From<&Error> for StoredError {
-    fn from(error: &Error) -> StoredError {
-        let text = error.message();
-        let end = (0..=text.len().min(MAX_MESSAGE_BYTES)).rfind(|at| text.is_char_boundary(*at));
-        StoredError {
-            kind: error.kind().as_str().to_owned(),
-            code: error.code().to_string(),
-            message: text[..end.unwrap_or(0)].to_owned(),
-            sqlite_code: error.sqlite_code(),
-            is_retryable: error.retryable(),
-        }
-    }
-}
-
-impl From<StoredError> for Error {
-    fn from(stored: StoredError) -> Error {
-        let kind = ErrorKind::from_name(&stored.kind).unwrap_or(ErrorKind::Sql);
-        let error = Error::of_kind(kind, ErrorCode::from_name(&stored.code), stored.message);
-        let error = error.with_retryable(stored.is_retryable);
-        stored.sqlite_code.into_iter().fold(error, Error::with_sqlite_code)
-    }
+/// What the log keeps of the error of a request, which is certain not to be applied.
+pub fn stored_error(error: &Error) -> WireError {
+    let error = WireError::of(error, MAX_MESSAGE_BYTES);
+    WireError { leader: None, index: None, maybe_applied: false, ..error }
 }

@@ -57,7 +57,7 @@ pub struct HelloReply {
     #[prost(string, tag = "5")]
     pub node_id: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
-    pub refusal: ::core::option::Option<WireError>,
+    pub refusal: ::core::option::Option<::quorumlite_base::error::WireError>,
     /// As in `Hello`.
     #[prost(string, tag = "9")]
     pub address: ::prost::alloc::string::String,
@@ -123,28 +123,6 @@ pub struct StoredAuthorities {
     #[prost(message, repeated, tag = "2")]
     pub authorities: ::prost::alloc::vec::Vec<Authority>,
 }
-/// An `Error` in transit.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WireError {
-    #[prost(string, tag = "1")]
-    pub kind: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub code: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(bool, tag = "4")]
-    pub retryable: bool,
-    #[prost(string, optional, tag = "5")]
-    pub leader: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(sint32, optional, tag = "6")]
-    pub sqlite_code: ::core::option::Option<i32>,
-    /// The log index at which a write was refused, if any.
-    #[prost(uint64, optional, tag = "7")]
-    pub index: ::core::option::Option<u64>,
-    /// The failed write may still have been applied.
-    #[prost(bool, tag = "8")]
-    pub maybe_applied: bool,
-}
 /// One message after the hello.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Frame {
@@ -155,7 +133,7 @@ pub struct Frame {
     #[prost(uint32, tag = "3")]
     pub method: u32,
     #[prost(message, optional, tag = "4")]
-    pub error: ::core::option::Option<WireError>,
+    pub error: ::core::option::Option<::quorumlite_base::error::WireError>,
     /// The last field, so that it can be written without being copied behind the others.
     #[prost(bytes = "bytes", tag = "5")]
     pub body: ::prost::bytes::Bytes,

@@ -9,7 +9,7 @@ use prost::Message;
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::env;
 use quorumlite_base::env::socket;
-use quorumlite_base::error::{Error, ErrorCode};
+use quorumlite_base::error::{Error, ErrorCode, WireError};
 use quorumlite_base::token::Device;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
@@ -23,8 +23,7 @@ use crate::connection::{FrameReader, Reader, Writer, split};
 use crate::tls::{is_not_tls, mismatch, wrong_secret};
 use crate::traffic::Stream;
 use crate::wire::{
-    FeatureVersions, Hello, HelloReply, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, WireError,
-    encode_hello,
+    FeatureVersions, Hello, HelloReply, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, encode_hello,
 };
 use crate::{Build, ClusterId, Handler, Lane, Local, Peer, Tls, machines, same_cluster};
 

@@ -56,7 +56,7 @@ pub use server::Server;
 pub use tls::Tls;
 pub use token::{Token, Trust};
 pub use traffic::Traffic;
-pub use wire::{Credential, WireError};
+pub use wire::Credential;
 
 /// The random id that a cluster gets at its first bootstrap.
 pub type ClusterId = [u8; 16];

@@ -8,7 +8,7 @@ use std::mem;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind};
+use quorumlite_base::error::{Error, WireError};
 
 /// The newest protocol version that this build speaks.
 pub(super) const VERSION: u32 = 2;
@@ -20,8 +20,6 @@ pub(super) const MAGIC: u32 = 0x514C_5450;
 pub(super) const MAX_HELLO: usize = 64 * 1024;
 /// Space reserved for all fields of a frame except its body.
 pub(super) const MAX_HEAD: usize = 128 * 1024;
-/// Longer error messages are truncated, so that an error always fits in a frame.
-const MAX_TEXT: usize = 32 * 1024;
 
 #[allow(unreachable_pub)]
 mod generated {
@@ -80,47 +78,4 @@ pub(super) fn encode_hello(message: &impl Message) -> BytesMut {
     buf.put_u32(len as u32);
     message.encode_raw(&mut buf);
     buf
-}
-
-impl From<&Error> for WireError {
-    fn from(error: &Error) -> Self {
-        WireError {
-            kind: error.kind().as_str().to_owned(),
-            code: error.code().to_string(),
-            message: truncate(error.message(), MAX_TEXT),
-            retryable: error.retryable(),
-            leader: error.leader().map(|leader| truncate(leader, 128)),
-            sqlite_code: error.sqlite_code(),
-            index: error.index(),
-            maybe_applied: error.effect() == Effect::Unknown,
-        }
-    }
-}
-
-impl From<WireError> for Error {
-    fn from(wire: WireError) -> Self {
-        // A newer node may send an unknown kind; the code still identifies the error.
-        let kind = ErrorKind::from_name(&wire.kind).unwrap_or(ErrorKind::Unavailable);
-        let mut error = Error::of_kind(kind, ErrorCode::from_name(&wire.code), wire.message)
-            .with_retryable(wire.retryable)
-            .with_leader(wire.leader);
-        if let Some(code) = wire.sqlite_code {
-            error = error.with_sqlite_code(code);
-        }
-        if let Some(index) = wire.index {
-            error = error.with_index(index);
-        }
-        if wire.maybe_applied {
-            error = error.with_effect(Effect::Unknown);
-        }
-        error
-    }
-}
-
-fn truncate(text: &str, max: usize) -> String {
-    let mut end = text.len().min(max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].to_owned()
 }

@@ -6,7 +6,7 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Effect, Result};
 use quorumlite_system::leases::LONGEST_NAME;
 use quorumlite_system::proto::{Command, RequestId};
-use quorumlite_system::{Action, CommandResult};
+use quorumlite_system::{Action, CommandResult, stored_error};
 
 use super::decider::Decider;
 use super::gates::{Entered, Subject};
@@ -61,7 +61,7 @@ impl Decider {
             }
             Some(Action::CreateFeed(feed)) => match self.first_records(term, feed).await? {
                 Ok(records) => command.records = records,
-                Err(refusal) => command.action = Some(Action::Refuse((&refusal).into())),
+                Err(refusal) => command.action = Some(Action::Refuse(stored_error(&refusal))),
             },
             _ => {}
         }

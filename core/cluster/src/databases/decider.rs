@@ -92,7 +92,7 @@ impl Decider {
                     let is_complete =
                         refusal.code() == ErrorCode::CommitConflict || refusal.index().is_some();
                     let refusal = if is_complete { refusal } else { refusal.with_index(index) };
-                    Ok(CommitResponse { index, refusal: Some(refusal.into()) })
+                    Ok(CommitResponse { index, refusal: Some((&refusal).into()) })
                 }
             }
         })

@@ -245,7 +245,10 @@ impl Session {
             }
         };
         Some(
-            reply.unwrap_or_else(|error| Reply { failure: Some(error.into()), ..Reply::default() }),
+            reply.unwrap_or_else(|error| Reply {
+                failure: Some((&error).into()),
+                ..Reply::default()
+            }),
         )
     }
 

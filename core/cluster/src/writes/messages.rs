@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result, WireError};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::Receipt;
 use quorumlite_system::{CommandResult, Key, result_dropped};
-use quorumlite_transport::WireError;
 
 use crate::consensus::codec;
 use crate::proto;

@@ -97,10 +97,9 @@ async fn run_script(upload: &Upload, flags: &Flags) -> Result<Option<Value>, Api
         Ok(summary) if summary.rows_affected == 0 => Some(json!({})),
         Ok(summary) => Some(json!({ "rows_affected": summary.rows_affected })),
         Err(error) if is_about_content(&error) => {
-            let detail = error.message();
-            Some(
-                json!({ "error": bare_message(detail), "code": error.code().as_str(), "detail": detail }),
-            )
+            // Clients match on SQLite's own message.
+            let (reason, code, detail) = (error.reason(), error.code().as_str(), error.message());
+            Some(json!({ "error": reason, "code": code, "detail": detail }))
         }
         Err(error) => return Err(interrupted(&error)),
     })
@@ -116,13 +115,6 @@ fn is_about_content(error: &Error) -> bool {
 fn interrupted(error: &Error) -> ApiError {
     let message = format!("the load was interrupted and may have been applied: {error}");
     ApiError::new(StatusCode::CONFLICT, error.code(), message)
-}
-
-/// SQLite's own message, on which clients match, without the context that a script adds.
-fn bare_message(message: &str) -> &str {
-    let located = message.strip_prefix("line ").and_then(|rest| rest.split_once(": "));
-    let message = located.map_or(message, |(_, message)| message);
-    message.strip_suffix(": the transactions before it are applied").unwrap_or(message)
 }
 
 /// The load is already applied, so a failure here must not fail the request.

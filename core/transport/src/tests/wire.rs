@@ -3,9 +3,10 @@
 use bytes::{BufMut, BytesMut};
 use proptest::prelude::*;
 use prost::Message;
+use quorumlite_base::error::WireError;
 
 use super::super::connection::FrameReader;
-use super::super::wire::{Frame, Hello, HelloReply, MAX_HEAD, WireError, encode_hello};
+use super::super::wire::{Frame, Hello, HelloReply, MAX_HEAD, encode_hello};
 use super::*;
 
 #[test]

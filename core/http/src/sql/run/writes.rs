@@ -1,6 +1,5 @@
 //! Sends several writes without the write lock, and without a sync for each.
 
-use quorumlite::driver::location;
 use quorumlite::{
     Consistency, Error, ErrorCode, Result, Statement, TransactionOptions, TransactionResult,
     WriteOptions,
@@ -36,8 +35,8 @@ impl Run {
     /// Runs several statements as one transaction.
     pub(super) async fn write_atomically(&mut self, steps: Steps) {
         let Err(error) = self.write_batch(&steps).await else { return };
-        let failed = location(&error).filter(|(number, _)| (1..=steps.len()).contains(number));
-        let Some((number, message)) = failed else { return self.abort(error).await };
+        let failed = error.statement().filter(|number| (1..=steps.len()).contains(number));
+        let Some(number) = failed else { return self.abort(error).await };
         // rqlite also shows the results that were rolled back, but a failed command returns none.
         let undone = &steps[..number - 1];
         let mut results = self.dry_run(undone).await.unwrap_or_default().into_iter();
@@ -45,7 +44,9 @@ impl Run {
             let outcome = results.next().map(Outcome::from).unwrap_or_default();
             _ = self.report(*step, Ok(outcome)).await;
         }
-        _ = self.report(Step::WRITES, Err(error.clone().with_message(message.to_owned()))).await;
+        _ = self
+            .report(Step::WRITES, Err(error.clone().with_message(error.reason().to_owned())))
+            .await;
     }
 
     /// Tries to run the writes of one element as one command. Returns false if a statement failed:
