@@ -185,6 +185,15 @@ impl Error {
         self.keep_reason().context(format_args!("statement {number}"))
     }
 
+    /// Keeps at most `max_bytes` of the message.
+    #[doc(hidden)]
+    pub fn truncated(mut self, max_bytes: usize) -> Self {
+        self.0.message = truncate(&self.0.message, max_bytes);
+        let length = self.0.message.len();
+        self.0.reason.iter_mut().for_each(|it| it.end = it.end.min(length));
+        self
+    }
+
     /// Replaces the message.
     #[doc(hidden)]
     pub fn with_message(mut self, message: String) -> Self {
@@ -356,6 +365,7 @@ mod tests {
             assert_eq!((error.statement(), error.reason()), (Some(2), "statement 9: née"));
         }
         assert_eq!(Error::from(WireError::of(&error, 36)).reason(), "statement 9: n");
+        assert_eq!(error.clone().truncated(36).reason(), "statement 9: n");
         assert_eq!(error.with_message("other".into()).reason(), "other");
     }
 }

@@ -122,7 +122,7 @@ pub fn group_from_proto(response: proto::GroupResponse) -> Result<Vec<CommandRes
 pub(super) fn limit_result(result: CommandResult, bytes: &mut usize) -> CommandResult {
     let results =
         result.map_err(|error| match error.message().char_indices().nth(MAX_MESSAGE) {
-            Some((end, _)) => error.clone().with_message(error.message()[..end].to_owned()),
+            Some((end, _)) => error.truncated(end),
             None => error,
         })?;
     let size = |ExecuteResult { rows, .. }: &ExecuteResult| {
