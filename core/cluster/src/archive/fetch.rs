@@ -15,7 +15,7 @@ use quorumlite_base::host::files;
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::{Catalog, Goal, Object, StoredBackup};
-use super::format::{Header, MAGIC, MAX_HEADER, TRUNCATED};
+use super::format::{Damage, Header, MAGIC, MAX_HEADER};
 use super::io::{PART, run_blocking};
 use super::marker::{Marker, Reason, related_id};
 use super::name::{Point, microseconds, system_time, timestamp};
@@ -176,11 +176,11 @@ fn plan_around(
     plan: &[Object],
     goal: Goal,
 ) -> Option<Vec<Object>> {
-    let message = (error.code() == ErrorCode::CorruptionBackup).then_some(error.message())?;
-    let (damaged, last) = (plan.iter().find(|o| message.starts_with(&o.key))?, plan.last()?);
+    let damage: &Damage = std::error::Error::source(error)?.downcast_ref()?;
+    let (damaged, last) = (plan.iter().find(|o| o.key == damage.key)?, plan.last()?);
     catalog.objects.retain(|object| object != damaged);
     let other = catalog.plan(goal).ok()?;
-    let is_unfinished = goal == Goal::Latest && damaged == last && message.contains(TRUNCATED);
+    let is_unfinished = goal == Goal::Latest && damaged == last && damage.is_truncated;
     let is_usable = is_unfinished || other.last()?.name.to == last.name.to;
     is_usable.then(|| other.into_iter().cloned().collect())
 }

@@ -33,7 +33,7 @@ const TAG: usize = 16;
 const LAST: u8 = 1;
 const COMPRESSED: u8 = 2;
 /// The reason given for an object that may be an interrupted upload.
-pub(super) const TRUNCATED: &str = "it is truncated";
+const TRUNCATED: &str = "it is truncated";
 
 /// An object's header. It is unauthenticated until a frame has been verified.
 pub(super) struct Header<'a>(&'a [u8]);
@@ -242,13 +242,28 @@ impl Decoder {
     }
 }
 
+/// The source of a [`damaged`] error, from which a restore learns which object to avoid.
+#[derive(Debug)]
+pub(super) struct Damage {
+    pub key: String,
+    pub is_truncated: bool,
+}
+
+impl std::fmt::Display for Damage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} is damaged", self.key)
+    }
+}
+
+impl std::error::Error for Damage {}
+
 pub(super) fn damaged(key: &str, reason: &str) -> Error {
-    Error::new(
-        ErrorCode::CorruptionBackup,
-        format!(
-            "{key} is damaged: {reason}. Restore to an index before it; or, if it is a full backup, delete it from the store"
-        ),
-    )
+    let damage = Damage { key: key.to_owned(), is_truncated: reason == TRUNCATED };
+    let message = format!(
+        "{damage}: {reason}. Restore to an index before it; or, if it is a full backup, delete it \
+         from the store"
+    );
+    Error::new(ErrorCode::CorruptionBackup, message).with_source(damage)
 }
 
 fn no_cipher() -> Error {
