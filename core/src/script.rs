@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::{self, FOREVER};
+use quorumlite_base::env::{self, FOREVER, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
@@ -16,7 +16,7 @@ use quorumlite_sqlite::{
     is_one_of, pragma, setting_of, sqlite_defaults, unfinished_script, with_sequences,
 };
 
-use crate::backend::{Backend, blocking};
+use crate::backend::Backend;
 use crate::bulk;
 use crate::connection::{Purpose, SharedConnection, State, TransactionMode, TransactionOptions};
 use crate::local::WriteOptions;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
 use quorumlite_base::address::split_address;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::metrics::Counters;
@@ -25,7 +25,7 @@ use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
-use crate::consensus::{Consensus, Options, blocking};
+use crate::consensus::{Consensus, Options};
 use crate::databases::Databases;
 use crate::devices::{DeviceAccess, Tokens};
 use crate::dial_out::follower;

@@ -9,9 +9,9 @@
 
 use std::path::{Path, PathBuf};
 
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
-use crate::consensus::blocking;
 use crate::plain_file::{content_hash, file_stamp};
 
 /// The file with the content hash and the [`file_stamp`] that were last accepted.

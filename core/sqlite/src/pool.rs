@@ -191,7 +191,7 @@ impl Pool {
         let limits = Limits { cancel: Cancel::child([&read.cancel]), ..read.limits() };
         let (pool, database, _on_drop) =
             (self.clone(), database.to_owned(), limits.cancel.on_drop());
-        let result = env::blocking::run(move || {
+        env::blocking(move || {
             let mut attempts = 0;
             let mut run = || loop {
                 attempts += 1;
@@ -228,8 +228,8 @@ impl Pool {
                 drop(idle);
             }
             result
-        });
-        result.await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
+        })
+        .await
     }
 
     /// Runs `statement` on this thread if nothing has to be waited for. Unless it `may_be_slow`, it must

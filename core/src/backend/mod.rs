@@ -11,7 +11,7 @@ use futures_util::future::Either;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_pages::Shared;
 use quorumlite_sqlite::{Origin, Pool};
@@ -214,11 +214,4 @@ impl Sql {
             creates_database: false,
         })
     }
-}
-
-/// Runs `work` on a thread that may block. Dropping the future does not stop it.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    env::blocking::run(work).await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
 }

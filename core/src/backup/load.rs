@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::{absolute, files};
 use quorumlite_cluster::backup_file::gzip::with_decompressed;
@@ -16,7 +17,7 @@ use quorumlite_sqlite::{Connection, Limits, integrity_check};
 use super::make::BackupSummary;
 use super::scratch::Scratch;
 use super::warnings::log_load_warnings;
-use crate::backend::{Backend, blocking};
+use crate::backend::Backend;
 use crate::local::ReadOptions;
 
 /// The options of a load.

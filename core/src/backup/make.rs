@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
@@ -12,7 +13,7 @@ use quorumlite_cluster::backup_file::gzip::compress_file;
 use quorumlite_cluster::backup_file::target::{Target, ThrottledFile};
 use quorumlite_sqlite::{Connection, Limits, quick_check};
 
-use crate::backend::{Backend, blocking};
+use crate::backend::Backend;
 use crate::local::ReadOptions;
 
 /// The file format of a backup.

@@ -119,15 +119,13 @@ impl State {
                 }
                 State::Streaming(summary, file) => {
                     let from = file.clone();
-                    match blocking::run(move || next_chunk(&*from)).await {
-                        Ok(Ok(bytes)) if bytes.is_empty() => State::Ended(Ok(summary)),
-                        Ok(Ok(bytes)) => {
+                    let failed = |e| backup_failed("read", Path::new("the copy"), e);
+                    match blocking(move || next_chunk(&*from).map_err(failed)).await {
+                        Ok(bytes) if bytes.is_empty() => State::Ended(Ok(summary)),
+                        Ok(bytes) => {
                             return (Ok(BackupStep::Bytes(bytes)), State::Streaming(summary, file));
                         }
-                        Ok(Err(e)) => {
-                            State::Ended(Err(backup_failed("read", Path::new("the copy"), e)))
-                        }
-                        Err(e) => State::Ended(Err(Error::closed().with_source(e))),
+                        Err(error) => State::Ended(Err(error)),
                     }
                 }
                 State::Ended(ended) => {

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
@@ -16,7 +17,7 @@ use tokio::sync::Mutex;
 use super::load::{LoadOptions, load};
 use super::make::BackupSummary;
 use super::scratch::Scratch;
-use crate::backend::{Backend, blocking};
+use crate::backend::Backend;
 use crate::local::WriteOptions;
 use crate::script::{ScriptSummary, execute_script};
 

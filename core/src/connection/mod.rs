@@ -105,7 +105,7 @@ impl SharedConnection {
         let limits = state.limits(&inner.closed);
         let mut abandon = Abandon(Some(limits.cancel.clone()));
         let was_running = state.transaction().is_some() && !limits.cancel.ended();
-        let result = env::blocking::run(move || {
+        let result = env::blocking(move || {
             let _permit = state.keep_permit(permit);
             let result = work(&mut state, &limits);
             // Nobody receives this result, so the next call must report that the transaction has ended.
@@ -120,7 +120,7 @@ impl SharedConnection {
             drop(in_flight);
             result
         });
-        let result = result.await.unwrap_or_else(|error| Err(Error::closed().with_source(error)));
+        let result = result.await;
         abandon.0 = None;
         result
     }

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use futures_util::stream::{self, StreamExt};
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::check_free_space;
 use quorumlite_base::statement::Rows;
 use quorumlite_cluster::consensus::codec::{rows_from_proto, rows_to_proto};
 
-use crate::backend::blocking;
 use crate::row_stream::RowStream;
 
 /// Batches stay in memory up to this number.

@@ -87,8 +87,7 @@ impl FeedReader {
         loop {
             let replica = self.node.core()?.replica.clone();
             let name = self.id.name.clone();
-            let read = blocking::run(move || replica.feed_records(&name, after, BATCH_BYTES));
-            match read.await.map_err(|e| Error::closed().with_source(e))? {
+            match blocking(move || replica.feed_records(&name, after, BATCH_BYTES)).await {
                 Err(error) if !matches!(error.kind(), Closed | Config | Corruption) => {
                     tracing::warn!(feed = self.id.name, %error, "cannot read a feed; retrying");
                 }

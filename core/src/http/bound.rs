@@ -45,8 +45,7 @@ impl BoundServer {
             return Err(Error::new(ErrorCode::ConfigInvalid, message));
         }
         let url = advertised_url(&options, local, member_address);
-        let prepared = blocking::run(move || prepare(options, local)).await;
-        let server = prepared.map_err(|e| Error::closed().with_source(e))??;
+        let server = blocking(move || prepare(options, local)).await?;
         Ok(BoundServer { listener, server, url, port: local.port() })
     }
 

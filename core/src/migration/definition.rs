@@ -98,9 +98,7 @@ impl Migrations {
     pub(super) async fn load(&self) -> Result<Vec<Migration>> {
         let mut all = match self.clone() {
             Migrations::List(all) => all,
-            Migrations::Folder(path) => blocking::run(move || read_folder(&path))
-                .await
-                .map_err(|e| Error::closed().with_source(e))??,
+            Migrations::Folder(path) => blocking(move || read_folder(&path)).await?,
         };
         all.sort_by_key(|migration| migration.version);
         if let Some([one, other]) = all.windows(2).find(|two| two[0].version == two[1].version) {

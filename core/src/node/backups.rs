@@ -4,12 +4,13 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use quorumlite_base::boxed::boxed;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_cluster::archive::StoredBackup;
 
 use super::Node;
-use crate::backend::{Route, blocking};
+use crate::backend::Route;
 use crate::backup::{
     Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload, backup, load,
     load_warnings,

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{ExecuteResult, Params, Statement};
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::unreadable_script;
 
 use super::Node;
-use crate::backend::blocking;
 use crate::bulk;
 use crate::local::WriteOptions;
 use crate::script::{ScriptSummary, execute_script};

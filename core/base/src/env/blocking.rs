@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot::{Receiver, channel};
 
+use crate::error::{Error, Result};
 use crate::host::floats::StandardFloats;
 use crate::sync::Mutex;
 
@@ -21,6 +22,13 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Rece
         drop(result.send(work()));
     }));
     receiver
+}
+
+/// As [`run`], for work that can fail. If it panics or the runtime ends, the error is `Closed`.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    run(work).await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
 }
 
 /// Not generic, so that tokio's code for a task is compiled only once.

@@ -23,6 +23,7 @@ mod task_group;
 mod tasks;
 pub mod threads;
 
+pub use blocking::blocking;
 pub use injected_bug::InjectedBug;
 pub use park::{ParkError, park_until};
 pub use task_group::TaskGroup;

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::role::Role;
@@ -19,7 +19,7 @@ use quorumlite_system::Database;
 use quorumlite_transport::{Client, Lane, Local, machines, resolve_service};
 
 use crate::config::Config;
-use crate::consensus::{Consensus, DirectoryId, MemberEntry, blocking, codec};
+use crate::consensus::{Consensus, DirectoryId, MemberEntry, codec};
 use crate::directory::{DIAL_OUT_MARKER, REJOIN_MARKER, directory_error, hex, unhex};
 use crate::identity::Identity;
 use crate::proto::{self, Method};

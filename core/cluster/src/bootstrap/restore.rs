@@ -10,12 +10,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 
 use super::boot::{self, FOLDER};
 use crate::archive::{Archive, Restored, Source, TimelineFile, fetch};
 use crate::config::Config;
-use crate::consensus::blocking;
 use crate::directory::{DataDirectory, StoredIdentity, hex, unhex};
 
 /// Initializes an empty `directory` from the `restore` option, if set. All background work has

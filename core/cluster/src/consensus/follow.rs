@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_system::FIRST_FEATURE_VERSION;
 
-use super::snapshot::io::blocking;
 use super::space::check_append;
 use super::types::{self, Entry, LeaderId, NodeId, Vote};
 use super::{Consensus, codec};

@@ -45,6 +45,6 @@ pub use read::barrier::ReadBarrier;
 pub use read::index::{FollowerAck, ReadIndexes};
 pub(crate) use read_leases::Commit;
 pub(crate) use snapshot::databases::{Source, fetch_database, with_callback};
-pub(crate) use snapshot::io::{blocking, not_ready};
+pub(crate) use snapshot::io::not_ready;
 pub(crate) use timing::{HEARTBEAT, READ_LEASE_TIME, READ_LEASE_WAIT};
 pub use timing::{LEADER_TIMEOUT, transfer_time};

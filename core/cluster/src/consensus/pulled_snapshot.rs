@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::Result;
 use quorumlite_system::Image;
 
 use super::follow::other_history;
 use super::snapshot::data::Snapshot;
 use super::snapshot::databases::Source;
-use super::snapshot::io::{PAGES_PER_REQUEST, blocking, not_ready};
+use super::snapshot::io::{PAGES_PER_REQUEST, not_ready};
 use super::snapshot::old_copy::page_hash;
 use super::snapshot::send::{describe, encode_chunk};
 use super::{Consensus, codec};

@@ -104,7 +104,7 @@ impl Consensus {
         let state_dir = dir.to_owned();
         let feature_versions = options.feature_versions;
         let log_span = tracing::info_span!("log", node = node_id);
-        let (log, database, writer) = blocking::run(move || {
+        let (log, database, writer) = blocking(move || {
             history::check_divergence_marker(&state_dir)?;
             let (database, mut writer) = Database::open(&state_dir)?;
             writer.support(feature_versions)?;
@@ -114,10 +114,9 @@ impl Consensus {
             startup_check::establish(directory_id, &log, &database, &mut writer)
                 // Do not mark the log as cleanly closed.
                 .inspect_err(|e| log.set_failed(&std::io::Error::other(e.clone())))?;
-            Ok::<_, Error>((log, database, writer))
+            Ok((log, database, writer))
         })
-        .await
-        .map_err(|e| Error::closed().with_source(e))??;
+        .await?;
         let incoming = SnapshotReceiver::new(dir.join("incoming"))?;
         let (machine, apply_thread) = tracing::info_span!("apply", node = node_id)
             .in_scope(|| StateMachine::start(dir, database.clone(), writer, &log))?;

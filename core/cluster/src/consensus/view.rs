@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::files;
 use quorumlite_base::token::Device;
@@ -21,7 +21,7 @@ use super::apply::queue::{ReadyImage, Work};
 use super::follow::{BATCH_BYTES, SMALL_BACKLOG, other_history};
 use super::snapshot::data::{Snapshot, SnapshotData};
 use super::snapshot::databases::Source;
-use super::snapshot::io::{blocking, storage_failed};
+use super::snapshot::io::storage_failed;
 use super::space::check_append;
 use super::types::EntryData;
 use super::{Consensus, codec};

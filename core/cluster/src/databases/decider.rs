@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_changes::TableMap;
@@ -21,7 +21,7 @@ use quorumlite_system::{Lookup, Lookups, feeds, no_space};
 use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
 use super::locks::MAX_PENDING_BYTES;
-use crate::consensus::{Commit, blocking, codec, not_ready};
+use crate::consensus::{Commit, codec, not_ready};
 use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
 use crate::routing::deadline::within;

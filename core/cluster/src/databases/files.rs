@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::ChangeEncoder;
 use quorumlite_pages::proto::{Change, Commit, FetchRequest, Opened};
@@ -24,7 +24,7 @@ use quorumlite_system::Fence;
 
 use super::commits::result_of;
 use super::{Databases, load_receipt};
-use crate::consensus::{blocking, codec, fetch_database, with_callback};
+use crate::consensus::{codec, fetch_database, with_callback};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// On average, a check looks at no more closed files than this. Opening one checks it too.

@@ -26,13 +26,13 @@ mod socket;
 mod written;
 
 use self::written::Tracker;
-use crate::consensus::{blocking, codec};
+use crate::consensus::codec;
 use crate::identity::scoped_id;
 use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
 use bytes::Bytes;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_system::proto::{Receipt, Receipts, RequestId};
 use quorumlite_system::{Fence, Key};

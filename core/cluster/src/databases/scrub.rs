@@ -11,14 +11,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::files;
 use quorumlite_sqlite::{Connection, quick_check};
 use quorumlite_vfs::Options;
 
 use super::Databases;
-use crate::consensus::blocking;
 
 /// Has the time of the last scrub in Unix seconds, so that restarts do not postpone the next. It is not
 /// synced: losing it only delays one.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_changes::TableMap;
@@ -14,7 +15,6 @@ use quorumlite_pages::proto::{Change, State};
 use quorumlite_pages::store::Store;
 
 use super::Databases;
-use crate::consensus::blocking;
 
 /// The most page numbers that wait for a question. A change counts as at least [`CHANGE_COST`].
 const MAX_NOTED: usize = 1 << 20;

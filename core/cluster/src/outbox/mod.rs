@@ -168,15 +168,15 @@ impl Outbox {
             return Err(Error::closed());
         }
         let (replica, dir) = (self.replica.clone(), self.data_dir.clone());
-        let done = blocking::run(move || {
+        blocking(move || {
             if !replica.identity.is_in_place() {
                 let message = format!("{} was moved or removed while it was open", dir.display());
                 return Err(Error::new(ErrorCode::ConfigInvalid, message));
             }
             let store = slot.take().map_or_else(|| Store::open(&dir), Ok)?;
             work(slot.insert(store))
-        });
-        done.await.map_err(|e| Error::closed().with_source(e))?
+        })
+        .await
     }
 
     fn changed(&self, message: String) {

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_system::proto::Receipt;
@@ -12,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::messages::MAX_GROUP_WRITES;
 use super::queue::Answer;
-use crate::consensus::{Consensus, blocking};
+use crate::consensus::Consensus;
 use crate::databases::Decider;
 use crate::proto::CommitRequest;
 use crate::random::random_u64;

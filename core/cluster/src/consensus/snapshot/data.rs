@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::files;
 
-use super::io::{blocking, storage_failed};
+use super::io::storage_failed;
 use super::live_database::LiveDatabase;
 use crate::consensus::apply::queue::ReadyImage;
 use crate::consensus::types::{CommittedLeaderId, Membership};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
 use quorumlite_pages::store::Store;
@@ -16,7 +16,7 @@ use quorumlite_transport::{CallError, Client, Lane};
 use tokio::sync::{mpsc, oneshot};
 
 use super::data::{Snapshot, SnapshotData};
-use super::io::{blocking, not_ready};
+use super::io::not_ready;
 use super::receive::SnapshotReceiver;
 use crate::consensus::codec;
 use crate::proto::Method;

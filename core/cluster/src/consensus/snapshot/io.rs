@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::host::disk::{self, Cause};
 
 /// The uncompressed size of a chunk. It is small enough to arrive within the receiver's idle
@@ -28,13 +27,4 @@ pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
 
 pub(crate) fn not_ready(reason: &str) -> Error {
     Error::new(ErrorCode::NotReady, reason)
-}
-
-pub(crate) async fn blocking<T: Send + 'static>(
-    f: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    match blocking::run(f).await {
-        Ok(result) => result,
-        Err(e) => Err(Error::closed().with_source(e)),
-    }
 }

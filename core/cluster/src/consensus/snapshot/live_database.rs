@@ -1,9 +1,10 @@
 //! [`LiveDatabase`]: a snapshot whose transfer has not started.
 
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::Result;
 use quorumlite_system::{Database, Image};
 
-use super::io::{blocking, not_ready};
+use super::io::not_ready;
 use super::retention::{LogRetention, RetentionGuard};
 use crate::proto::PagesRequest;
 

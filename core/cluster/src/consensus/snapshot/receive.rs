@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::require_free_bytes;
 use quorumlite_base::host::files;
@@ -23,7 +23,7 @@ use quorumlite_system::Database;
 use tokio::sync::{Mutex, oneshot};
 
 use super::data::{Snapshot, SnapshotData};
-use super::io::{PAGES_PER_REQUEST, blocking, storage_failed};
+use super::io::{PAGES_PER_REQUEST, storage_failed};
 use super::old_copy::{HASH_BUFFER, OldCopy, PageHash, SEED_FILE, page_hash};
 use crate::consensus::apply::queue::{FileGuard, ReadyImage};
 use crate::consensus::codec;

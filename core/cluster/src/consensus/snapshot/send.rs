@@ -9,13 +9,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_system::Image;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::data::{Snapshot, SnapshotData};
-use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, blocking, not_ready};
+use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, not_ready};
 use super::old_copy::page_hash;
 use super::progress::{Transfer, Transfers};
 use crate::consensus::codec::{self, directory_to_proto};
