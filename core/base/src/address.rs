@@ -1,6 +1,6 @@
 //! The syntax of node IDs and network addresses.
 
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Error, Result};
 
 /// Checks the form of a node id.
 pub fn validate_node_id(id: &str) -> Result<()> {
@@ -10,10 +10,9 @@ pub fn validate_node_id(id: &str) -> Result<()> {
     if ok {
         return Ok(());
     }
-    Err(Error::new(
-        ErrorCode::ConfigInvalid,
-        format!("node_id {id:?} is invalid: use 1 to 64 characters from a-z A-Z 0-9 . _ -"),
-    ))
+    Err(Error::invalid(format!(
+        "node_id {id:?} is invalid: use 1 to 64 characters from a-z A-Z 0-9 . _ -"
+    )))
 }
 
 /// Splits `host:port`, `[v6]:port`.

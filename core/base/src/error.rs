@@ -120,6 +120,12 @@ impl Error {
         }))
     }
 
+    /// The error for an invalid option or argument (`CONFIG_INVALID`).
+    #[doc(hidden)]
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Error::new(ErrorCode::ConfigInvalid, message)
+    }
+
     /// The error of every call on a closed node.
     pub fn closed() -> Self {
         Error::new(ErrorCode::Closed, "the node is closed; open the directory again to use it")

@@ -18,7 +18,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_core::span::Current;
 
 use crate::env::threads;
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Error, Result};
 use crate::host::fork;
 use crate::host::fork::ForkGuard;
 use crate::sync::Mutex;
@@ -88,7 +88,7 @@ pub fn start_logging(
         None => {
             let text =
                 "the log level must be \"error\", \"warning\", \"info\", \"debug\" or \"off\"";
-            return Err(Error::new(ErrorCode::ConfigInvalid, text));
+            return Err(Error::invalid(text));
         }
     };
     install()?;
@@ -115,8 +115,7 @@ fn install() -> Result<()> {
     static INSTALLED: OnceLock<bool> = OnceLock::new();
     match fork::once(&INSTALLED, || set_global_default(Hook).is_ok()) {
         true => Ok(()),
-        false => Err(Error::new(
-            ErrorCode::ConfigInvalid,
+        false => Err(Error::invalid(
             "this process already has a subscriber for the Rust crate tracing, which receives these logs",
         )),
     }

@@ -91,7 +91,7 @@ impl Failure {
 /// The error for a file or folder that the tool must write.
 pub fn unusable(path: &Path, error: io::Error) -> Error {
     let message = format!("cannot write in {}: {error}. Check its permissions", path.display());
-    Error::new(ErrorCode::ConfigInvalid, message)
+    Error::invalid(message)
 }
 
 /// Fails if the report has errors other than the `expected` codes.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorumlite::{Config, Consistency, Error, ErrorCode, Result, Role};
+use quorumlite::{Config, Consistency, Error, Result, Role};
 
 use crate::duration::seconds;
 use crate::generated::Flags;
@@ -135,16 +135,12 @@ fn read_credential(argument: &str) -> Result<(String, String)> {
     let (name, file) = argument
         .split_once('=')
         .filter(|(_, file)| !file.starts_with("whsec_"))
-        .ok_or_else(|| Error::new(ErrorCode::ConfigInvalid, "--credential-file takes NAME=FILE"))?;
+        .ok_or_else(|| Error::invalid("--credential-file takes NAME=FILE"))?;
     Ok((name.to_owned(), read_secret("--credential-file", Path::new(file))?))
 }
 
 fn read_secret(flag: &str, file: &Path) -> Result<String> {
-    let secret = std::fs::read_to_string(file).map_err(|e| {
-        Error::new(
-            ErrorCode::ConfigInvalid,
-            format!("{flag} {} cannot be read: {e}", file.display()),
-        )
-    })?;
+    let secret = std::fs::read_to_string(file)
+        .map_err(|e| Error::invalid(format!("{flag} {} cannot be read: {e}", file.display())))?;
     Ok(secret.trim_end_matches(['\r', '\n']).to_string())
 }

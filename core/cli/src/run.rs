@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
+use quorumlite::Error;
 use quorumlite::host::{Runtime, runtime};
-use quorumlite::{Error, ErrorCode};
 
 use crate::failure::Failure;
 use crate::paths;
@@ -33,7 +33,7 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
         "{} holds no database: check the path, or create one with `quorumlite shell`",
         dir.display()
     );
-    Err(Error::new(ErrorCode::ConfigInvalid, message).into())
+    Err(Error::invalid(message).into())
 }
 
 /// # Errors
@@ -50,7 +50,7 @@ pub fn refuse_wrong_path(dir: &Path) -> Result<(), Failure> {
         ),
         None => return Ok(()),
     };
-    Err(Error::new(ErrorCode::ConfigInvalid, message).into())
+    Err(Error::invalid(message).into())
 }
 
 /// Drops `work` at Ctrl-C.

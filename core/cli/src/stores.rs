@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorumlite::{Backups, Config, Error, ErrorCode, Restore, Result};
+use quorumlite::{Backups, Config, Error, Restore, Result};
 
 use crate::duration::seconds;
 
@@ -93,7 +93,7 @@ impl StoreOptions {
 
     /// Not left to clap, whose errors repeat the argument: it may be a secret.
     fn options(&self) -> Result<BTreeMap<String, String>> {
-        let wrong = || Error::new(ErrorCode::ConfigInvalid, "each --store-option is NAME=VALUE");
+        let wrong = || Error::invalid("each --store-option is NAME=VALUE");
         let pairs = self.store_option.iter().map(|text| text.split_once('=').ok_or_else(wrong));
         pairs.map(|pair| pair.map(|(name, value)| (name.to_owned(), value.to_owned()))).collect()
     }
@@ -103,12 +103,12 @@ impl StoreOptions {
             // A key that is not valid Unicode must not be treated as absent.
             return match std::env::var_os(KEY).map(|key| key.into_string()).transpose() {
                 Ok(key) => Ok(key),
-                Err(_) => Err(Error::new(ErrorCode::ConfigInvalid, format!("{KEY} is not UTF-8"))),
+                Err(_) => Err(Error::invalid(format!("{KEY} is not UTF-8"))),
             };
         };
         let key = std::fs::read_to_string(file).map_err(|e| {
             let message = format!("--backup-key-file {} cannot be read: {e}", file.display());
-            Error::new(ErrorCode::ConfigInvalid, message)
+            Error::invalid(message)
         })?;
         Ok(Some(key.trim_end_matches(['\r', '\n']).to_string()))
     }

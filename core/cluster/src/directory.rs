@@ -96,10 +96,10 @@ impl DataDirectory {
     /// Like [`DataDirectory::open`], and `Config` (`CONFIG_INVALID`) if there is none.
     pub(crate) fn open_existing(path: &Path) -> Result<DataDirectory> {
         if !path.join(LOCK_FILE).is_file() && !path.join(IDENTITY_FILE).is_file() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("{} is not the data directory of a node", path.display()),
-            ));
+            return Err(Error::invalid(format!(
+                "{} is not the data directory of a node",
+                path.display()
+            )));
         }
         Self::open(path)
     }
@@ -268,8 +268,7 @@ fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::i
 /// The canonical path of a directory, created where it is missing.
 pub fn canonical(path: &Path) -> Result<PathBuf> {
     DataDirectory::create(path)?;
-    system::canonicalize(path)
-        .map_err(|e| Error::new(ErrorCode::ConfigInvalid, format!("{}: {e}", path.display())))
+    system::canonicalize(path).map_err(|e| Error::invalid(format!("{}: {e}", path.display())))
 }
 
 fn parse_identity(text: &str) -> Option<StoredIdentity> {
@@ -343,8 +342,8 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
-use quorumlite_base::error::ErrorKind;
     use super::*;
+    use quorumlite_base::error::ErrorKind;
 
     #[test]
     fn an_identity_survives_and_a_damaged_one_is_corruption() {

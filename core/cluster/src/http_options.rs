@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 
 /// The options of an HTTP server. Each field but `token` is an `http_…` option of
 /// [`Config`](crate::config::Config). Paths are absolute.
@@ -48,7 +48,7 @@ impl HttpOptions {
         } else {
             return Ok(());
         };
-        Err(Error::new(ErrorCode::ConfigInvalid, message))
+        Err(Error::invalid(message))
     }
 }
 

@@ -359,28 +359,22 @@ pub(crate) fn load_identity(
             return Err(directory.lost_identity());
         }
         (Some(stored), _) if stored.booting => {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "loading a file into {} was interrupted: open it with boot or restore again, or remove it",
-                    directory.path().display()
-                ),
-            ));
+            return Err(Error::invalid(format!(
+                "loading a file into {} was interrupted: open it with boot or restore again, or remove it",
+                directory.path().display()
+            )));
         }
         // The cluster's id is written after the log's first segment.
         (Some(stored), _) if stored.cluster_id.is_some() && !has_log && !is_rejoining => {
             return Err(directory.lost_log());
         }
         (Some(stored), Some(wanted)) if stored.node_id != *wanted => {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out \
+            return Err(Error::invalid(format!(
+                "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out \
                      or choose another directory",
-                    directory.path().display(),
-                    stored.node_id
-                ),
-            ));
+                directory.path().display(),
+                stored.node_id
+            )));
         }
         (Some(stored), _) if stored.recovering => {
             return Err(Error::new(
@@ -412,7 +406,7 @@ pub(crate) fn load_identity(
         && std::fs::read(config.dir().join(DIAL_OUT_MARKER)).is_ok_and(|text| text == b"token")
     {
         let message = "this directory belongs to a device: pass its token, even an expired one";
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     Ok(identity)
 }

@@ -56,7 +56,7 @@ pub fn check_new(name: &str) -> Result<()> {
          valid relative path, such as \"users/ann\", and do not end it with -wal, -shm or -journal",
         shorten(name)
     );
-    Err(Error::new(ErrorCode::ConfigInvalid, message))
+    Err(Error::invalid(message))
 }
 
 /// The error for a database that does not exist.

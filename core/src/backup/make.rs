@@ -117,7 +117,7 @@ impl Job {
         if !options.tables.is_empty() && options.format != BackupFormat::Sql {
             let message =
                 "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         let (cancel, in_flight) = (node.cancel_with(&options.cancel), node.writes().token());
         let read =

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
 
 use super::generated::{URL_OPTIONS, set};
-use super::url_value::{UrlValue, invalid, parse_value, seconds};
+use super::url_value::{UrlValue, parse_value, seconds};
 use crate::{Config, SessionOptions};
 
 /// The further options that [`connection_options`] accepts.
@@ -61,14 +61,15 @@ pub fn connection_options(url: &str) -> Result<(Config, SessionOptions)> {
 fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String, UrlValue>)> {
     let all = || further.iter().chain(URL_OPTIONS);
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let rest = url.strip_prefix("quorumlite:").ok_or_else(|| invalid("not a quorumlite: URL"))?;
+    let rest =
+        url.strip_prefix("quorumlite:").ok_or_else(|| Error::invalid("not a quorumlite: URL"))?;
     if rest.contains('#') {
-        return Err(invalid("write # in a URL as %23, or the text after it would be lost"));
+        return Err(Error::invalid("write # in a URL as %23, or the text after it would be lost"));
     }
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let after_slashes = path.strip_prefix("//");
     if after_slashes.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
-        return Err(invalid(
+        return Err(Error::invalid(
             "the URL must name a local directory, not a host: write \
              quorumlite:///dir?join=host:port",
         ));
@@ -79,14 +80,14 @@ fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String
         let name = decode(name);
         let Some((_, kind)) = all().find(|(known, _)| *known == name) else {
             let known = all().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-            return Err(invalid(&format!("a URL has no option {name}: use one of {known}")));
+            return Err(Error::invalid(format!("a URL has no option {name}: use one of {known}")));
         };
         let value = parse_value(kind, decode(text))
-            .ok_or_else(|| invalid(&format!("{name} in the URL must be a number")))?;
+            .ok_or_else(|| Error::invalid(format!("{name} in the URL must be a number")))?;
         match (options.get_mut(&name), value) {
             (None, value) => _ = options.insert(name, value),
             (Some(UrlValue::List(list)), UrlValue::List(more)) => list.extend(more),
-            _ => return Err(invalid(&format!("{name} appears in the URL more than once"))),
+            _ => return Err(Error::invalid(format!("{name} appears in the URL more than once"))),
         }
     }
     Ok((decode(after_slashes.unwrap_or(path)), options))

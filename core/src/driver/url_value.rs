@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 
 /// The value of an option in a URL, typed like the [`Config`](crate::Config) option of that name.
 // No `Debug`: it may be a secret.
@@ -32,13 +32,9 @@ pub(super) fn parse_value(kind: &str, text: String) -> Option<UrlValue> {
 
 pub(super) fn seconds(name: &str, value: f64) -> Result<Duration> {
     Duration::try_from_secs_f64(value)
-        .map_err(|_| invalid(&format!("{name} in the URL must be a number of seconds")))
+        .map_err(|_| Error::invalid(format!("{name} in the URL must be a number of seconds")))
 }
 
 pub(super) fn count(name: &str, value: u64) -> Result<u32> {
-    value.try_into().map_err(|_| invalid(&format!("{name} in the URL is too large")))
-}
-
-pub(super) fn invalid(message: &str) -> Error {
-    Error::new(ErrorCode::ConfigInvalid, message)
+    value.try_into().map_err(|_| Error::invalid(format!("{name} in the URL is too large")))
 }

@@ -42,7 +42,7 @@ impl BoundServer {
                 "http={address:?} is reachable from other machines and has no users: add \
                  http_users, or set http_allow_anonymous to let anyone read and write"
             );
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         let url = advertised_url(&options, local, member_address);
         let server = blocking(move || prepare(options, local)).await?;
@@ -99,7 +99,7 @@ fn not_installed() -> Error {
     let message = "the node's process has no HTTP server. A Rust application must call \
                    quorumlite_http::install() first; other builds need the cargo feature `http`, \
                    which Android and iOS do not have";
-    Error::new(ErrorCode::ConfigInvalid, message)
+    Error::invalid(message)
 }
 
 fn cannot_listen(address: &str, error: io::Error) -> Error {
@@ -107,7 +107,7 @@ fn cannot_listen(address: &str, error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::AddrInUse => Error::new(ErrorCode::ConfigAddressInUse, message),
         _ if Cause::of(&error) == Cause::TooManyFiles => too_many_files(message),
-        _ => Error::new(ErrorCode::ConfigInvalid, message),
+        _ => Error::invalid(message),
     }
 }
 

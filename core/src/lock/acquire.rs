@@ -131,7 +131,7 @@ fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
     let ttl = options.ttl.unwrap_or(DEFAULT_TTL);
     if !(MIN_TTL..=MAX_TTL).contains(&ttl) {
         let message = format!("the ttl of a lock must be between 0.1 s and one day, not {ttl:?}");
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     let incarnation = match node.route() {
         Route::Local(node) => node.core()?.replica.incarnation,

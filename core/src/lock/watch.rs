@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_system::leases::{LONGEST_NAME, Lease, Seen};
 use tokio::sync::watch;
 
@@ -130,7 +130,7 @@ impl<'a> LeaseWatcher<'a> {
 pub(super) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
         let message = format!("a lock name must have 1 to {LONGEST_NAME} bytes and no NUL");
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     Ok(())
 }

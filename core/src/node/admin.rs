@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::proto::Method;
 use quorumlite_system::Fence;
 
@@ -92,10 +92,7 @@ async fn run(
             position
         }
         _ => {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("unknown administrative command {name}"),
-            ));
+            return Err(Error::invalid(format!("unknown administrative command {name}")));
         }
     };
     node.advance_to(position);

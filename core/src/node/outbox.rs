@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_cluster::consensus::codec::{
     statement_from_proto, statement_to_proto, statements_from_proto,
@@ -164,7 +164,7 @@ impl Outbox {
             (_, Call::Add(_)) if self.node.backend.sql().fence.is_some() => boxed(async {
                 let message = "the one active instance of `quorumlite run` cannot use the outbox, which would \
                                send its writes after it has been replaced: write directly, or use --instances all";
-                Err(Error::new(ErrorCode::ConfigInvalid, message))
+                Err(Error::invalid(message))
             }),
             (Route::Local(node), call) => boxed(run(node, call, timeout)),
             (Route::Remote(node), add @ Call::Add(_)) => boxed(node.call_once(body(add), timeout)),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{check_import_file, check_same_cluster};
 
@@ -55,7 +55,7 @@ async fn compare(config: &Config, owner: &Owner) -> Result<()> {
             config.dir().display(),
             owner.node_id
         );
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     check_import_file(config).await?;
     let differing = differing_options(config, owner);

@@ -307,7 +307,7 @@ impl Transaction {
 }
 
 fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<()> {
-    let misuse = |message| Err(Error::new(ErrorCode::ConfigInvalid, message));
+    let misuse = |message| Err(Error::invalid(message));
     let last = state.transaction().and_then(|open| open.savepoints.pop());
     let ended = match number {
         None if last.is_none() => {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::Mutex;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
@@ -139,8 +139,5 @@ fn read_file(option: &str, path: &Path) -> Result<Vec<u8>> {
 }
 
 fn bad(option: &str, path: &Path, what: &dyn std::fmt::Display) -> Error {
-    Error::new(
-        ErrorCode::ConfigInvalid,
-        format!("{option}=\"{}\" cannot be used: {what}", path.display()),
-    )
+    Error::invalid(format!("{option}=\"{}\" cannot be used: {what}", path.display()))
 }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::Mutex;
 use rustls::client::Resumption;
 use rustls::pki_types::TrustAnchor;
@@ -74,7 +74,7 @@ impl Trusted {
         });
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?
+            .map_err(|e| Error::invalid(e.to_string()))?
             .with_root_certificates(anchors.collect::<RootCertStore>())
             .with_no_client_auth();
         config.resumption = Resumption::disabled();

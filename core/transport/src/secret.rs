@@ -5,7 +5,7 @@
 //! [token](crate::preauth) can guess the secret offline, so the secret must be long and random.
 
 use hkdf::Hkdf;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ED25519, date_time_ymd,
@@ -30,10 +30,7 @@ const PKCS8_ED25519_PREFIX: [u8; 16] = [
 /// The TLS configurations of a node that presents `secret`, and also trusts `accepted`.
 pub(super) fn configs(secret: &str, accepted: &[String]) -> Result<Configs> {
     let failed = |e: &dyn std::fmt::Display| {
-        Error::new(
-            ErrorCode::ConfigInvalid,
-            format!("cannot derive a certificate from the secret: {e}"),
-        )
+        Error::invalid(format!("cannot derive a certificate from the secret: {e}"))
     };
     let leaf_key = KeyPair::generate_for(&PKCS_ED25519).map_err(|e| failed(&e))?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(leaf_key.serialize_der()));

@@ -90,13 +90,10 @@ impl Server {
             _ if Cause::of(&e) == Cause::TooManyFiles => {
                 disk::too_many_files(format!("cannot listen at {listen} ({e})"))
             }
-            _ => Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "cannot listen at {listen} ({e}); listen takes an address of this machine and \
+            _ => Error::invalid(format!(
+                "cannot listen at {listen} ({e}); listen takes an address of this machine and \
                      a free port, such as \"127.0.0.1:7001\""
-                ),
-            ),
+            )),
         };
         let listener = socket::listen(listen).await.map_err(cannot_listen)?;
         let local_addr = listener.local_addr().map_err(cannot_listen)?;

@@ -55,16 +55,14 @@ impl Tls {
                 configs: secret::configs(secret, accepted)?,
                 token: TokenKey::new(secret),
                 accepted: accepted.iter().map(|secret| TokenKey::new(secret)).collect(),
-                refusing: refusing()
-                    .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?,
+                refusing: refusing().map_err(|e| Error::invalid(e.to_string()))?,
             },
             Security::Certificates { ca, cert, key } => {
                 Source::Certificates(Certificates::load(ca, cert, key)?)
             }
             Security::Token(token) => Source::Device {
                 client: DeviceClient::new(token.parse()?)?,
-                refusing: refusing()
-                    .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?,
+                refusing: refusing().map_err(|e| Error::invalid(e.to_string()))?,
             },
         };
         Ok(Some(Arc::new(Tls(source))))
@@ -86,7 +84,7 @@ impl Tls {
                 "a token can name at most {MAX_AUTHORITIES} certificate authorities: remove unused \
                  ones from ca or accepted_secrets"
             );
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         Ok(Trust { authorities, host_names: matches!(self.0, Source::Certificates(_)) })
     }
@@ -167,13 +165,10 @@ impl Tls {
             }
         };
         ServerName::try_from(name.to_owned()).map_err(|_| {
-            Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "{address:?} is not a valid address: use host:port, such as \
+            Error::invalid(format!(
+                "{address:?} is not a valid address: use host:port, such as \
                      \"db1.example:7001\""
-                ),
-            )
+            ))
         })
     }
 

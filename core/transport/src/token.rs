@@ -9,7 +9,7 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::token::Rights;
 use sha2::{Digest, Sha256};
 
@@ -82,7 +82,7 @@ impl FromStr for Token {
         parse().ok_or_else(|| {
             let message = "the token is incomplete or damaged: pass the whole text that \
                            issue_token() returned";
-            Error::new(ErrorCode::ConfigInvalid, message)
+            Error::invalid(message)
         })
     }
 }

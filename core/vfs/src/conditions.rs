@@ -82,8 +82,7 @@ impl Table {
     }
 
     fn add(&mut self, condition: Option<Condition>) -> Result<()> {
-        let misuse =
-            |message| Error::new(ErrorCode::ConfigInvalid, format!("{CONDITIONS_TABLE} {message}"));
+        let misuse = |message| Error::invalid(format!("{CONDITIONS_TABLE} {message}"));
         let condition = condition
             .ok_or_else(|| misuse("takes only the statements that a lock or a feed provides"))?;
         let repeats =

@@ -100,9 +100,7 @@ pub fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
     let text = format!("cannot {verb} {}: {e}; {}", path.display(), cause.advice());
     match cause {
         Cause::TooManyFiles => too_many_files(text),
-        Cause::ReadOnly | Cause::Permission | Cause::NoDirectory => {
-            Error::new(ErrorCode::ConfigInvalid, text)
-        }
+        Cause::ReadOnly | Cause::Permission | Cause::NoDirectory => Error::invalid(text),
         _ => Error::new(ErrorCode::BackupFailed, text),
     }
     .with_source(e)

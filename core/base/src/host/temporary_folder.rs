@@ -8,7 +8,7 @@ use std::{fs, io, process};
 
 use super::fork::{self, ForkGuard};
 use super::{private, system};
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Error, Result};
 use crate::sync::Mutex;
 
 /// The start of each folder's name, by which any process recognizes its files.
@@ -67,7 +67,7 @@ impl TemporaryFolder {
                 "cannot create a temporary folder in {}: {error}; set TMPDIR to a writable folder",
                 std::env::temp_dir().display()
             );
-            Error::new(ErrorCode::ConfigInvalid, message).with_source(error)
+            Error::invalid(message).with_source(error)
         })?;
         let folder = Arc::new(TemporaryFolder { path, creator: process::id() });
         let _no_fork = ForkGuard::new();

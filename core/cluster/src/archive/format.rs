@@ -81,7 +81,7 @@ impl Header<'_> {
             // Anyone with write access to the store could have forged it.
             (Some(_), false) => "is not encrypted: leave the key out, if that is expected",
         };
-        Err(Error::new(ErrorCode::ConfigInvalid, format!("{key} {reason}")))
+        Err(Error::invalid(format!("{key} {reason}")))
     }
 }
 

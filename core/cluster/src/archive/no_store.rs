@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorumlite_base::error::Result;
-
-use super::options::invalid_store;
+use quorumlite_base::error::{Error, Result};
 
 pub(super) enum Store {}
 
 impl Store {
     pub(super) fn open(_: &str, _: &BTreeMap<String, String>) -> Result<Store> {
-        Err(invalid_store(
+        Err(Error::invalid(
             "this build does not support backup stores: enable the Cargo feature object-store",
         ))
     }

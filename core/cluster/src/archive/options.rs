@@ -74,18 +74,20 @@ impl Backups {
         let has_parent_dir = folder.components().any(|part| part.as_os_str() == "..");
         if folder.is_absolute() && !has_parent_dir && folder.starts_with(host::absolute(dir.into()))
         {
-            return Err(invalid_store(
+            return Err(Error::invalid(
                 "backups in the data directory would be lost with it: choose a folder elsewhere",
             ));
         }
         let continuous = Some(self.continuous).filter(|time| !time.is_zero());
         if !continuous.iter().chain([&self.interval]).all(|t| (SHORTEST..=LONGEST).contains(t)) {
-            return Err(invalid_store(
+            return Err(Error::invalid(
                 "the backup options interval and continuous must be 0.01 seconds to one day; continuous=0 disables log uploads",
             ));
         }
         if self.keep == 0 {
-            return Err(invalid_store("keep, the number of backups to retain, must be at least 1"));
+            return Err(Error::invalid(
+                "keep, the number of backups to retain, must be at least 1",
+            ));
         }
         Ok(())
     }
@@ -168,21 +170,17 @@ fn may_have_secret(url: &str) -> bool {
 
 fn check_location(url: &str, key: Option<&str>) -> Result<()> {
     if url.is_empty() || may_have_secret(url) || is_mistyped(url) {
-        return Err(invalid_store(
+        return Err(Error::invalid(
             "the backup url must look like \"s3://bucket/prefix\", or be a folder path without ~; \
              put credentials in options or the environment",
         ));
     }
     if key.is_some_and(|key| key.len() < MIN_KEY_BYTES) {
-        return Err(invalid_store(format!(
+        return Err(Error::invalid(format!(
             "the backup key must be a random string of at least {MIN_KEY_BYTES} bytes, such as `openssl rand -hex 32` prints"
         )));
     }
     Ok(())
-}
-
-pub(super) fn invalid_store(message: impl Into<String>) -> Error {
-    Error::new(ErrorCode::ConfigInvalid, message)
 }
 
 pub(super) fn not_restored(reason: impl fmt::Display) -> Error {

@@ -25,7 +25,7 @@ use super::folder;
 use super::http::{self, Connector};
 use super::io::run_blocking;
 use super::name::{EXTENSION, is_cluster};
-use super::options::{invalid_store, is_path};
+use super::options::is_path;
 use super::secrets::Secrets;
 
 /// Immediate retries of a request. The caller handles longer outages.
@@ -73,7 +73,7 @@ impl Store {
     pub(super) fn open(url: &str, options: &BTreeMap<String, String>) -> Result<Store> {
         let secrets = Secrets::of(options);
         let unusable = |reason: &dyn std::fmt::Display| {
-            invalid_store(format!("{url} cannot be used: {}", secrets.hide(&reason.to_string())))
+            Error::invalid(format!("{url} cannot be used: {}", secrets.hide(&reason.to_string())))
         };
         let unknown = || unusable(&"use s3://, gs://, az://, file:// or the path of a folder");
         let parsed = match is_path(url) {
@@ -190,7 +190,7 @@ impl Store {
         // This is the first request, and settings from the environment are not validated.
         let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
             let reason = "check for spaces and line breaks in its credentials, region and endpoint";
-            invalid_store(format!("cannot send a request to {}: {reason}", self.url))
+            Error::invalid(format!("cannot send a request to {}: {reason}", self.url))
         })?;
         found.map_err(|e| self.failed("listed", &e))
     }

@@ -268,5 +268,5 @@ fn exists(path: &Path) -> Error {
 
 fn invalid_path(path: &Path, reason: impl std::fmt::Display) -> Error {
     let message = format!("cannot write a backup to {}: {reason}", path.display());
-    Error::new(ErrorCode::ConfigInvalid, message)
+    Error::invalid(message)
 }

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
@@ -41,7 +41,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
             "initializing {} was interrupted: open it with boot, restore or import_file again, or remove it",
             path.display()
         );
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     remove(&made)?;
     remove(&path.join(STAGING_DIR))?;
@@ -101,7 +101,7 @@ pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>
             "{} already exists: boot and restore need an empty directory, so move its contents away",
             other.display()
         );
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     Ok(Some(stored))
 }

@@ -217,22 +217,18 @@ pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
         let found: BTreeSet<_> = found.collect();
         let v4 = found.iter().filter(|address| address.is_ipv4()).count();
         if v4.max(found.len() - v4) > 1 {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "{peer} resolves to several machines ({} addresses): peers needs one name or \
+            return Err(Error::invalid(format!(
+                "{peer} resolves to several machines ({} addresses): peers needs one name or \
                      address for each node; use shared names only in join",
-                    found.len()
-                ),
-            ));
+                found.len()
+            )));
         }
     }
     Ok(())
 }
 
 fn only_itself() -> Error {
-    Error::new(
-        ErrorCode::ConfigInvalid,
+    Error::invalid(
         "peers lists only this node itself: give every node the same list of all nodes, or omit \
          peers for a single-node cluster",
     )

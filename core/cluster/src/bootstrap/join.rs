@@ -75,14 +75,11 @@ impl Bootstrap {
 
     async fn join_any(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         if self.candidates(wanted).is_empty() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "join={:?} lists only this node itself: use the address of a member, or omit \
+            return Err(Error::invalid(format!(
+                "join={:?} lists only this node itself: use the address of a member, or omit \
                      join to start a new cluster",
-                    wanted.join
-                ),
-            ));
+                wanted.join
+            )));
         }
         let mut pause = MIN_BACKOFF;
         let mut last: Option<Error> = None;
@@ -275,14 +272,11 @@ impl Bootstrap {
                 self.take_over_name(address, wanted, deadline).await?;
                 Err(e)
             }
-            Err(_) => Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "another data directory has joined the cluster as {:?} since this one was removed: remove \
+            Err(_) => Err(Error::invalid(format!(
+                "another data directory has joined the cluster as {:?} since this one was removed: remove \
                      that member first, or let this node join with an empty directory and another node_id",
-                    self.replica.node_id()
-                ),
-            )),
+                self.replica.node_id()
+            ))),
         }
     }
 

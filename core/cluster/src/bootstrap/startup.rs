@@ -34,8 +34,7 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 impl Bootstrap {
     pub(crate) async fn enter_cluster(&self, config: &Config, deadline: Instant) -> Result<()> {
         if self.consensus.has_dialled_out() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "this directory is a dial-out replica: open it with role=\"learner\" and join, and \
                  without listen. A member needs an empty directory",
             ));
@@ -97,14 +96,11 @@ impl Bootstrap {
         }
         if self.replica.address.is_none() {
             let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "this directory belongs to a cluster with the members {}; open it with listen \
+            return Err(Error::invalid(format!(
+                "this directory belongs to a cluster with the members {}; open it with listen \
                      and the cluster's secret",
-                    members.join(", ")
-                ),
-            ));
+                members.join(", ")
+            )));
         }
         self.restart_member(&wanted, is_takeover, deadline).await
     }
@@ -131,8 +127,7 @@ impl Bootstrap {
     /// An empty directory without `join` becomes a cluster of its own.
     pub(super) async fn bootstrap(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         if wanted.role == Role::Learner {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "the first node of a cluster cannot be a learner; set join, or omit role",
             ));
         }
@@ -317,8 +312,7 @@ impl Bootstrap {
 }
 
 fn needs_join() -> Error {
-    Error::new(
-        ErrorCode::ConfigInvalid,
+    Error::invalid(
         "this node did not finish joining a cluster: open it with join, or delete its directory, \
          which holds no data, and start again",
     )

@@ -41,7 +41,7 @@ impl Config {
             }
             _ => "ca, cert and key must be set together; set all three, or use a secret instead",
         };
-        Err(Error::new(ErrorCode::ConfigInvalid, message))
+        Err(Error::invalid(message))
     }
 
     /// # Errors
@@ -56,7 +56,7 @@ impl Config {
         } else {
             return token.parse().map(Some);
         };
-        Err(Error::new(ErrorCode::ConfigInvalid, message))
+        Err(Error::invalid(message))
     }
 
     /// Checks every option by itself and against the others.
@@ -67,8 +67,7 @@ impl Config {
         self.parsed_token()?;
         let security = self.security()?;
         if self.dir.as_os_str().is_empty() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "the path of the data directory is empty; pass a path such as \"data/n1\"",
             ));
         }
@@ -76,50 +75,41 @@ impl Config {
             validate_node_id(id)?;
         }
         if self.timeout.is_zero() || self.timeout.as_secs_f64() > MAX_TIMEOUT_SECONDS {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "timeout must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not {}",
-                    self.timeout.as_secs_f64()
-                ),
-            ));
+            return Err(Error::invalid(format!(
+                "timeout must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not {}",
+                self.timeout.as_secs_f64()
+            )));
         }
         if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64()) {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"),
-            ));
+            return Err(Error::invalid(format!(
+                "check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"
+            )));
         }
         if self.max_log_bytes < 1024 * 1024 {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("max_log_bytes must be at least 1048576, not {}", self.max_log_bytes),
-            ));
+            return Err(Error::invalid(format!(
+                "max_log_bytes must be at least 1048576, not {}",
+                self.max_log_bytes
+            )));
         }
         match &security {
             Security::Secret(s, accepted)
                 if s.is_empty() || accepted.iter().any(String::is_empty) =>
             {
-                return Err(Error::new(
-                    ErrorCode::ConfigInvalid,
+                return Err(Error::invalid(
                     "the secret is empty; use the same long random string on every node",
                 ));
             }
             Security::Plain | Security::Certificates { .. } | Security::Token(_)
                 if !self.accepted_secrets.0.is_empty() =>
             {
-                return Err(Error::new(
-                    ErrorCode::ConfigInvalid,
-                    "accepted_secrets requires secret: set both",
-                ));
+                return Err(Error::invalid("accepted_secrets requires secret: set both"));
             }
             _ => {}
         }
         if self.boot.is_some()
             && (!self.join.is_empty() || !self.peers.is_empty() || self.role == Role::Learner)
         {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "boot is for the first node of a new cluster only: leave out join, peers and \
                  role, and let the others join it",
             ));
@@ -141,10 +131,9 @@ impl Config {
             VoterPolicy::new(count).validate()?;
         }
         if self.failure_domain.len() > MAX_LABEL {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("failure_domain must be at most {MAX_LABEL} bytes long"),
-            ));
+            return Err(Error::invalid(format!(
+                "failure_domain must be at most {MAX_LABEL} bytes long"
+            )));
         }
         self.validate_network(security)
     }
@@ -153,8 +142,7 @@ impl Config {
     fn validate_network(&self, security: Security) -> Result<()> {
         let has_others = self.listen.is_some() || !self.join.is_empty() || !self.peers.is_empty();
         if has_others && TemporaryFolder::is_named(&self.dir) {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "an in-memory node must be standalone, because cluster members need durable \
                  storage: leave out listen, join and peers, or use a data directory (for a test, \
                  a temporary one)",
@@ -174,13 +162,10 @@ impl Config {
                 (self.voters.is_some(), "voters"),
             ] {
                 if given {
-                    return Err(Error::new(
-                        ErrorCode::ConfigInvalid,
-                        format!(
-                            "{name} requires listen; add listen=\"127.0.0.1:7001\" (an address of \
+                    return Err(Error::invalid(format!(
+                        "{name} requires listen; add listen=\"127.0.0.1:7001\" (an address of \
                              this machine) to take part in a cluster"
-                        ),
-                    ));
+                    )));
                 }
             }
             return self
@@ -192,13 +177,10 @@ impl Config {
         if let Some(advertise) = &self.advertise {
             validate_address("advertise", advertise, false)?;
             if split_address(advertise).is_some_and(|(host, _)| is_wildcard(host)) {
-                return Err(Error::new(
-                    ErrorCode::ConfigInvalid,
-                    format!(
-                        "advertise={advertise:?} is a wildcard address, which other nodes cannot \
+                return Err(Error::invalid(format!(
+                    "advertise={advertise:?} is a wildcard address, which other nodes cannot \
                          connect to; use the address at which they reach this node"
-                    ),
-                ));
+                )));
             }
         }
         for (option, addresses) in [("join", &self.join), ("peers", &self.peers)] {
@@ -207,35 +189,29 @@ impl Config {
                     false => validate_address(option, address, false)?,
                     true if option == "join" => {}
                     true => {
-                        return Err(Error::new(
-                            ErrorCode::ConfigInvalid,
-                            format!(
-                                "{address} resolves to several nodes, and DNS may give each a different \
+                        return Err(Error::invalid(format!(
+                            "{address} resolves to several nodes, and DNS may give each a different \
                                  answer: peers needs one address for each node; use service names only in join"
-                            ),
-                        ));
+                        )));
                     }
                 }
             }
         }
         if self.role == Role::Learner && !self.peers.is_empty() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "a learner can only join an existing cluster: set join instead of peers, and \
                  remove its address from peers on the other nodes",
             ));
         }
         if !self.join.is_empty() && !self.peers.is_empty() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "join and peers cannot be combined: set the same peers on the nodes that \
                  bootstrap a cluster, and join on nodes added later",
             ));
         }
         let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
         if local_network && security == Security::Plain {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "discovery on the local network requires authentication, because any host can \
                  respond: add secret=\"a long random string\" (the same on every node) or ca, \
                  cert and key",
@@ -243,24 +219,18 @@ impl Config {
         }
         let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
         if self.advertise.is_none() && is_wildcard(host) {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "listen={listen:?} is a wildcard address, which other nodes cannot connect \
+            return Err(Error::invalid(format!(
+                "listen={listen:?} is a wildcard address, which other nodes cannot connect \
                      to; add advertise=\"host:port\" with the address at which they reach this \
                      node"
-                ),
-            ));
+            )));
         }
         if security == Security::Plain && !self.insecure && !is_loopback(host) {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "listen={listen:?} is reachable from other machines without authentication or \
+            return Err(Error::invalid(format!(
+                "listen={listen:?} is reachable from other machines without authentication or \
                      encryption; add secret=\"a long random string\" (the same on every node) or \
                      ca, cert and key, or set insecure=True if the network itself is trusted"
-                ),
-            ));
+            )));
         }
         Ok(())
     }
@@ -273,14 +243,11 @@ impl Config {
         let is_trusted = (self.insecure && !is_local_network(address))
             || split_address(address).is_some_and(|(host, _)| is_loopback(host));
         if *security == Security::Plain && !is_trusted {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!(
-                    "the connection to {address} would have no authentication or encryption; add \
+            return Err(Error::invalid(format!(
+                "the connection to {address} would have no authentication or encryption; add \
                      the credentials for that cluster, or set insecure=True if the network itself \
                      is trusted"
-                ),
-            ));
+            )));
         }
         Ok(())
     }
@@ -343,13 +310,10 @@ fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Resul
         Some(_) => return Ok(()),
         None => {}
     }
-    Err(Error::new(
-        ErrorCode::ConfigInvalid,
-        format!(
-            "{option}={address:?} is not a valid address: use host:port, such as \
+    Err(Error::invalid(format!(
+        "{option}={address:?} is not a valid address: use host:port, such as \
              \"127.0.0.1:7001\""
-        ),
-    ))
+    )))
 }
 
 fn is_wildcard(host: &str) -> bool {

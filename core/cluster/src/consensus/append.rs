@@ -31,8 +31,7 @@ impl Consensus {
         let recorded = self.database.timestamp_us();
         let now = self.clock.stamp_us(recorded);
         if recorded <= now {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "the time of the last write is not ahead of the leader's clock: there is nothing \
                  to reset. If that clock is wrong, correct it first, or transfer leadership to \
                  another node",

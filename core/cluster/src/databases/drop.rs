@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_pages::proto::Commit;
 use quorumlite_pages::{ChangeEncoder, MAIN, names};
 use quorumlite_system::Fence;
@@ -29,7 +29,7 @@ impl Databases {
         if name == MAIN {
             let message =
                 "the database \"main\" cannot be dropped: use load() to replace its content";
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         let existing = || Some(self.store.state(name)).filter(|state| state.exists());
         self.refresh(Consistency::Linearizable, deadline).await?;

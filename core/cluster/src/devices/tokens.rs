@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::address::validate_node_id;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_base::token::{Rights, TokenInfo};
 use quorumlite_system::Action;
@@ -46,17 +46,17 @@ impl Tokens {
             || bytes > MAX_DATABASES.1
             || databases.iter().any(String::is_empty)
         {
-            return Err(invalid(
+            return Err(Error::invalid(
                 "databases must have 1 to 256 names or patterns, of 8 KiB in all: use a pattern such as \"team/*\" for more",
             ));
         }
         if expires.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_LIFETIME) {
-            return Err(invalid(
+            return Err(Error::invalid(
                 "expires, the token's lifetime, must be more than 0 and at most 100 years",
             ));
         }
         let Some(tls) = &self.tls else {
-            return Err(invalid(
+            return Err(Error::invalid(
                 "tokens need TLS: open the members with listen, and a secret or certificates",
             ));
         };
@@ -109,13 +109,9 @@ impl Tokens {
 /// The message omits the name, which may be a token by mistake.
 fn check_name(name: &str) -> Result<()> {
     if validate_node_id(name).is_err() || name.starts_with('.') {
-        return Err(invalid(
+        return Err(Error::invalid(
             "a token's name must have 1 to 64 ASCII letters, digits, '_', '-' or '.', and not begin with '.'",
         ));
     }
     Ok(())
-}
-
-fn invalid(message: &str) -> Error {
-    Error::new(ErrorCode::ConfigInvalid, message)
 }

@@ -44,8 +44,7 @@ pub(crate) async fn enter(
 ) -> Result<()> {
     let (consensus, database) = (&replica.consensus, replica.consensus.database());
     if !consensus.is_fresh() && !consensus.has_dialled_out() {
-        return Err(Error::new(
-            ErrorCode::ConfigInvalid,
+        return Err(Error::invalid(
             "this directory belongs to a member or a standalone node: open it as before, or give \
              the dial-out replica an empty directory",
         ));

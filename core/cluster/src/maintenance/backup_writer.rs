@@ -291,7 +291,7 @@ impl Drop for TempCopy {
 
 /// The error for a second writer under the same prefix.
 pub(super) fn clash(description: String) -> Error {
-    Error::new(ErrorCode::ConfigInvalid, description).with_advice(
+    Error::invalid(description).with_advice(
         "stop the unwanted node or give it another url, then remove its backups from the store",
     )
 }

@@ -151,7 +151,7 @@ impl BackupService {
                 "the leader {leader} has no backups option, so nothing is backed up: transfer the \
                  leadership to another voter, and restart {leader} with the option"
             );
-            describe(&Error::new(ErrorCode::ConfigInvalid, message))
+            describe(&Error::invalid(message))
         });
         let (now, progress) = (self.now(), self.progress.lock());
         Some(BackupReport {

@@ -97,12 +97,9 @@ pub(crate) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
 }
 
 pub(crate) fn belongs_to(member: &MemberEntry) -> Error {
-    Error::new(
-        ErrorCode::ConfigInvalid,
-        format!(
-            "node_id {:?} belongs to the node at {}, which is running; give each node its own \
+    Error::invalid(format!(
+        "node_id {:?} belongs to the node at {}, which is running; give each node its own \
              node_id",
-            member.node_id, member.info.address
-        ),
-    )
+        member.node_id, member.info.address
+    ))
 }

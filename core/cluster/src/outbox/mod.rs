@@ -93,10 +93,7 @@ impl Outbox {
     pub async fn add(self: &Arc<Self>, database: &str, statements: &[Statement]) -> Result<u64> {
         check_name(database)?;
         if statements.is_empty() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                "a write needs at least one statement",
-            ));
+            return Err(Error::invalid("a write needs at least one statement"));
         }
         let token = self.replica.identity.token();
         if token.is_some_and(|token| token.rights != Rights::Write) {
@@ -171,7 +168,7 @@ impl Outbox {
         blocking(move || {
             if !replica.identity.is_in_place() {
                 let message = format!("{} was moved or removed while it was open", dir.display());
-                return Err(Error::new(ErrorCode::ConfigInvalid, message));
+                return Err(Error::invalid(message));
             }
             let store = slot.take().map_or_else(|| Store::open(&dir), Ok)?;
             work(slot.insert(store))

@@ -155,7 +155,7 @@ impl Store {
     pub(super) fn dismiss(&mut self, id: u64) -> Result<()> {
         if self.pending.contains(&id) {
             let message = format!("write {id} is pending: only a rejected write can be dismissed");
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         if self.rejected.contains(&id) {
             remove(&self.path(id, true))?;

@@ -48,8 +48,7 @@ pub(crate) fn validate_options(options: &WebhookOptions) -> Result<()> {
     }
     if options.ca.is_some() || options.cert.is_some() || options.key.is_some() {
         // Loading the system's authorities would be slow.
-        tls(options, Some(RootCertStore::empty()))
-            .map_err(|e| Error::new(ErrorCode::ConfigInvalid, e.to_string()))?;
+        tls(options, Some(RootCertStore::empty())).map_err(|e| Error::invalid(e.to_string()))?;
     }
     Ok(())
 }

@@ -1,14 +1,14 @@
 //! Replaces `endpoint.rs` in a build without the Cargo feature `webhooks`.
 
 use quorumlite_base::changes::{Commit, Webhook};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 
 use super::options::WebhookOptions;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 fn unsupported() -> Error {
-    Error::new(ErrorCode::ConfigInvalid, "this build lacks the Cargo feature `webhooks`")
+    Error::invalid("this build lacks the Cargo feature `webhooks`")
 }
 
 /// Always fails with `CONFIG_INVALID`.

@@ -1,7 +1,7 @@
 //! [`Signer`]: symmetric signatures of Standard Webhooks (<https://www.standardwebhooks.com>).
 
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use ring::hmac;
 
 /// The keys of one credential. There are several while a secret is being rotated.
@@ -18,7 +18,7 @@ impl Signer {
         let keys: Option<Vec<_>> = secrets.split_whitespace().map(parse).collect();
         keys.filter(|keys| !keys.is_empty()).map(Signer).ok_or_else(|| {
             let message = format!("the credential {name:?} must be whsec_ followed by base64");
-            Error::new(ErrorCode::ConfigInvalid, message)
+            Error::invalid(message)
         })
     }
 

@@ -34,7 +34,7 @@ impl BrowserPolicy {
                 let message = format!(
                     "http_origins: {origin:?} is not an origin such as \"https://app.example.com\""
                 );
-                return Err(Error::new(ErrorCode::ConfigInvalid, message));
+                return Err(Error::invalid(message));
             }
         }
         let advertise = options.advertise.as_ref().map(normalize);

@@ -29,7 +29,7 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn hash_password(password: &str) -> Result<String> {
     if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) {
         let message = format!("a password must have 1 to {MAX_PASSWORD_BYTES} bytes");
-        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+        return Err(Error::invalid(message));
     }
     bcrypt::hash(password, COST).map_err(|e| Error::new(ErrorCode::Internal, e.to_string()))
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite::{Error, ErrorCode, Result};
+use quorumlite::{Error, Result};
 use tokio::sync::watch;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ pub struct Reloadable<T> {
 impl<T> Reloadable<T> {
     /// Reads the files, blocking. Fails with `CONFIG_INVALID`.
     pub fn load(files: Vec<(&'static str, PathBuf)>, parse: Parse<T>) -> Result<Reloadable<T>> {
-        let invalid = |message: String| Error::new(ErrorCode::ConfigInvalid, message);
+        let invalid = |message: String| Error::invalid(message);
         let initial_contents = read(&files).map_err(invalid)?;
         let current =
             watch::Sender::new(Arc::new(parse(&initial_contents, None).map_err(invalid)?));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::HeaderValue;
-use quorumlite::{Consistency, Error, ErrorCode, Role};
+use quorumlite::{Consistency, Error, Role};
 
 use super::output::Format;
 use super::values::Encoder;
@@ -94,7 +94,7 @@ fn parse_key(header: &HeaderValue) -> Result<String, Error> {
         _ => {
             let message =
                 format!("Idempotency-Key must have 1 to {MAX_KEY_BYTES} ASCII characters");
-            Err(Error::new(ErrorCode::ConfigInvalid, message))
+            Err(Error::invalid(message))
         }
     }
 }

@@ -72,7 +72,7 @@ impl Key {
                 "an idempotency key must have 1 to {MAX_KEY_BYTES} bytes, not {}",
                 key.len()
             );
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         Ok(Key { name: finish(Sha256::new_with_prefix(key)), request: [0; 16] })
     }

@@ -87,7 +87,7 @@ pub(crate) fn issue(
 pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<()> {
     let token = all.remove(name).ok_or_else(|| {
         let message = format!("there is no token {name:?}: tokens() lists them");
-        Error::new(ErrorCode::ConfigInvalid, message)
+        Error::invalid(message)
     })?;
     rows.delete(Table::Tokens.named(name));
     outboxes::forget(rows, token.device_id);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::ptr::null_mut;
 
 use bytes::Bytes;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::host::folder::{TrackedPath, as_replaced, replaced};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
@@ -79,7 +79,7 @@ impl File {
                  directory with a shorter path",
                 path.display()
             );
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         if !path.exists() {
             // SQLite would make it readable for all users.

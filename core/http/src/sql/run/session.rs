@@ -11,8 +11,7 @@ impl Run {
     /// Fails only before the first statement.
     pub(super) async fn run_in_session(&mut self, steps: Steps) -> Result<()> {
         if self.options.key.is_some() {
-            return Err(Error::new(
-                ErrorCode::ConfigInvalid,
+            return Err(Error::invalid(
                 "Idempotency-Key does not support statements that use connection state, such as \
                  BEGIN or PRAGMA: leave them out, and use the transaction query parameter",
             ));
