@@ -17,9 +17,8 @@ use crate::lock::{Lock, LockOptions, MAX_TTL, release_abandoned};
 use crate::node::Node;
 pub use crate::open::instance::Instance;
 pub use crate::protocol::SupervisorView as View;
-use crate::protocol::reply::Body;
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{SupervisorReport, unexpected};
+use crate::protocol::{SupervisorReport, body_of};
 
 /// How long a request to move outlives a command that is killed.
 const MOVE_TTL: Duration = Duration::from_secs(10);
@@ -77,9 +76,8 @@ pub async fn report(node: &Node, activity: Option<Activity>) -> Result<View> {
     };
     match node.backend.route() {
         Route::Local(node) => node.answer_supervisor(report),
-        Route::Remote(node) => match node.look_up(Call::Supervise(report)).await? {
-            Some(Body::SupervisorView(view)) => Ok(view),
-            _ => Err(unexpected()),
-        },
+        Route::Remote(node) => {
+            body_of!(SupervisorView, node.look_up(Call::Supervise(report)).await?)
+        }
     }
 }

@@ -14,7 +14,7 @@ use quorumlite_system::feeds::FeedState;
 use crate::backend::{Backend, Route};
 use crate::local::LocalNode;
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{Empty, FeedId, reply, unexpected};
+use crate::protocol::{Empty, FeedId, body_of};
 
 /// How long copying the existing rows may take.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -59,10 +59,9 @@ pub(crate) async fn list_all(node: &Backend) -> Result<Vec<FeedInfo>> {
             node.catch_up_at(None).await?;
             Ok(local.core()?.reporter.feeds())
         }
-        Route::Remote(node) => match node.look_up(Call::Feeds(Empty {})).await? {
-            Some(reply::Body::Records(feeds)) => feeds.parse(),
-            _ => Err(unexpected()),
-        },
+        Route::Remote(node) => {
+            body_of!(Records, node.look_up(Call::Feeds(Empty {})).await?)?.parse()
+        }
     }
 }
 
@@ -79,10 +78,8 @@ pub(crate) async fn find_without_webhook(backend: &Backend, name: &str) -> Resul
     let node = match backend.route() {
         Route::Local(node) => node,
         Route::Remote(node) => {
-            return match node.look_up(Call::FindFeed(name.to_owned())).await? {
-                Some(reply::Body::Number(start)) => Ok(FeedId { name: name.to_owned(), start }),
-                _ => Err(unexpected()),
-            };
+            let start = body_of!(Number, node.look_up(Call::FindFeed(name.to_owned())).await?)?;
+            return Ok(FeedId { name: name.to_owned(), start });
         }
     };
     let feed = find(backend, node, name).await?;

@@ -9,7 +9,7 @@ use quorumlite_base::error::Result;
 use super::reader::{self, FeedReader};
 use crate::backend::{Backend, Route};
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{Commits, FeedId, FetchFeed, ReadFeed, reply, unexpected};
+use crate::protocol::{FeedId, FetchFeed, ReadFeed, body_of, unexpected};
 use crate::remote::RemoteNode;
 
 /// The owner keeps no state for a remote source, so a takeover does not affect it.
@@ -58,7 +58,7 @@ impl FeedSource {
             FeedSource::Local(reader) => reader.fetch(token, after).await,
             FeedSource::Remote(node, id) => {
                 let call = Call::FetchFeed(FetchFeed { feed: Some(id), token, after });
-                commits(node.long_poll(call, None).await?)?.into_vec()
+                body_of!(Commits, node.long_poll(call, None).await?)?.into_vec()
             }
         }
     }
@@ -75,14 +75,7 @@ pub(crate) async fn read(
         Route::Local(local) => reader::read(node, local, &name, after, timeout).await,
         Route::Remote(node) => {
             let call = Call::ReadFeed(ReadFeed { name, after });
-            commits(node.long_poll(call, timeout).await?)?.into_vec()
+            body_of!(Commits, node.long_poll(call, timeout).await?)?.into_vec()
         }
-    }
-}
-
-fn commits(body: Option<reply::Body>) -> Result<Commits> {
-    match body {
-        Some(reply::Body::Commits(commits)) => Ok(commits),
-        _ => Err(unexpected()),
     }
 }

@@ -12,7 +12,7 @@ use crate::backend::Route;
 use crate::local::LocalNode;
 use crate::node::Node;
 use crate::protocol::admin_call::Call;
-use crate::protocol::{reply, unexpected};
+use crate::protocol::{body_of, reply};
 use crate::remote::RemoteObject;
 
 /// A web console in the owner's process. Dropping this stops it.
@@ -60,8 +60,7 @@ impl Node {
                 Route::Remote(node) => node.call(Call::Console(port.into()).into(), None).await?,
             };
             let server = Server::Remote(link.object(reply.created));
-            let Some(reply::Body::Text(url)) = reply.body else { return Err(unexpected()) };
-            Ok(Console { url, server })
+            Ok(Console { url: body_of!(Text, reply.body)?, server })
         })
     }
 }

@@ -1,17 +1,20 @@
-//! [`Node::admin`]: runs the membership and repair commands, in this process or in the owner.
+//! Administrative calls, which are the same messages whether this process or another owns the node.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use quorumlite_base::boxed::boxed;
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_cluster::consensus::codec::policy_from_proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_system::Fence;
 
 use super::Node;
-use crate::backend::Route;
+use crate::backend::{Backend, Route};
 use crate::local::LocalNode;
-use crate::protocol;
 use crate::protocol::admin_call::Call;
+use crate::protocol::reply::Body;
+use crate::protocol::{self, ContentHash, Records, StoredBackups, from_micros, unsupported};
 
 /// An administrative call as data, for [`Node::admin`]. Unused fields are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -47,27 +50,88 @@ impl Node {
         command: AdminCommand,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => run(node, command, self.backend.sql().fence, timeout).await,
-                Route::Remote(node) => {
-                    let AdminCommand { name, node_id, force } = command;
-                    let command = protocol::AdminCommand { name, node_id, force };
-                    node.call_once(Call::Command(command).into(), timeout).await.map(drop)
-                }
-            }
-        })
+        let AdminCommand { name, node_id, force } = command;
+        let call = Call::Command(protocol::AdminCommand { name, node_id, force });
+        boxed(async move { self.ask(call, timeout).await.map(drop) })
     }
+
+    /// Answers `call` here, or sends it to the owner. A call with an effect is sent at most once.
+    pub(crate) fn ask(
+        &self,
+        call: Call,
+        timeout: Option<Duration>,
+    ) -> Boxed<'_, Result<Option<Body>>> {
+        use Call::{Command, IssueToken, KeepVoters, RevokeToken};
+        let has_effect =
+            matches!(call, Command(_) | KeepVoters(_) | IssueToken(_) | RevokeToken(_));
+        match self.backend.route() {
+            Route::Local(node) => boxed(answer(&self.backend, node, call, timeout)),
+            Route::Remote(node) if has_effect => boxed(node.call_once(call.into(), timeout)),
+            Route::Remote(node) => boxed(node.ask(call.into(), timeout)),
+        }
+    }
+}
+
+async fn answer(
+    backend: &Backend,
+    node: &LocalNode,
+    call: Call,
+    timeout: Option<Duration>,
+) -> Result<Option<Body>> {
+    let (core, deadline) = (node.core()?, node.deadline(timeout));
+    Ok(match call {
+        Call::Members(_) => Some(Body::Records(Records::of(core.reporter.ping_members().await))),
+        Call::WaitForLeader(_) => Some(Body::Text(core.replica.wait_for_leader(deadline).await?)),
+        Call::Command(command) => {
+            run(node, command, backend.sql().fence, deadline).await?;
+            None
+        }
+        Call::KeepVoters(call) => {
+            let policy = call.policy.as_ref().map(policy_from_proto);
+            node.advance_to(core.membership.keep_voters(policy, deadline).await?);
+            None
+        }
+        Call::IssueToken(protocol::IssueToken { name, rights, expires_us, databases }) => {
+            let (rights, expires) = (rights.parse()?, expires_us.map(from_micros));
+            Some(Body::Text(core.tokens.issue(&name, rights, expires, databases, deadline).await?))
+        }
+        Call::RevokeToken(name) => core.tokens.revoke(&name, deadline).await.map(|()| None)?,
+        Call::Tokens(_) => {
+            backend.catch_up_at(None).await?;
+            Some(Body::Records(Records::of(core.tokens.list())))
+        }
+        Call::ContentHash(_) => {
+            let (hash, index) = core.databases.content_hash().await?;
+            Some(Body::ContentHash(ContentHash { hash, index }))
+        }
+        Call::SyncDatabase(_) => {
+            let consensus = core.consensus.clone();
+            blocking(move || {
+                let store = consensus.store();
+                consensus.database().flush()?;
+                store.sync();
+                for (name, _) in store.catalog().iter() {
+                    store.checkpoint(name, false)?;
+                }
+                Ok(None)
+            })
+            .await?
+        }
+        Call::StoredBackups(_) => node.closing().unless(core.backups.list()).await?.map(|all| {
+            let backups = all.into_iter().map(Into::into).collect();
+            Body::StoredBackups(StoredBackups { backups })
+        }),
+        _ => return Err(unsupported()),
+    })
 }
 
 async fn run(
     node: &LocalNode,
-    command: AdminCommand,
+    command: protocol::AdminCommand,
     fence: Option<Fence>,
-    timeout: Option<Duration>,
+    deadline: Instant,
 ) -> Result<()> {
-    let AdminCommand { name, node_id, force } = command;
-    let (core, deadline) = (node.core()?, node.deadline(timeout));
+    let (protocol::AdminCommand { name, node_id, force }, core) = (command, node.core()?);
     let membership = &core.membership;
     let position = match name.as_str() {
         "transfer_leadership" => return membership.transfer_leadership(&node_id, deadline).await,

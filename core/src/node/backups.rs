@@ -10,7 +10,6 @@ use quorumlite_base::host::disk::backup_failed;
 use quorumlite_cluster::archive::StoredBackup;
 
 use super::Node;
-use crate::backend::Route;
 use crate::backup::{
     Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload, backup, load,
     load_warnings,
@@ -95,16 +94,12 @@ impl Node {
     /// listed; `Closed`.
     pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
         boxed(async move {
-            let call = admin_call::Call::StoredBackups(Empty {});
-            match self.backend.route() {
-                Route::Local(node) => node.closing().unless(node.core()?.backups.list()).await,
-                Route::Remote(node) => match node.ask(call.into(), None).await? {
-                    Some(Body::StoredBackups(list)) => {
-                        Ok(Some(list.backups.into_iter().map(Into::into).collect()))
-                    }
-                    None => Ok(None),
-                    _ => Err(unexpected()),
-                },
+            match self.ask(admin_call::Call::StoredBackups(Empty {}), None).await? {
+                Some(Body::StoredBackups(list)) => {
+                    Ok(Some(list.backups.into_iter().map(Into::into).collect()))
+                }
+                None => Ok(None),
+                _ => Err(unexpected()),
             }
         })
     }
@@ -116,21 +111,7 @@ impl Node {
     /// # Errors
     /// `Closed`, or a disk failure, which may stop the node.
     pub async fn sync_database(&self) -> Result<()> {
-        let node = match self.backend.route() {
-            Route::Local(node) => node,
-            Route::Remote(node) => {
-                let call = admin_call::Call::SyncDatabase(Empty {});
-                return node.ask(call.into(), None).await.map(drop);
-            }
-        };
-        let consensus = node.core()?.consensus.clone();
-        blocking(move || {
-            let store = consensus.store();
-            consensus.database().flush()?;
-            store.sync();
-            store.catalog().iter().try_for_each(|(name, _)| store.checkpoint(name, false).map(drop))
-        })
-        .await
+        self.ask(admin_call::Call::SyncDatabase(Empty {}), None).await.map(drop)
     }
 
     /// Returns the bytes that [`Node::backup`] would write. They are staged in the data directory.

@@ -8,7 +8,7 @@ use quorumlite_pages::{MAIN, names};
 use super::{AdminCommand, Node};
 use crate::backend::Route;
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{Names, reply, unexpected};
+use crate::protocol::{Names, body_of};
 
 impl Node {
     /// The names of the node's databases: first `main`, and then the others, sorted. A device has only
@@ -53,10 +53,8 @@ impl Node {
                 Ok(catalog.into_iter().map(|(name, _)| name).collect())
             }
             Route::Remote(node) => {
-                match node.look_up(Call::Databases(Names { names: patterns })).await? {
-                    Some(reply::Body::Names(list)) => Ok(list.names),
-                    _ => Err(unexpected()),
-                }
+                let call = Call::Databases(Names { names: patterns });
+                Ok(body_of!(Names, node.look_up(call).await?)?.names)
             }
         }
     }

@@ -8,10 +8,8 @@ use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_cluster::consensus::codec::policy_to_proto;
 
 use super::{AdminCommand, Node};
-use crate::backend::Route;
 use crate::protocol::admin_call::Call;
-use crate::protocol::reply::Body;
-use crate::protocol::{Empty, KeepVoters, unexpected};
+use crate::protocol::{Empty, KeepVoters, body_of};
 
 impl Node {
     /// Waits until the cluster has a leader, and returns its ID.
@@ -22,19 +20,9 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<String>> + Send {
-        boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => {
-                    node.core()?.replica.wait_for_leader(node.deadline(timeout)).await
-                }
-                Route::Remote(node) => {
-                    match node.ask(Call::WaitForLeader(Empty {}).into(), timeout).await? {
-                        Some(Body::Text(leader)) => Ok(leader),
-                        _ => Err(unexpected()),
-                    }
-                }
-            }
-        })
+        boxed(
+            async move { body_of!(Text, self.ask(Call::WaitForLeader(Empty {}), timeout).await?) },
+        )
     }
 
     /// Transfers leadership to another voter and returns when it leads. The transfer is not
@@ -126,17 +114,8 @@ impl Node {
             if let Some(policy) = &policy {
                 policy.validate()?;
             }
-            match self.backend.route() {
-                Route::Local(node) => {
-                    let (core, deadline) = (node.core()?, node.deadline(timeout));
-                    node.advance_to(core.membership.keep_voters(policy, deadline).await?);
-                    Ok(())
-                }
-                Route::Remote(node) => {
-                    let call = KeepVoters { policy: policy.as_ref().map(policy_to_proto) };
-                    node.call_once(Call::KeepVoters(call).into(), timeout).await.map(drop)
-                }
-            }
+            let call = KeepVoters { policy: policy.as_ref().map(policy_to_proto) };
+            self.ask(Call::KeepVoters(call), timeout).await.map(drop)
         })
     }
 }

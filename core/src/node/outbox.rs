@@ -16,7 +16,7 @@ use crate::backend::Route;
 use crate::local::LocalNode;
 use crate::protocol::outbox_call::Call;
 use crate::protocol::reply::Body;
-use crate::protocol::{Empty, OutboxCall, OutboxRecords, request, unexpected};
+use crate::protocol::{Empty, OutboxCall, OutboxRecords, body_of, request};
 
 impl Node {
     /// The durable outbox of this node's directory, which all its handles and processes share.
@@ -100,10 +100,7 @@ impl Outbox {
             if let Some(previous) = previous {
                 _ = previous.await;
             }
-            match this.call(Call::Add(record), None).await? {
-                Some(Body::Number(id)) => Ok(id),
-                _ => Err(unexpected()),
-            }
+            body_of!(Number, this.call(Call::Add(record), None).await?)
         });
         boxed(async move { task.await.map_err(|e| Error::closed().with_source(e))? })
     }
@@ -142,9 +139,7 @@ impl Outbox {
     }
 
     async fn list(&self, call: Call) -> Result<Vec<OutboxWrite>> {
-        let Some(Body::OutboxRecords(list)) = self.call(call, None).await? else {
-            return Err(unexpected());
-        };
+        let list = body_of!(OutboxRecords, self.call(call, None).await?)?;
         let convert = |record: OutboxRecord| {
             let id = record.id();
             let statements = record.statements.into_iter().map(statement_from_proto);

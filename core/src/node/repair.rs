@@ -7,10 +7,8 @@ use quorumlite_base::error::Result;
 use quorumlite_base::status::ContentHash;
 
 use super::{AdminCommand, Node};
-use crate::backend::Route;
 use crate::protocol::admin_call::Call;
-use crate::protocol::reply::Body;
-use crate::protocol::{Empty, unexpected};
+use crate::protocol::{Empty, body_of};
 
 impl Node {
     /// Resets log time, by which idempotency keys and tokens expire, to the leader's clock on all nodes. Log
@@ -34,20 +32,9 @@ impl Node {
     /// `Closed`.
     pub fn content_hash(&self) -> impl Future<Output = Result<ContentHash>> + Send {
         boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => {
-                    let (hash, index) = node.core()?.databases.content_hash().await?;
-                    Ok(ContentHash { hash, index })
-                }
-                Route::Remote(node) => {
-                    match node.ask(Call::ContentHash(Empty {}).into(), None).await? {
-                        Some(Body::ContentHash(content)) => {
-                            Ok(ContentHash { hash: content.hash, index: content.index })
-                        }
-                        _ => Err(unexpected()),
-                    }
-                }
-            }
+            let content =
+                body_of!(ContentHash, self.ask(Call::ContentHash(Empty {}), None).await?)?;
+            Ok(ContentHash { hash: content.hash, index: content.index })
         })
     }
 }

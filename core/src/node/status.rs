@@ -8,8 +8,7 @@ use quorumlite_base::status::{Member, Status};
 use crate::backend::Route;
 use crate::node::Node;
 use crate::protocol::admin_call::Call;
-use crate::protocol::reply::Body;
-use crate::protocol::{Empty, unexpected};
+use crate::protocol::{Empty, body_of};
 
 impl Node {
     /// The backup that [`Config::restore`](crate::Config::restore) restored when this node opened.
@@ -54,17 +53,9 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn members(&self) -> impl Future<Output = Result<Vec<Member>>> + Send {
-        boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => Ok(node.core()?.reporter.ping_members().await),
-                Route::Remote(node) => {
-                    match node.ask(Call::Members(Empty {}).into(), None).await? {
-                        Some(Body::Records(members)) => members.parse(),
-                        _ => Err(unexpected()),
-                    }
-                }
-            }
-        })
+        boxed(
+            async move { body_of!(Records, self.ask(Call::Members(Empty {}), None).await?)?.parse() },
+        )
     }
 
     /// Subscribes to the events that this node observes: leader and membership changes, unreachable

@@ -7,10 +7,8 @@ use quorumlite_base::error::Result;
 use quorumlite_base::token::{Rights, TokenInfo};
 
 use super::Node;
-use crate::backend::Route;
 use crate::protocol::admin_call::Call;
-use crate::protocol::reply::Body;
-use crate::protocol::{Empty, IssueToken, to_micros, unexpected};
+use crate::protocol::{Empty, IssueToken, body_of, to_micros};
 
 impl Node {
     /// Returns a token for [`Config::token`](crate::Config::token), with which one device can
@@ -31,26 +29,10 @@ impl Node {
         expires: Option<Duration>,
         databases: Option<Vec<String>>,
     ) -> impl Future<Output = Result<String>> + Send {
-        let name = name.to_owned();
+        let (name, rights) = (name.to_owned(), rights.to_string());
         let databases = databases.unwrap_or_else(|| vec![self.backend.sql().database.to_string()]);
-        boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => {
-                    node.core()?
-                        .tokens
-                        .issue(&name, rights, expires, databases, node.deadline(None))
-                        .await
-                }
-                Route::Remote(node) => {
-                    let (rights, expires_us) = (rights.to_string(), expires.map(to_micros));
-                    let call = Call::IssueToken(IssueToken { name, rights, expires_us, databases });
-                    match node.call_once(call.into(), None).await? {
-                        Some(Body::Text(token)) => Ok(token),
-                        _ => Err(unexpected()),
-                    }
-                }
-            }
-        })
+        let token = IssueToken { name, rights, expires_us: expires.map(to_micros), databases };
+        boxed(async move { body_of!(Text, self.ask(Call::IssueToken(token), None).await?) })
     }
 
     /// Revokes the token `name`. No later write of the device is applied, and each member closes its
@@ -59,15 +41,8 @@ impl Node {
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if there is no such token. Otherwise as [`Node::execute`].
     pub fn revoke_token(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
-        let name = name.to_owned();
-        boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => node.core()?.tokens.revoke(&name, node.deadline(None)).await,
-                Route::Remote(node) => {
-                    node.call_once(Call::RevokeToken(name).into(), None).await.map(drop)
-                }
-            }
-        })
+        let call = Call::RevokeToken(name.to_owned());
+        boxed(async move { self.ask(call, None).await.map(drop) })
     }
 
     /// Lists the tokens by name, including expired ones. The answer is as fresh as this handle's reads.
@@ -75,17 +50,8 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub fn tokens(&self) -> impl Future<Output = Result<Vec<TokenInfo>>> + Send {
-        boxed(async move {
-            match self.backend.route() {
-                Route::Local(node) => {
-                    self.backend.catch_up_at(None).await?;
-                    Ok(node.core()?.tokens.list())
-                }
-                Route::Remote(node) => match node.ask(Call::Tokens(Empty {}).into(), None).await? {
-                    Some(Body::Records(tokens)) => tokens.parse(),
-                    _ => Err(unexpected()),
-                },
-            }
-        })
+        boxed(
+            async move { body_of!(Records, self.ask(Call::Tokens(Empty {}), None).await?)?.parse() },
+        )
     }
 }

@@ -36,6 +36,17 @@ pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
 /// See [`SubscriptionCall`].
 pub(crate) const MAX_POLL_MARGIN: Duration = Duration::from_secs(60);
 
+/// The content of a reply's body, or an error unless that is of the given kind.
+macro_rules! body_of {
+    ($kind:ident, $body:expr) => {
+        match $body {
+            Some($crate::protocol::reply::Body::$kind(content)) => Ok(content),
+            _ => Err($crate::protocol::unexpected()),
+        }
+    };
+}
+pub(crate) use body_of;
+
 impl Reply {
     /// Takes the body, or the call's error.
     pub(crate) fn take_body(&mut self) -> Result<Option<reply::Body>> {

@@ -7,7 +7,7 @@ use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 
 use super::RemoteNode;
 use crate::local::ReadOptions;
-use crate::protocol::{Read, reply, request, to_micros, unexpected};
+use crate::protocol::{Read, body_of, request, to_micros};
 
 impl RemoteNode {
     /// See [`LocalNode::catch_up`](crate::local::LocalNode::catch_up).
@@ -37,9 +37,7 @@ impl RemoteNode {
             max_bytes: options.max_bytes.map(|bytes| bytes as u64),
             ..Read::default()
         };
-        match self.ask(request::Body::Read(read), options.timeout).await? {
-            Some(reply::Body::Rows(rows)) => rows_from_proto(Some(rows)),
-            _ => Err(unexpected()),
-        }
+        let body = self.ask(request::Body::Read(read), options.timeout).await?;
+        rows_from_proto(Some(body_of!(Rows, body)?))
     }
 }

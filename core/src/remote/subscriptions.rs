@@ -18,7 +18,7 @@ impl From<Call> for request::Body {
 impl RemoteNode {
     /// Sends `call` with the default timeout.
     pub(crate) async fn look_up(&self, call: Call) -> Result<Option<reply::Body>> {
-        Ok(self.call(call.into(), None).await?.0.body)
+        self.ask(call.into(), None).await
     }
 
     /// Sends a call that waits up to `wait` for a change. Without a limit, it also outlasts an owner
@@ -28,7 +28,7 @@ impl RemoteNode {
         call: Call,
         wait: Option<Duration>,
     ) -> Result<Option<reply::Body>> {
-        Ok(self.call(call.into(), Some(self.long_poll_timeout(wait))).await?.0.body)
+        self.ask(call.into(), Some(self.long_poll_timeout(wait))).await
     }
 
     /// Adds time for reaching the owner and for its reads, so that a `wait` of zero works.

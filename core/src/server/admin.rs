@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::events::EventStream;
-use quorumlite_cluster::consensus::codec::{malformed, policy_from_proto};
+use quorumlite_cluster::consensus::codec::malformed;
 
 use super::client::Client;
 use crate::local::LocalNode;
-use crate::node::{AdminCommand, Node};
-use crate::protocol;
+use crate::node::Node;
 use crate::protocol::admin_call::Call;
 use crate::protocol::reply::Body;
-use crate::protocol::{AdminCall, ContentHash, Records, Reply, StoredBackups, unsupported};
+use crate::protocol::{AdminCall, Records, Reply, unsupported};
 
 pub(super) async fn handle(
     client: &Arc<Client>,
@@ -23,35 +22,7 @@ pub(super) async fn handle(
     let (node, mut created) = (&client.node, 0);
     let body = match call.call.ok_or_else(unsupported)? {
         Call::Status(_) => Some(Body::Records(Records::of([node.status()?]))),
-        Call::Members(_) => Some(Body::Records(Records::of(node.members().await?))),
         Call::Metrics(_) => Some(Body::Text(node.metrics_text()?)),
-        Call::WaitForLeader(_) => Some(Body::Text(node.wait_for_leader(timeout).await?)),
-        Call::Command(protocol::AdminCommand { name, node_id, force }) => {
-            node.admin(AdminCommand { name, node_id, force }, timeout).await?;
-            None
-        }
-        Call::KeepVoters(call) => {
-            node.keep_voters(call.policy.as_ref().map(policy_from_proto), timeout).await?;
-            None
-        }
-        Call::IssueToken(protocol::IssueToken { name, rights, expires_us, databases }) => {
-            let expires = expires_us.map(Duration::from_micros);
-            Some(Body::Text(
-                node.issue_token(&name, rights.parse()?, expires, Some(databases)).await?,
-            ))
-        }
-        Call::RevokeToken(name) => node.revoke_token(&name).await.map(|()| None)?,
-        Call::Tokens(_) => Some(Body::Records(Records::of(node.tokens().await?))),
-        Call::ContentHash(_) => {
-            let content = node.content_hash().await?;
-            Some(Body::ContentHash(ContentHash { hash: content.hash, index: content.index }))
-        }
-        Call::SyncDatabase(_) => node.sync_database().await.map(|()| None)?,
-        Call::StoredBackups(_) => node.stored_backups().await?.map(|backups| {
-            Body::StoredBackups(StoredBackups {
-                backups: backups.into_iter().map(Into::into).collect(),
-            })
-        }),
         Call::Events(_) => {
             created = client.insert(Arc::new(node.events()?));
             None
@@ -72,6 +43,7 @@ pub(super) async fn handle(
             created = client.insert(Arc::new(FeedGuard { node, name }));
             None
         }
+        call => node.ask(call, timeout).await?,
     };
     Ok(Reply { created, body, ..Reply::default() })
 }
@@ -84,7 +56,7 @@ struct FeedGuard {
 
 impl Drop for FeedGuard {
     fn drop(&mut self) {
-        // After a handover, the client registers the feed with the next owner.
+        // After a takeover, the client registers the feed with the next owner.
         if self.node.core().is_ok_and(|core| core.stop_servers.is_cancelled()) {
             return;
         }

@@ -14,7 +14,7 @@ use quorumlite_base::error::{ErrorKind, Result};
 use crate::backend::{Backend, Route};
 use crate::local::ReadOptions;
 use crate::protocol::subscription_call::Call;
-use crate::protocol::{FindWritten, Names, Written, reply, unexpected};
+use crate::protocol::{FindWritten, Names, Written, body_of};
 
 const ALL_TABLES: &str = "SELECT lower(name) FROM sqlite_schema WHERE type = 'table'";
 /// The pause while the database cannot be read, for example during its repair.
@@ -79,12 +79,7 @@ pub(crate) async fn find_written(node: &Backend, find: FindWritten) -> Result<Wr
         Route::Local(node) => node.core()?,
         Route::Remote(node) => {
             let wait = (!find.wait).then_some(Duration::ZERO);
-            let Some(reply::Body::WrittenTables(written)) =
-                node.long_poll(Call::WrittenTables(find), wait).await?
-            else {
-                return Err(unexpected());
-            };
-            return Ok(written);
+            return body_of!(WrittenTables, node.long_poll(Call::WrittenTables(find), wait).await?);
         }
     };
     loop {
