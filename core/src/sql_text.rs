@@ -1,6 +1,6 @@
 //! Splits SQL text at statements and parameters, without compiling it.
 
-use quorumlite_sqlite::{after_blanks, split_first, tokens};
+use quorumlite_sqlite::{after_blanks, offset_in, split_first, tokens};
 
 const MAX_PARAMETER: usize = 32_766;
 
@@ -32,7 +32,7 @@ fn scan(sql: &str) -> Option<Vec<(&str, Option<usize>)>> {
     let (mut segments, mut names, mut end) = (Vec::new(), Vec::<Option<&str>>::new(), 0);
     for token in tokens(split_first(sql).0).filter(|token| token.starts_with(['?', ':', '@', '$']))
     {
-        let at = token.as_ptr().addr() - sql.as_ptr().addr();
+        let at = offset_in(sql, token);
         let digits = sql[at + 1..].bytes().take_while(u8::is_ascii_digit).count();
         let name = if token == "?" { &sql[at..=at + digits] } else { token };
         let number = match name.strip_prefix('?') {

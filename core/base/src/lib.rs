@@ -38,6 +38,7 @@ pub mod metrics;
 pub mod read_lease;
 pub mod role;
 pub mod settings;
+pub mod sql;
 mod sqlite_codes;
 pub mod statement;
 pub mod status;

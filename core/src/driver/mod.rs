@@ -11,7 +11,7 @@ pub(crate) use linger::{close_lingering_in, close_obstructing};
 #[doc(hidden)]
 pub use quorumlite_cluster::backup_file::AutoDecompress;
 pub use quorumlite_sqlite::{
-    Verb, first_keyword, first_statement, mentions, offset_in, tokens, unquote,
+    Verb, first_keyword, first_statement, is_one_of, mentions, offset_in, tokens, unquote,
 };
 pub use url::{connection_defaults, connection_options, parse_url};
 pub use url_value::UrlValue;

@@ -4,7 +4,7 @@
 //! fails, because reads use read-only connections.
 
 use quorumlite::driver::{
-    Verb, first_keyword, first_statement, is_blank, mentions, tokens, unquote,
+    Verb, first_keyword, first_statement, is_blank, is_one_of, mentions, tokens, unquote,
 };
 use quorumlite::{Error, ErrorCode, Statement};
 
@@ -152,8 +152,4 @@ fn reads_counters(sql: &str) -> bool {
     let mut pairs = tokens(sql).zip(tokens(sql).skip(1));
     (mentions(sql, "changes") || mentions(sql, "last_insert_rowid"))
         && pairs.any(|(name, next)| next == "(" && is_one_of(&unquote(name), COUNTERS))
-}
-
-fn is_one_of(word: &str, words: &[&str]) -> bool {
-    words.iter().any(|other| word.eq_ignore_ascii_case(other))
 }

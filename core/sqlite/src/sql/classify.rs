@@ -2,8 +2,7 @@
 
 use quorumlite_base::settings::ConnectionSetting;
 
-use super::names::{is_one_of, unquote};
-use super::tokenizer::{after_blanks, tokens};
+use super::{after_blanks, is_one_of, tokens, unquote};
 
 /// A statement's kind, judged by its text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,7 @@
 //! It orders the tables by name, and relies on foreign keys being off. It also lists the rows of virtual
 //! tables, which fail in SQLite's shell. The shadow tables have their data.
 
-use super::names::{quote, unquote};
-use super::tokenizer::tokens;
+use super::{quote, tokens, unquote};
 
 const DECLARATION: &str =
     "INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql)VALUES('table',";

@@ -2,13 +2,10 @@
 
 mod classify;
 mod iterdump;
-mod names;
 mod script;
 mod split;
-mod tokenizer;
 
 pub use classify::*;
-pub use names::*;
+pub use quorumlite_base::sql::*;
 pub use script::*;
 pub use split::*;
-pub use tokenizer::*;

@@ -5,8 +5,7 @@
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
-use super::names::is_one_of;
-use super::tokenizer::{after_blanks, lex, offset_in, tokens};
+use super::{after_blanks, is_one_of, lex, offset_in, tokens};
 
 /// The position within a statement.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 
 /// The lexical class of a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TokenKind {
+pub enum TokenKind {
     Space,
     Comment,
     /// A keyword, a bare name or a run of digits.
@@ -17,7 +17,7 @@ pub(super) enum TokenKind {
 }
 
 impl TokenKind {
-    pub(super) fn is_blank(self) -> bool {
+    pub fn is_blank(self) -> bool {
         matches!(self, TokenKind::Space | TokenKind::Comment)
     }
 }
@@ -28,7 +28,7 @@ pub fn tokens(sql: &str) -> impl Iterator<Item = &str> {
 }
 
 /// All tokens of `sql`. An unterminated quote or comment runs to the end of the text.
-pub(super) fn lex(mut sql: &str) -> impl Iterator<Item = (TokenKind, &str)> {
+pub fn lex(mut sql: &str) -> impl Iterator<Item = (TokenKind, &str)> {
     std::iter::from_fn(move || {
         let (kind, length) = next_token(sql.as_bytes())?;
         // All non-ASCII bytes are word bytes, so no token ends inside a character.
