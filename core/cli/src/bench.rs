@@ -13,7 +13,6 @@ use tokio::task::JoinSet;
 use crate::args::BenchArgs;
 use crate::connect::NodeConnection;
 use crate::failure::Failure;
-use crate::run::require_database;
 
 #[derive(Clone, Copy)]
 enum Work {
@@ -23,10 +22,9 @@ enum Work {
 
 /// Runs `quorumlite bench`.
 pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
-    require_database(&args.dir)?;
     let write = Statement::new("SELECT ?", [Value::Blob(noise(args.bytes as usize))]);
     let read = Statement::from(args.query.as_str());
-    let (reads, writes) = NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
+    let (reads, writes) = NodeConnection::existing(&args.dir, &args.node)?.once(async |node| {
         let node = &args.database.open(node).await?;
         // Reads come first, since the user's query may be rejected.
         let reads = measure(node, &args, Work::Read, &read).await?;

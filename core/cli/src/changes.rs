@@ -15,7 +15,6 @@ use crate::failure::Failure;
 use crate::feeds::CaptureArgs;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
-use crate::run::require_database;
 use crate::shell::json_value;
 use crate::system::shutdown_signal;
 
@@ -42,8 +41,7 @@ pub struct ChangesArgs {
 
 /// Runs `quorumlite changes`.
 pub fn changes(args: ChangesArgs) -> Result<(), Failure> {
-    require_database(&args.dir)?;
-    let connection = NodeConnection::new(&args.dir, &args.node)?;
+    let connection = NodeConnection::existing(&args.dir, &args.node)?;
     let done = connection.threads.block_on(consume(&connection.node, args));
     done.and(connection.close())
 }

@@ -9,7 +9,7 @@ use quorumlite::{Config, Node};
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
-use crate::run::{refuse_wrong_path, threads, unless_interrupted};
+use crate::run::{refuse_wrong_path, require_database, threads, unless_interrupted};
 
 /// An open handle and its runtime.
 pub struct NodeConnection {
@@ -22,6 +22,11 @@ impl NodeConnection {
     pub fn new(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
         NodeConnection::exclusive(dir, options)
             .or_else(|failure| NodeConnection::attach_if_in_use(failure, dir, options))
+    }
+
+    /// As [`NodeConnection::new`], for a command that must not create a database.
+    pub fn existing(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
+        require_database(dir).and_then(|()| NodeConnection::new(dir, options))
     }
 
     /// Opens the node in this process, creating `dir` if it is missing.

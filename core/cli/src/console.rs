@@ -7,13 +7,11 @@ use serde_json::json;
 use crate::args::NodeArgs;
 use crate::connect::NodeConnection;
 use crate::failure::Failure;
-use crate::run::require_database;
 use crate::system;
 
 /// Prints the console's URL, and serves it until a shutdown signal arrives or the node is gone.
 pub fn console(args: NodeArgs, port: u16, json: bool) -> Result<(), Failure> {
-    require_database(&args.dir)?;
-    let connection = NodeConnection::new(&args.dir, &args.node)?;
+    let connection = NodeConnection::existing(&args.dir, &args.node)?;
     let serve = async {
         let console = connection.node.console(port).await?;
         let url = &console.url;

@@ -17,7 +17,7 @@ use crate::args::{BackupArgs, LoadArgs, NodeArgs};
 use crate::connect::NodeConnection;
 use crate::database::DatabaseArg;
 use crate::failure::{Failure, print_error, print_warning};
-use crate::output::Output;
+use crate::output::{Output, print_result};
 use crate::run::require_database;
 
 /// The magic bytes of a SQLite file.
@@ -93,8 +93,7 @@ fn report(
 
 /// Runs `quorumlite dump`.
 pub fn dump(args: NodeArgs, database: &DatabaseArg, json: bool) -> Result<(), Failure> {
-    require_database(&args.dir)?;
-    NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
+    NodeConnection::existing(&args.dir, &args.node)?.once(async |node| {
         let (dump, index) = make_dump(&database.open(node).await?, Vec::new()).await?;
         let threads = Handle::current();
         // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
@@ -175,19 +174,14 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
         print_load_warnings(node.load_warnings().await, json);
         Ok(done)
     })?;
-    let mut out = io::stdout();
-    if json {
-        let done = json!({
-            "statements": done.statements,
-            "rows_affected": done.rows_affected,
-            "index": done.index,
-            "commands": done.commands,
-        });
-        writeln!(out, "{done}")?;
-    } else {
-        writeln!(out, "{} statements, {} rows", done.statements, done.rows_affected)?;
-    }
-    Ok(())
+    let summary = json!({
+        "statements": done.statements,
+        "rows_affected": done.rows_affected,
+        "index": done.index,
+        "commands": done.commands,
+    });
+    let text = format!("{} statements, {} rows", done.statements, done.rows_affected);
+    Ok(print_result(json, summary, &text)?)
 }
 
 /// Loads a database from `stream` or else the file. Replacing existing content requires

@@ -11,7 +11,6 @@ use crate::connect::NodeConnection;
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
-use crate::run::require_database;
 
 #[derive(Debug, Args)]
 pub struct DatabasesArgs {
@@ -50,8 +49,7 @@ enum Action {
 /// Runs the action. Without one, it lists the databases.
 pub fn databases(args: DatabasesArgs, json: bool) -> Result<(), Failure> {
     let DatabasesArgs { dir, action, node } = args;
-    require_database(&dir)?;
-    NodeConnection::new(&dir, &node)?.once(async move |node| {
+    NodeConnection::existing(&dir, &node)?.once(async move |node| {
         match action {
             Some(Action::Create { name, migrations }) => {
                 node.create_database(&name, migrations.map(Migrations::Folder)).await?;

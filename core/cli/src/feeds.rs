@@ -14,7 +14,6 @@ use crate::failure::Failure;
 use crate::generated;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
-use crate::run::require_database;
 
 #[derive(Debug, Args)]
 pub struct FeedsArgs {
@@ -85,8 +84,7 @@ impl CaptureArgs {
 /// Runs the action, if any, and then lists the feeds of all databases.
 pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
     let FeedsArgs { dir, action, node } = args;
-    require_database(&dir)?;
-    let feeds = NodeConnection::new(&dir, &node)?.once(async move |node| {
+    let feeds = NodeConnection::existing(&dir, &node)?.once(async move |node| {
         match action {
             Some(Action::Create { name, capture, database, webhook, credential, format }) => {
                 let format = format.unwrap_or_default();
@@ -105,9 +103,7 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
             }
             None => {}
         }
-        // This waits until the replica is as fresh as the node's reads.
-        node.feeds().await?;
-        Ok(node.status()?.feeds)
+        Ok(node.all_feeds().await?)
     })?;
     let mut out = Output::standard();
     if json {

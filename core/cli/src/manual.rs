@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::command_line::Cli;
 use crate::failure::Failure;
+use crate::output::print_result;
 
 /// Runs `quorumlite completions`.
 pub fn completions(shell: Shell, json: bool) -> Result<(), Failure> {
@@ -30,12 +31,7 @@ pub fn man(dir: Option<&Path>, json: bool) -> Result<(), Failure> {
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(command, dir));
     let dir = dir.display().to_string();
     written.map_err(|e| Failure::usage(format!("{dir} cannot be written: {e}")))?;
-    let text = if json {
-        json!({ "directory": dir }).to_string()
-    } else {
-        format!("the manual pages are in {dir}")
-    };
-    Ok(writeln!(io::stdout(), "{text}")?)
+    Ok(print_result(json, json!({ "directory": dir }), &format!("the manual pages are in {dir}"))?)
 }
 
 fn print(text: &[u8], json: bool) -> Result<(), Failure> {

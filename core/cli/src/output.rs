@@ -92,6 +92,11 @@ impl Write for Output {
     }
 }
 
+/// Prints the result of a command as one line: `value` with `--json`, and otherwise `text`.
+pub fn print_result(json: bool, value: serde_json::Value, text: &str) -> io::Result<()> {
+    if json { writeln!(io::stdout(), "{value}") } else { writeln!(io::stdout(), "{text}") }
+}
+
 /// Whether `text` starts with a control character other than whitespace.
 fn is_control(text: &[u8]) -> bool {
     match text {

@@ -15,9 +15,8 @@ use crate::run::require_database;
 
 /// Runs `quorumlite status`.
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
-    require_database(&args.dir)?;
     let status =
-        NodeConnection::new(&args.dir, &args.node)?.once(async |node| Ok(node.status()?))?;
+        NodeConnection::existing(&args.dir, &args.node)?.once(async |node| Ok(node.status()?))?;
     let mut out = Output::standard();
     write_status(&status, json, &mut out)?;
     Ok(out.flush()?)

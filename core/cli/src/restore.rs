@@ -14,6 +14,7 @@ use crate::check::write_report;
 use crate::connect::NodeConnection;
 use crate::failure::{DAMAGED, Failure, print_warning};
 use crate::node_options::NodeOptions;
+use crate::output::print_result;
 use crate::run::threads;
 use crate::stores::StoreOptions;
 
@@ -68,14 +69,11 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
     check_complete(&restored)?;
     let (id, index, time) = (&restored.cluster_id, restored.index, shown(restored.time));
     let age = restored.time.elapsed().unwrap_or_default().as_secs();
-    if json {
-        let result = json!({ "ok": true, "cluster_id": id, "index": index, "time": time, "age_seconds": age });
-        return Ok(writeln!(out, "{result}")?);
-    }
-    Ok(writeln!(
-        out,
-        "ok: {id} restores to index {index}; its last write was {age} s ago ({time})"
-    )?)
+    let result =
+        json!({ "ok": true, "cluster_id": id, "index": index, "time": time, "age_seconds": age });
+    let text =
+        format!("ok: {id} restores to index {index}; its last write was {age} s ago ({time})");
+    Ok(print_result(json, result, &text)?)
 }
 
 /// Fails if the cluster is known to have had later writes.

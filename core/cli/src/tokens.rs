@@ -15,7 +15,6 @@ use crate::failure::Failure;
 use crate::generated;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
-use crate::run::require_database;
 
 #[derive(Debug, Args)]
 pub struct TokensArgs {
@@ -54,8 +53,7 @@ enum Action {
 /// Prints the token that was issued, and otherwise lists the tokens.
 pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
     let TokensArgs { dir, action, node } = args;
-    require_database(&dir)?;
-    let (connection, mut out) = (NodeConnection::new(&dir, &node)?, Output::standard());
+    let (connection, mut out) = (NodeConnection::existing(&dir, &node)?, Output::standard());
     if let Some(Action::Issue { name, databases, rights, expires }) = action {
         let token = connection.once(async move |node| {
             Ok(node.issue_token(&name, rights, expires, databases).await?)

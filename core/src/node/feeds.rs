@@ -54,6 +54,12 @@ impl Node {
         boxed(catalog::list(&self.backend))
     }
 
+    /// As [`Node::feeds`], for all databases.
+    #[doc(hidden)]
+    pub fn all_feeds(&self) -> impl Future<Output = Result<Vec<FeedInfo>>> + Send {
+        boxed(catalog::list_all(&self.backend))
+    }
+
     /// Opens a consumer of the feed `name`, which starts after the last acknowledgement. If another
     /// consumer is active, this call does not wait for it: it returns a standby.
     ///

@@ -48,59 +48,33 @@ pub async fn list_feeds(
     Extension(caller): Extension<Caller>,
     flags: Flags,
 ) -> Result<Response, ApiError> {
-    // It waits until the replica is as fresh as the node's reads.
-    state.node.feeds().await?;
-    let mut feeds = state.node.status()?.feeds;
+    let mut feeds = state.node.all_feeds().await?;
     caller.redact(&mut feeds);
     let feeds = feeds.into_iter().map(generated::FeedInfo::from);
     Ok(respond(&flags, &json!({ "feeds": feeds.collect::<Vec<_>>() })))
 }
 
-/// `PUT /api/feeds/{name}`.
-pub async fn create_feed(
+/// `PUT /api/feeds/{name}` and `PUT /api/webhooks/{name}`.
+pub async fn create_feed<const IS_WEBHOOK: bool>(
     State(state): State<AppState>,
     PathParameter(name): PathParameter,
     flags: Flags,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let options = feed_options(&body)?;
-    check_route(options.webhook.is_none())?;
+    check_route(options.webhook.is_some() == IS_WEBHOOK)?;
     Ok(databases::choose(&state, &flags).await?.create_feed(&name, options).await?)
 }
 
-/// `PUT /api/webhooks/{name}`.
-pub async fn create_webhook(
-    State(state): State<AppState>,
-    PathParameter(name): PathParameter,
-    flags: Flags,
-    body: Bytes,
-) -> Result<(), ApiError> {
-    let options = feed_options(&body)?;
-    check_route(options.webhook.is_some())?;
-    Ok(databases::choose(&state, &flags).await?.create_feed(&name, options).await?)
-}
-
-/// `DELETE /api/feeds/{name}`.
-pub async fn drop_feed(
+/// `DELETE /api/feeds/{name}` and `DELETE /api/webhooks/{name}`.
+pub async fn drop_feed<const IS_WEBHOOK: bool>(
     State(state): State<AppState>,
     PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
     let node = databases::choose(&state, &flags).await?;
     catch_up(&node, &flags).await?;
-    check_route(find(&node, &name)?.webhook_url.is_none())?;
-    Ok(node.drop_feed(&name).await?)
-}
-
-/// `DELETE /api/webhooks/{name}`.
-pub async fn drop_webhook(
-    State(state): State<AppState>,
-    PathParameter(name): PathParameter,
-    flags: Flags,
-) -> Result<(), ApiError> {
-    let node = databases::choose(&state, &flags).await?;
-    catch_up(&node, &flags).await?;
-    check_route(find(&node, &name)?.webhook_url.is_some())?;
+    check_route(find(&node, &name)?.webhook_url.is_some() == IS_WEBHOOK)?;
     Ok(node.drop_feed(&name).await?)
 }
 

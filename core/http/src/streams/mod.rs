@@ -6,7 +6,5 @@ mod live_query;
 mod sse;
 
 pub use commits::changes;
-pub use feeds::{
-    ack_feed, create_feed, create_webhook, drop_feed, drop_webhook, list_feeds, resume_webhook,
-};
+pub use feeds::{ack_feed, create_feed, drop_feed, list_feeds, resume_webhook};
 pub use live_query::watch;
