@@ -194,7 +194,7 @@ fn condition(layout: &Layout, term: &str) -> Option<(usize, Condition)> {
         [token, "=", literal] | [token, "=", "=", literal] => {
             let is_binary = layout.columns[column(layout, token)?].collation == Collation::Binary;
             let value = match literal {
-                _ if literal.starts_with('\'') && is_binary => unquote(literal).into(),
+                _ if literal.starts_with('\'') && is_binary => unquote(literal).into_owned().into(),
                 _ if is(literal, "TRUE FALSE") => is(literal, "TRUE").into(),
                 _ => Value::Integer(literal.parse().ok()?),
             };

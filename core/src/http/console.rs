@@ -12,7 +12,7 @@ use crate::backend::Route;
 use crate::local::LocalNode;
 use crate::node::Node;
 use crate::protocol::admin_call::Call;
-use crate::protocol::{body_of, reply};
+use crate::protocol::body_of;
 use crate::remote::RemoteObject;
 
 /// A web console in the owner's process. Dropping this stops it.

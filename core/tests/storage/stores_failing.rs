@@ -5,7 +5,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorumlite::{Backups, Config, Event, EventKind, Node, Restore};
-use quorumlite_base::error::Error;
 
 use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, run, url};
 use crate::support::{TEST_TIMEOUT, eventually};
