@@ -2,10 +2,10 @@
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
@@ -13,7 +13,7 @@ use quorumlite_cluster::backup_file::gzip::compress_file;
 use quorumlite_cluster::backup_file::target::{Target, ThrottledFile};
 use quorumlite_sqlite::{Connection, Limits, quick_check};
 
-use crate::backend::{Backend, blocking};
+use crate::backend::Backend;
 use crate::local::ReadOptions;
 
 /// The file format of a backup.
@@ -28,20 +28,10 @@ pub enum BackupFormat {
     Sql,
 }
 
-impl FromStr for BackupFormat {
-    type Err = Error;
-
-    fn from_str(s: &str) -> Result<Self> {
-        match s {
-            "sqlite" => Ok(BackupFormat::Sqlite),
-            "sql" => Ok(BackupFormat::Sql),
-            other => Err(Error::new(
-                ErrorCode::ConfigInvalid,
-                format!("unknown backup format {other:?}; use \"sqlite\" or \"sql\""),
-            )),
-        }
-    }
-}
+quorumlite_base::enum_names!(BackupFormat, ConfigInvalid, "backup format" {
+    Sqlite = "sqlite",
+    Sql = "sql",
+});
 
 /// The options of a backup.
 #[derive(Debug, Clone, Default)]
@@ -127,7 +117,7 @@ impl Job {
         if !options.tables.is_empty() && options.format != BackupFormat::Sql {
             let message =
                 "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
-            return Err(Error::new(ErrorCode::ConfigInvalid, message));
+            return Err(Error::invalid(message));
         }
         let (cancel, in_flight) = (node.cancel_with(&options.cancel), node.writes().token());
         let read =

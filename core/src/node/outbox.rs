@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_cluster::consensus::codec::{
     statement_from_proto, statement_to_proto, statements_from_proto,
@@ -16,7 +16,7 @@ use crate::backend::Route;
 use crate::local::LocalNode;
 use crate::protocol::outbox_call::Call;
 use crate::protocol::reply::Body;
-use crate::protocol::{Empty, OutboxCall, OutboxRecords, request, unexpected};
+use crate::protocol::{Empty, OutboxCall, OutboxRecords, body_of, request};
 
 impl Node {
     /// The durable outbox of this node's directory, which all its handles and processes share.
@@ -100,10 +100,7 @@ impl Outbox {
             if let Some(previous) = previous {
                 _ = previous.await;
             }
-            match this.call(Call::Add(record), None).await? {
-                Some(Body::Number(id)) => Ok(id),
-                _ => Err(unexpected()),
-            }
+            body_of!(Number, this.call(Call::Add(record), None).await?)
         });
         boxed(async move { task.await.map_err(|e| Error::closed().with_source(e))? })
     }
@@ -142,9 +139,7 @@ impl Outbox {
     }
 
     async fn list(&self, call: Call) -> Result<Vec<OutboxWrite>> {
-        let Some(Body::OutboxRecords(list)) = self.call(call, None).await? else {
-            return Err(unexpected());
-        };
+        let list = body_of!(OutboxRecords, self.call(call, None).await?)?;
         let convert = |record: OutboxRecord| {
             let id = record.id();
             let statements = record.statements.into_iter().map(statement_from_proto);
@@ -164,7 +159,7 @@ impl Outbox {
             (_, Call::Add(_)) if self.node.backend.sql().fence.is_some() => boxed(async {
                 let message = "the one active instance of `quorumlite run` cannot use the outbox, which would \
                                send its writes after it has been replaced: write directly, or use --instances all";
-                Err(Error::new(ErrorCode::ConfigInvalid, message))
+                Err(Error::invalid(message))
             }),
             (Route::Local(node), call) => boxed(run(node, call, timeout)),
             (Route::Remote(node), add @ Call::Add(_)) => boxed(node.call_once(body(add), timeout)),

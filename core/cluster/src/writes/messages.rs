@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result, WireError};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::Receipt;
 use quorumlite_system::{CommandResult, Key, result_dropped};
-use quorumlite_transport::WireError;
 
 use crate::consensus::codec;
 use crate::proto;
@@ -123,7 +122,7 @@ pub fn group_from_proto(response: proto::GroupResponse) -> Result<Vec<CommandRes
 pub(super) fn limit_result(result: CommandResult, bytes: &mut usize) -> CommandResult {
     let results =
         result.map_err(|error| match error.message().char_indices().nth(MAX_MESSAGE) {
-            Some((end, _)) => error.clone().with_message(error.message()[..end].to_owned()),
+            Some((end, _)) => error.truncated(end),
             None => error,
         })?;
     let size = |ExecuteResult { rows, .. }: &ExecuteResult| {
