@@ -3,8 +3,6 @@
 use napi_derive::napi;
 
 use crate::config::{seconds, time};
-use crate::node::NativeNode;
-use crate::operation::{Call, Cancel};
 
 #[napi(object, object_to_js = false)]
 pub struct Config {
@@ -796,89 +794,4 @@ impl From<quorumlite::Recovery> for Recovery {
             removed: from.removed,
         }
     }
-}
-
-#[napi]
-pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<String>> {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move { node.databases().await })
-}
-
-#[napi]
-pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<FeedInfo>> {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move {
-        node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
-    })
-}
-
-#[napi]
-pub fn tokens(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<TokenInfo>> {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move {
-        node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
-    })
-}
-
-#[napi]
-pub fn content_hash(node: &NativeNode, cancel: Cancel<'_>) -> Call<ContentHash> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.content_hash().await.map(ContentHash::from) })
-}
-
-#[napi]
-pub fn drop_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.drop_feed(&name).await })
-}
-
-#[napi]
-pub fn flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
-}
-
-#[napi]
-pub fn issue_token(
-    node: &NativeNode,
-    name: String,
-    rights: String,
-    expires: Option<f64>,
-    databases: Option<Vec<String>>,
-    cancel: Cancel<'_>,
-) -> Call<String> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move {
-        node.issue_token(&name, rights.parse()?, seconds("expires", expires)?, databases).await
-    })
-}
-
-#[napi]
-pub fn members(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<Member>> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move {
-        node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
-    })
-}
-
-#[napi]
-pub fn resume_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.resume_feed(&name).await })
-}
-
-#[napi]
-pub fn revoke_token(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.revoke_token(&name).await })
-}
-
-#[napi]
-pub fn wait_for_leader(
-    node: &NativeNode,
-    timeout: Option<f64>,
-    cancel: Cancel<'_>,
-) -> Call<String> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.wait_for_leader(seconds("timeout", timeout)?).await })
 }

@@ -28,4 +28,5 @@ mod tool;
 mod transaction;
 mod ts;
 mod value;
+mod verbs;
 mod watch;

@@ -37,6 +37,7 @@ mod signals;
 mod stream;
 mod tool;
 mod transaction;
+mod verbs;
 mod watch;
 
 use pyo3::prelude::*;
@@ -76,7 +77,7 @@ mod _quorumlite {
         // Initialize under the import lock, so that a fork never sees partial state.
         crate::process::Process::current();
         crate::errors::prepare(module.py())?;
-        crate::generated::add_verbs(module)?;
+        crate::verbs::add_verbs(module)?;
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;
         // The type stubs would have to repeat this list.
         module.delattr("__all__")

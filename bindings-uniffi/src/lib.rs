@@ -32,6 +32,7 @@ mod system_sqlite;
 mod transaction;
 mod transaction_result;
 mod value;
+mod verbs;
 mod written_tables;
 
 #[cfg(test)]

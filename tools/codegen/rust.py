@@ -7,7 +7,6 @@ import subprocess
 import zlib
 
 import error_codes
-import verbs
 from definitions import (
     CALLS,
     CONFIG,
@@ -120,7 +119,6 @@ def uniffi():
     yield '#![allow(missing_docs, reason = "the core documents these types")]\n'
     yield "use quorumlite::TransactionMode;\n\nuse crate::backup::BackupFormat;"
     yield "use crate::config::{seconds, time};"
-    yield "use crate::node::NativeNode;\nuse crate::operation::{Result, cancellable, detachable};"
     for name, enum in ENUMS.items():
         variants = [f.name.title().replace("_", "") for f in enum.fields]
         yield "\n#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]"
@@ -139,24 +137,20 @@ def uniffi():
         lambda f: "v.into()" if f.kind == "enum" and f.type != "TransactionMode" else "v",
         lambda f: "#[uniffi(default = None)]",
     )
-    yield from verbs.uniffi()
 
 
 def node():
     yield "use napi_derive::napi;\n\nuse crate::config::{seconds, time};"
-    yield "use crate::node::NativeNode;\nuse crate::operation::{Call, Cancel};"
     values = {"enum": "v.parse()?", "u64": "v as u64"}
     derive = "#[napi(object, object_to_js = false)] pub"
     yield from inputs(derive, NAPI, values)
     yield from calls(CALLS, derive, NAPI, lambda f: values.get(f.kind, "v"))
     derive = "#[napi(object, object_from_js = false, use_nullable = true)] pub"
     yield from outputs(OUTPUTS, derive, NAPI)
-    yield from verbs.node()
 
 
 def python():
-    yield "use pyo3::prelude::*;\nuse pyo3::types::PyDict;\n\nuse crate::convert::{self, Any};"
-    yield "use crate::{node::NativeNode, operation::Operation, options, outcome::Success};"
+    yield "use pyo3::prelude::*;\nuse pyo3::types::PyDict;\n\nuse crate::{convert, options};"
     checks = {
         "text": "convert::required_text",
         "url": "convert::required_text",
@@ -198,7 +192,6 @@ def python():
             value = f"(!v.is_none()).then(|| {value}).transpose()" if f.optional else value
             yield f'"{f.name}" => out.{f.name} = {value}?,'
         yield "_ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())), }} Ok(out) }"
-    yield from verbs.python()
     yield from outputs(OUTPUTS, "pub(crate)", PLAIN)
     # pyo3's derive macro interns the keys, which can release the GIL (see calls.rs).
     for name, struct in OUTPUTS.items():
@@ -293,7 +286,7 @@ def url():
 
 def codes():
     own = [code for code in error_codes.CODES if not code.name.startswith("SQLITE_")]
-    yield "use crate::error::ErrorKind;\nuse crate::sqlite_codes;\n"
+    yield "use crate::error_kind::ErrorKind;\nuse crate::sqlite_codes;\n"
     doc = "What has happened in an [`Error`](crate::error::Error)."
     yield f"/// {doc} Codes are stable, unlike messages."
     yield "#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)] #[non_exhaustive]"

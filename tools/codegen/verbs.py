@@ -57,6 +57,9 @@ def from_uniffi(name: str, rust: str) -> str:
 
 
 def uniffi():
+    yield '#![allow(missing_docs, reason = "the core documents these methods")]\n'
+    yield "use crate::config::seconds;\nuse crate::generated::*;\nuse crate::node::NativeNode;"
+    yield "use crate::operation::{Result, cancellable, detachable};"
     yield "\n#[uniffi::export] impl NativeNode {"
     for verb in VERBS + ADMIN:
         parameters, result = read(verb)
@@ -71,6 +74,8 @@ def node():
     def conversion(name: str, rust: str) -> str:
         return f"{name}.parse()?" if rust == "Rights" else from_uniffi(name, rust)
 
+    yield "use napi_derive::napi;\n\nuse crate::config::seconds;\nuse crate::generated::*;"
+    yield "use crate::node::NativeNode;\nuse crate::operation::{Call, Cancel};"
     for verb in VERBS:
         parameters, result = read(verb)
         declared = "".join(f"{name}: {ARGUMENTS[rust][0]}, " for name, rust in parameters.items())
@@ -82,6 +87,8 @@ def node():
 
 
 def python():
+    yield "use pyo3::prelude::*;\n\nuse crate::convert::{self, Any};\nuse crate::generated::*;"
+    yield "use crate::{node::NativeNode, operation::Operation, options, outcome::Success};"
     for verb in VERBS:
         parameters, result = read(verb)
         declared = "".join(f", {name}: Any<'_, '_>" for name in parameters)
@@ -100,3 +107,6 @@ def python():
     yield "\npub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {"
     yield from (f"module.add_function(wrap_pyfunction!({verb}, module)?)?;" for verb in VERBS)
     yield "Ok(()) }"
+
+
+FILES = {f"bindings-{target.__name__}/src/verbs.rs": target for target in (uniffi, node, python)}

@@ -19,17 +19,6 @@ export interface Native {
   splitScript(script: string): Array<string>;
   createFeed(node: NativeNode, name: string, o: FeedOptions, cancel: Cancellation | undefined): Pending<void>;
   openFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<NativeFeed>;
-  databases(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<string>>;
-  feeds(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<FeedInfo>>;
-  tokens(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<TokenInfo>>;
-  contentHash(node: NativeNode, cancel: Cancellation | undefined): Pending<ContentHash>;
-  dropFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
-  flush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
-  issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
-  members(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<Member>>;
-  resumeFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
-  revokeToken(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
-  waitForLeader(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<string>;
   takeLock(node: NativeNode, name: string, ttl: number | undefined, timeout: number | undefined, wait: boolean, cancel: Cancellation | undefined): Pending<NativeLock | null>;
   lockHolder(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<LockHolder | null>;
   nextHolder(node: NativeNode, name: string, known: number | undefined, cancel: Cancellation | undefined): Pending<LockHolder | null>;
@@ -42,6 +31,17 @@ export interface Native {
   outboxFlush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
   shutdown(isMainThread: boolean): void;
   runTool(args: Array<string>): number;
+  databases(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<string>>;
+  feeds(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<FeedInfo>>;
+  tokens(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<TokenInfo>>;
+  contentHash(node: NativeNode, cancel: Cancellation | undefined): Pending<ContentHash>;
+  dropFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
+  flush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
+  members(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<Member>>;
+  resumeFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
+  revokeToken(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
+  waitForLeader(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<string>;
   openWatch(node: NativeNode, sql: NativeSql, cancel: Cancellation | undefined): Pending<NativeWatch>;
   Cancellation: new () => Cancellation;
 }

@@ -6,6 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 pub use crate::error_code::ErrorCode;
+pub use crate::error_kind::ErrorKind;
+use crate::sqlite_codes;
 
 include!("../proto/generated.rs");
 
@@ -15,46 +17,40 @@ const MAX_WIRE_MESSAGE_BYTES: usize = 32 << 10;
 /// The result type of every fallible call in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What the caller should do about an [`Error`].
-///
-/// The kinds are few on purpose and the set is the same in every language binding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum ErrorKind {
-    /// The statement is wrong, or failed while it ran: fix the statement.
-    Sql,
-    /// A UNIQUE, NOT NULL, CHECK, FOREIGN KEY or similar constraint refused the write.
-    Constraint,
-    /// A concurrent write conflicted with the transaction: run it again.
-    Conflict,
-    /// There is no leader or no quorum now, or this node has stopped: retry later.
-    Unavailable,
-    /// The deadline passed. The code says whether the write may still be applied.
-    Timeout,
-    /// A limit was reached: back off, or send less at once.
-    Busy,
-    /// An option or parameter is invalid, or the API was misused.
-    Config,
-    /// Data on disk is damaged: restore this node from the others.
-    Corruption,
-    /// The node was closed.
-    Closed,
-    /// The statement is not allowed here, or the peer may not take part.
-    Forbidden,
-}
+impl ErrorCode {
+    /// SQLite's generic error, as for a syntax error or a missing table.
+    pub const SQLITE_ERROR: ErrorCode = ErrorCode::Sqlite(1);
+    /// The write lock did not become free in time.
+    pub const SQLITE_BUSY: ErrorCode = ErrorCode::Sqlite(5);
+    /// The disks are full, or a size limit is reached.
+    pub const SQLITE_FULL: ErrorCode = ErrorCode::Sqlite(13);
+    /// A value has the wrong type.
+    pub const SQLITE_MISMATCH: ErrorCode = ErrorCode::Sqlite(20);
+    /// The connection may not write.
+    pub const SQLITE_READONLY: ErrorCode = ErrorCode::Sqlite(8);
+    /// The database is damaged.
+    pub const SQLITE_CORRUPT: ErrorCode = ErrorCode::Sqlite(11);
+    /// A file cannot be opened.
+    pub const SQLITE_CANTOPEN: ErrorCode = ErrorCode::Sqlite(14);
+    /// A file cannot be written.
+    pub const SQLITE_IOERR_WRITE: ErrorCode = ErrorCode::Sqlite(778);
+    /// A page does not match its checksum.
+    pub const SQLITE_IOERR_DATA: ErrorCode = ErrorCode::Sqlite(8202);
+    /// The file is not a database.
+    pub const SQLITE_NOTADB: ErrorCode = ErrorCode::Sqlite(26);
 
-enum_names!(ErrorKind {
-    Sql = "Sql",
-    Constraint = "Constraint",
-    Conflict = "Conflict",
-    Unavailable = "Unavailable",
-    Timeout = "Timeout",
-    Busy = "Busy",
-    Config = "Config",
-    Corruption = "Corruption",
-    Closed = "Closed",
-    Forbidden = "Forbidden",
-});
+    /// The code for one of SQLite's extended result codes, or for its primary code if this version does not
+    /// know the extended one.
+    pub fn sqlite(code: i32) -> ErrorCode {
+        ErrorCode::Sqlite(if sqlite_codes::name(code).is_some() { code } else { code & 0xff })
+    }
+
+    /// SQLite's primary code for one of its extended codes, such as `SQLITE_CORRUPT` for `SQLITE_CORRUPT_INDEX`.
+    /// Other codes stay the same.
+    pub fn primary(self) -> ErrorCode {
+        if let ErrorCode::Sqlite(code) = self { ErrorCode::Sqlite(code & 0xff) } else { self }
+    }
+}
 
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -373,5 +369,17 @@ mod tests {
         assert_eq!(Error::from(WireError::of(&error, 36)).reason(), "statement 9: n");
         assert_eq!(error.clone().truncated(36).reason(), "statement 9: n");
         assert_eq!(error.with_message("other".into()).reason(), "other");
+    }
+
+    #[test]
+    fn names_and_numbers_are_those_of_sqlite() {
+        for (code, name) in
+            [(5, "SQLITE_BUSY"), (2067, "SQLITE_CONSTRAINT_UNIQUE"), (8202, "SQLITE_IOERR_DATA")]
+        {
+            assert_eq!(ErrorCode::sqlite(code).as_str(), name);
+            assert_eq!(ErrorCode::from_name(name), ErrorCode::Sqlite(code));
+        }
+        assert_eq!(ErrorCode::sqlite(19 | 200 << 8).as_str(), "SQLITE_CONSTRAINT");
+        assert_eq!(ErrorCode::from_name("OF_A_NEWER_VERSION"), ErrorCode::Internal);
     }
 }

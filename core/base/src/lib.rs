@@ -31,6 +31,7 @@ mod deserialize;
 pub mod env;
 pub mod error;
 mod error_code;
+mod error_kind;
 pub mod events;
 pub mod host;
 pub mod logging;

@@ -1,7 +1,5 @@
 //! The names of SQLite's result codes for errors (<https://www.sqlite.org/rescode.html>).
 
-use crate::error_code::ErrorCode;
-
 /// One row for each primary code from 1 on. It has the name of that code, and then those of its extended
 /// codes in order, with a dash for a number that is not used.
 const NAMES: [&str; 28] = [
@@ -51,41 +49,6 @@ const NAMES: [&str; 28] = [
     "SQLITE_WARNING SQLITE_WARNING_AUTOINDEX",
 ];
 
-impl ErrorCode {
-    /// SQLite's generic error, as for a syntax error or a missing table.
-    pub const SQLITE_ERROR: ErrorCode = ErrorCode::Sqlite(1);
-    /// The write lock did not become free in time.
-    pub const SQLITE_BUSY: ErrorCode = ErrorCode::Sqlite(5);
-    /// The disks are full, or a size limit is reached.
-    pub const SQLITE_FULL: ErrorCode = ErrorCode::Sqlite(13);
-    /// A value has the wrong type.
-    pub const SQLITE_MISMATCH: ErrorCode = ErrorCode::Sqlite(20);
-    /// The connection may not write.
-    pub const SQLITE_READONLY: ErrorCode = ErrorCode::Sqlite(8);
-    /// The database is damaged.
-    pub const SQLITE_CORRUPT: ErrorCode = ErrorCode::Sqlite(11);
-    /// A file cannot be opened.
-    pub const SQLITE_CANTOPEN: ErrorCode = ErrorCode::Sqlite(14);
-    /// A file cannot be written.
-    pub const SQLITE_IOERR_WRITE: ErrorCode = ErrorCode::Sqlite(778);
-    /// A page does not match its checksum.
-    pub const SQLITE_IOERR_DATA: ErrorCode = ErrorCode::Sqlite(8202);
-    /// The file is not a database.
-    pub const SQLITE_NOTADB: ErrorCode = ErrorCode::Sqlite(26);
-
-    /// The code for one of SQLite's extended result codes, or for its primary code if this version does not
-    /// know the extended one.
-    pub fn sqlite(code: i32) -> ErrorCode {
-        ErrorCode::Sqlite(if name(code).is_some() { code } else { code & 0xff })
-    }
-
-    /// SQLite's primary code for one of its extended codes, such as `SQLITE_CORRUPT` for `SQLITE_CORRUPT_INDEX`.
-    /// Other codes stay the same.
-    pub fn primary(self) -> ErrorCode {
-        if let ErrorCode::Sqlite(code) = self { ErrorCode::Sqlite(code & 0xff) } else { self }
-    }
-}
-
 pub(crate) fn name(code: i32) -> Option<&'static str> {
     let row = NAMES.get(((code & 0xff) as usize).checked_sub(1)?)?;
     row.split(' ').nth(usize::try_from(code >> 8).ok()?).filter(|name| *name != "-")
@@ -94,21 +57,4 @@ pub(crate) fn name(code: i32) -> Option<&'static str> {
 pub(crate) fn number(name: &str) -> Option<i32> {
     let extension = |row: &str| row.split(' ').position(|it| it == name && it != "-");
     (1..).zip(NAMES).find_map(|(primary, row)| Some(primary | (extension(row)? as i32) << 8))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_and_numbers_are_those_of_sqlite() {
-        for (code, name) in
-            [(5, "SQLITE_BUSY"), (2067, "SQLITE_CONSTRAINT_UNIQUE"), (8202, "SQLITE_IOERR_DATA")]
-        {
-            assert_eq!(ErrorCode::sqlite(code).as_str(), name);
-            assert_eq!(ErrorCode::from_name(name), ErrorCode::Sqlite(code));
-        }
-        assert_eq!(ErrorCode::sqlite(19 | 200 << 8).as_str(), "SQLITE_CONSTRAINT");
-        assert_eq!(ErrorCode::from_name("OF_A_NEWER_VERSION"), ErrorCode::Internal);
-    }
 }

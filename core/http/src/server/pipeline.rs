@@ -130,5 +130,8 @@ fn interrupted_write(path: &str) -> Response {
         return ApiError::new(StatusCode::CONFLICT, code, message).into_response();
     }
     let result = json!({ "error": message, "code": code.as_str() });
-    respond(&Flags::default(), &json!({ "results": [result], "error": message, "code": code.as_str() }))
+    respond(
+        &Flags::default(),
+        &json!({ "results": [result], "error": message, "code": code.as_str() }),
+    )
 }

@@ -1,0 +1,42 @@
+//! [`ErrorKind`]: the few reactions that an error can call for.
+
+/// What the caller should do about an [`Error`](crate::error::Error).
+///
+/// The kinds are few on purpose and the set is the same in every language binding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The statement is wrong, or failed while it ran: fix the statement.
+    Sql,
+    /// A UNIQUE, NOT NULL, CHECK, FOREIGN KEY or similar constraint refused the write.
+    Constraint,
+    /// A concurrent write conflicted with the transaction: run it again.
+    Conflict,
+    /// There is no leader or no quorum now, or this node has stopped: retry later.
+    Unavailable,
+    /// The deadline passed. The code says whether the write may still be applied.
+    Timeout,
+    /// A limit was reached: back off, or send less at once.
+    Busy,
+    /// An option or parameter is invalid, or the API was misused.
+    Config,
+    /// Data on disk is damaged: restore this node from the others.
+    Corruption,
+    /// The node was closed.
+    Closed,
+    /// The statement is not allowed here, or the peer may not take part.
+    Forbidden,
+}
+
+enum_names!(ErrorKind {
+    Sql = "Sql",
+    Constraint = "Constraint",
+    Conflict = "Conflict",
+    Unavailable = "Unavailable",
+    Timeout = "Timeout",
+    Busy = "Busy",
+    Config = "Config",
+    Corruption = "Corruption",
+    Closed = "Closed",
+    Forbidden = "Forbidden",
+});
