@@ -10,24 +10,6 @@ use crate::generated::BackupOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 
-/// The format of a backup.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
-pub enum BackupFormat {
-    /// An SQLite database file.
-    Sqlite,
-    /// An SQL script.
-    Sql,
-}
-
-impl From<BackupFormat> for quorumlite::BackupFormat {
-    fn from(format: BackupFormat) -> Self {
-        match format {
-            BackupFormat::Sqlite => quorumlite::BackupFormat::Sqlite,
-            BackupFormat::Sql => quorumlite::BackupFormat::Sql,
-        }
-    }
-}
-
 /// An update from a running backup.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Enum)]
 pub enum BackupStep {

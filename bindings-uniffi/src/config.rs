@@ -1,4 +1,4 @@
-//! Converts the durations and times in options, and the options of a write.
+//! Converts the values in options, and the options of a write.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -24,4 +24,22 @@ pub(crate) fn write_options(
     key: Option<String>,
 ) -> quorumlite::Result<WriteOptions> {
     Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
+}
+
+/// The format of a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
+pub enum BackupFormat {
+    /// An SQLite database file.
+    Sqlite,
+    /// An SQL script.
+    Sql,
+}
+
+impl From<BackupFormat> for quorumlite::BackupFormat {
+    fn from(format: BackupFormat) -> Self {
+        match format {
+            BackupFormat::Sqlite => quorumlite::BackupFormat::Sqlite,
+            BackupFormat::Sql => quorumlite::BackupFormat::Sql,
+        }
+    }
 }

@@ -4,7 +4,7 @@
 
 use quorumlite::TransactionMode;
 
-use crate::backup::BackupFormat;
+use crate::config::BackupFormat;
 use crate::config::{seconds, time};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]

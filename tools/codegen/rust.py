@@ -117,7 +117,7 @@ def calls(names, derive: str, types: dict[str, str], value, attribute=lambda f: 
 
 def uniffi():
     yield '#![allow(missing_docs, reason = "the core documents these types")]\n'
-    yield "use quorumlite::TransactionMode;\n\nuse crate::backup::BackupFormat;"
+    yield "use quorumlite::TransactionMode;\n\nuse crate::config::BackupFormat;"
     yield "use crate::config::{seconds, time};"
     for name, enum in ENUMS.items():
         variants = [f.name.title().replace("_", "") for f in enum.fields]

@@ -89,8 +89,6 @@ def test_a_new_method_reaches_java_and_the_declarations(copy):
     [
         (STATUS, "pub bare: u64,", "`bare` has no doc comment"),
         (STATUS, "/// Odd.\n    pub odd: char,", "`odd` has the type char"),
-        (CONFIG, '// Error::config("UNLISTED"', "add UNLISTED to docs/errors.md"),
-        (CONFIG, '// Error::config("NO_LEADER"', "NO_LEADER is Config"),
     ],
 )
 def test_an_invalid_definition_is_reported(copy, place, text, message):
@@ -98,3 +96,9 @@ def test_an_invalid_definition_is_reported(copy, place, text, message):
     result = generate(copy, "--check")
     assert result.returncode == 1
     assert message in result.stderr
+
+
+def test_an_error_code_that_no_source_uses_is_reported(copy):
+    with (copy / "docs/errors.md").open("a", encoding="utf-8") as page:
+        page.write("| `NEVER_RAISED` | Nothing. | Nothing. |\n")
+    assert "no source uses NEVER_RAISED" in generate(copy, "--check").stderr
