@@ -206,7 +206,9 @@ test("random arguments never crash the native addon", async (t) => {
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 20);
+  assert.equal(methods.length, 16);
+  // These take the node as their first argument.
+  const verbs = ["contentHash", "flush", "members", "waitForLeader"];
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {
@@ -214,6 +216,7 @@ test("random arguments never crash the native addon", async (t) => {
       // Add a deadline if the call accepts one.
       const self = random() < 0.9 ? node : any();
       await Reflect.apply(node[name], self, some());
+      if (random() < 0.25) await native[pick(verbs)](self, ...some());
       if (random() < 0.1) new native.Cancellation(...some()).cancel(...some());
       if (random() < 0.1) Reflect.construct(node.constructor, some());
     } catch (e) {
