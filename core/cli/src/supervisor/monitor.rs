@@ -122,6 +122,7 @@ impl Condition {
     }
 
     /// Why this machine should get no requests, if it should not.
+    #[cfg(feature = "http")]
     pub fn unfit(&self, intent: &Intent) -> Option<&str> {
         match &self.outage {
             Some((reason, since)) if since.elapsed() > IGNORED_OUTAGE => Some(reason),
