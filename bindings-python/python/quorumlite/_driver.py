@@ -65,8 +65,8 @@ def connect(
         raise OperationalError(str(error), kind=error.kind, code=error.code) from None
     if not _has_vfs:
         _load_vfs()
-    connection: sqlite3.Connection
-    connection = sqlite3.connect(f"{Path(path).as_uri()}?{query}" if query else path, **arguments)
+    target = f"{Path(path).as_uri()}?{query}" if query else path
+    connection: sqlite3.Connection = sqlite3.connect(target, **arguments)
     # Any other VFS ignores the PRAGMA, and would write without replication.
     if not sqlite3.Cursor(connection).execute(pragma).fetchall():
         connection.close()
