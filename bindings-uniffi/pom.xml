@@ -8,7 +8,7 @@
   <!-- The parent of the drivers. It is not released: their published poms are flattened. -->
   <groupId>io.quorumlite</groupId>
   <artifactId>quorumlite-drivers</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <packaging>pom</packaging>
   <url>${quorumlite.url}</url>
   <licenses>
@@ -72,7 +72,7 @@
         <directory>src/main/resources</directory>
       </resource>
       <resource>
-        <directory>${project.basedir}/../../LICENSES</directory>
+        <directory>${project.basedir}/../../docs/licenses</directory>
         <targetPath>META-INF</targetPath>
         <includes>
           <include>LICENSE-MIT</include>

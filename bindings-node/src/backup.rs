@@ -5,9 +5,9 @@ use std::sync::Arc;
 use napi::bindgen_prelude::{BufferSlice, Object};
 use napi_derive::napi;
 use quorumlite::host::absolute;
-use quorumlite::{Backup, BackupStep, BackupSummary, LoadOptions, Upload};
+use quorumlite::{Backup, BackupStep, LoadOptions, Upload};
 
-use crate::generated::BackupOptions;
+use crate::generated::{BackupOptions, BackupProgress, BackupSummary};
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
@@ -32,11 +32,11 @@ pub fn begin_load(node: &NativeNode) -> NativeUpload {
 }
 
 #[napi]
-pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call<ts::BackupSummary> {
+pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call<BackupSummary> {
     let (node, path) = (node.node.clone(), absolute(path.into()));
     Call::abandoned(
         cancel,
-        async move { node.load(path, LoadOptions::default()).await.map(summary) },
+        async move { node.load(path, LoadOptions::default()).await.map(Into::into) },
     )
 }
 
@@ -67,26 +67,10 @@ fn step(step: BackupStep) -> Lazy {
         let mut o = Object::new(env)?;
         match step {
             BackupStep::Bytes(bytes) => o.set("chunk", &BufferSlice::copy_from(env, &bytes)?)?,
-            BackupStep::Progress(now) => {
-                let mut progress = Object::new(env)?;
-                progress.set("stage", now.stage)?;
-                progress.set("done", now.done as f64)?;
-                progress.set("total", now.total as f64)?;
-                o.set("progress", progress)?;
-            }
-            BackupStep::Done(done) => o.set("done", summary(done))?,
+            BackupStep::Progress(now) => o.set("progress", BackupProgress::from(now))?,
+            BackupStep::Done(done) => o.set("done", BackupSummary::from(done))?,
         }
         Ok(o)
-    })
-}
-
-fn summary(summary: BackupSummary) -> Lazy {
-    Lazy::object(move |o| {
-        if !summary.warnings.is_empty() {
-            o.set("warnings", summary.warnings)?;
-        }
-        o.set("index", summary.index as f64)?;
-        o.set("bytes", summary.bytes as f64)
     })
 }
 
@@ -107,9 +91,9 @@ impl NativeUpload {
 
     /// Loads the uploaded file.
     #[napi]
-    pub fn finish(&self, cancel: Cancel<'_>) -> Call<ts::BackupSummary> {
+    pub fn finish(&self, cancel: Cancel<'_>) -> Call<BackupSummary> {
         let (upload, options) = (self.upload.clone(), LoadOptions::default());
-        Call::abandoned(cancel, async move { upload.finish(options).await.map(summary) })
+        Call::abandoned(cancel, async move { upload.finish(options).await.map(Into::into) })
     }
 
     /// Discards the uploaded data.

@@ -336,9 +336,9 @@ impl TryFrom<WriteOptions> for quorumlite::WriteOptions {
 #[napi(object, object_to_js = false)]
 pub struct TransactionOptions {
     pub retries: Option<u32>,
-    pub mode: Option<String>,
     pub read_only: Option<bool>,
     pub consistency: Option<String>,
+    pub mode: Option<String>,
     pub timeout: Option<f64>,
     pub idle_timeout: Option<f64>,
     pub total_timeout: Option<f64>,
@@ -353,14 +353,14 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
         if let Some(v) = from.retries {
             out.retries = v;
         }
-        if let Some(v) = from.mode {
-            out.mode = v.parse()?;
-        }
         if let Some(v) = from.read_only {
             out.read_only = v;
         }
         if let Some(v) = from.consistency {
             out.consistency = Some(v.parse()?);
+        }
+        if let Some(v) = from.mode {
+            out.mode = v.parse()?;
         }
         if let Some(v) = seconds("timeout", from.timeout)? {
             out.timeout = Some(v);
@@ -385,8 +385,8 @@ pub struct SessionOptions {
     pub idle_timeout: Option<f64>,
     pub total_timeout: Option<f64>,
     pub after: Option<f64>,
-    pub lossy_text: Option<bool>,
     pub transaction_mode: Option<String>,
+    pub lossy_text: Option<bool>,
 }
 
 impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
@@ -409,11 +409,11 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
         if let Some(v) = from.after {
             out.after = v as u64;
         }
-        if let Some(v) = from.lossy_text {
-            out.lossy_text = v;
-        }
         if let Some(v) = from.transaction_mode {
             out.transaction_mode = v.parse()?;
+        }
+        if let Some(v) = from.lossy_text {
+            out.lossy_text = v;
         }
         Ok(out)
     }
@@ -793,5 +793,62 @@ impl From<quorumlite::Recovery> for Recovery {
             last_log_index: from.last_log_index as f64,
             removed: from.removed,
         }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct ScriptSummary {
+    pub statements: f64,
+    pub rows_affected: f64,
+    pub index: f64,
+    pub commands: f64,
+}
+
+impl From<quorumlite::ScriptSummary> for ScriptSummary {
+    fn from(from: quorumlite::ScriptSummary) -> Self {
+        Self {
+            statements: from.statements as f64,
+            rows_affected: from.rows_affected as f64,
+            index: from.index as f64,
+            commands: from.commands as f64,
+        }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct BackupSummary {
+    pub index: f64,
+    pub bytes: f64,
+    pub warnings: Vec<String>,
+}
+
+impl From<quorumlite::BackupSummary> for BackupSummary {
+    fn from(from: quorumlite::BackupSummary) -> Self {
+        Self { index: from.index as f64, bytes: from.bytes as f64, warnings: from.warnings }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct BackupProgress {
+    pub stage: String,
+    pub done: f64,
+    pub total: f64,
+}
+
+impl From<quorumlite::BackupProgress> for BackupProgress {
+    fn from(from: quorumlite::BackupProgress) -> Self {
+        Self { stage: Into::into(from.stage), done: from.done as f64, total: from.total as f64 }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct LockHolder {
+    pub node_id: String,
+    pub token: f64,
+}
+
+impl From<quorumlite::LockHolder> for LockHolder {
+    fn from(from: quorumlite::LockHolder) -> Self {
+        Self { node_id: from.node_id, token: from.token as f64 }
     }
 }

@@ -3,14 +3,13 @@
 use napi::Result;
 use napi::bindgen_prelude::Function;
 use napi_derive::napi;
-use quorumlite::{Lock, LockHolder, LockOptions};
+use quorumlite::{Lock, LockOptions};
 
 use crate::config::seconds;
+use crate::generated::LockHolder;
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
-use crate::outcome::Lazy;
 use crate::runtime::call_after;
-use crate::ts;
 
 /// Resolves to a `NativeLock`, or to null if the lock is held and `wait` is false.
 #[napi]
@@ -33,17 +32,6 @@ pub fn take_lock(
     })
 }
 
-/// Resolves to a `LockHolder` of `ts/lock.ts`, or to null.
-#[napi]
-pub fn lock_holder(
-    node: &NativeNode,
-    name: String,
-    cancel: Cancel<'_>,
-) -> Call<Option<ts::LockHolder>> {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move { Ok(node.lock_holder(&name).await?.map(holder)) })
-}
-
 /// Resolves once the holder's token differs from `known`.
 #[napi]
 pub fn next_holder(
@@ -51,17 +39,10 @@ pub fn next_holder(
     name: String,
     known: Option<f64>,
     cancel: Cancel<'_>,
-) -> Call<Option<ts::LockHolder>> {
+) -> Call<Option<LockHolder>> {
     let (node, known) = (node.node.clone(), known.map(|token| token as u64));
-    let next = async move { Ok(node.next_lock_holder(&name, known).await?.map(holder)) };
+    let next = async move { Ok(node.next_lock_holder(&name, known).await?.map(Into::into)) };
     Call::abandoned(cancel, next)
-}
-
-fn holder(holder: LockHolder) -> Lazy {
-    Lazy::object(move |o| {
-        o.set("nodeId", holder.node_id)?;
-        o.set("token", holder.token as f64)
-    })
 }
 
 /// The native side of a lock. When garbage collected, it is released.

@@ -2,12 +2,14 @@
 
 use napi::bindgen_prelude::JavaScriptClassExt;
 use napi_derive::napi;
-use quorumlite::{Config, Node, Result, ScriptSummary};
+use quorumlite::{Config, Node, Result};
 
 use crate::config::{seconds, voter_policy};
 use crate::convert::{Sql, statements};
 use crate::events::NativeEvents;
-use crate::generated::{ReadOptions, SessionOptions, Status, TransactionOptions, WriteOptions};
+use crate::generated::{
+    ReadOptions, ScriptSummary, SessionOptions, Status, TransactionOptions, WriteOptions,
+};
 use crate::operation::{Call, Cancel, block};
 use crate::outcome::Lazy;
 use crate::queue::NativeQueuedWrite;
@@ -25,11 +27,9 @@ pub struct OpenOptions {
     pub bigint: Option<bool>,
 }
 
-/// The arguments of an `AdminCommand`, or of `keepVoters`.
+/// The options of `keepVoters`.
 #[napi(object, object_to_js = false)]
-pub struct AdminArguments {
-    pub node_id: Option<String>,
-    pub force: Option<bool>,
+pub struct VoterArguments {
     pub replace_after: Option<f64>,
     pub remove_after: Option<f64>,
     pub timeout: Option<f64>,
@@ -37,15 +37,6 @@ pub struct AdminArguments {
 
 fn read_options(options: Option<ReadOptions>) -> Result<quorumlite::ReadOptions> {
     options.map_or_else(|| Ok(Default::default()), TryInto::try_into)
-}
-
-fn script_summary(summary: ScriptSummary) -> Lazy {
-    Lazy::object(move |o| {
-        o.set("statements", summary.statements as f64)?;
-        o.set("rowsAffected", summary.rows_affected as f64)?;
-        o.set("index", summary.index as f64)?;
-        o.set("commands", summary.commands as f64)
-    })
 }
 
 #[napi]
@@ -207,10 +198,10 @@ impl NativeNode {
         script: String,
         o: WriteOptions,
         cancel: Cancel<'_>,
-    ) -> Call<ts::ScriptSummary> {
+    ) -> Call<ScriptSummary> {
         let node = self.node.clone();
         Call::detached(cancel, async move {
-            node.execute_script(script, o.try_into()?).await.map(script_summary)
+            node.execute_script(script, o.try_into()?).await.map(ScriptSummary::from)
         })
     }
 
@@ -220,10 +211,10 @@ impl NativeNode {
         path: String,
         o: WriteOptions,
         cancel: Cancel<'_>,
-    ) -> Call<ts::ScriptSummary> {
+    ) -> Call<ScriptSummary> {
         let node = self.node.clone();
         Call::detached(cancel, async move {
-            node.execute_script_file(path, o.try_into()?).await.map(script_summary)
+            node.execute_script_file(path, o.try_into()?).await.map(ScriptSummary::from)
         })
     }
 
@@ -243,18 +234,7 @@ impl NativeNode {
     }
 
     #[napi]
-    pub fn admin(&self, name: String, o: AdminArguments, cancel: Cancel<'_>) -> Call {
-        let (node_id, force) = (o.node_id.unwrap_or_default(), o.force.unwrap_or_default());
-        let (node, command) =
-            (self.node.clone(), quorumlite::AdminCommand { name, node_id, force });
-        Call::detached(
-            cancel,
-            async move { node.admin(command, seconds("timeout", o.timeout)?).await },
-        )
-    }
-
-    #[napi]
-    pub fn keep_voters(&self, voters: Option<u32>, o: AdminArguments, cancel: Cancel<'_>) -> Call {
+    pub fn keep_voters(&self, voters: Option<u32>, o: VoterArguments, cancel: Cancel<'_>) -> Call {
         let node = self.node.clone();
         Call::detached(cancel, async move {
             let policy = voter_policy(voters, o.replace_after, o.remove_after)?;

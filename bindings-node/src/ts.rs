@@ -3,8 +3,6 @@
 
 use crate::outcome::Lazy;
 
-pub(crate) type BackupSummary = Lazy;
-pub(crate) type LockHolder = Lazy;
 pub(crate) type NativeBackupStep = Lazy;
 pub(crate) type NativeCommit = Lazy;
 pub(crate) type NativeMigrationStep = Lazy;
@@ -13,5 +11,4 @@ pub(crate) type NativeNode = Lazy;
 pub(crate) type NativeOutboxWrite = Lazy;
 pub(crate) type NativeResult = Lazy;
 pub(crate) type NativeRows = Lazy;
-pub(crate) type ScriptSummary = Lazy;
 pub(crate) type StatementInfo = Lazy;

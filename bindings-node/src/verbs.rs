@@ -14,25 +14,9 @@ pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<String>> {
 }
 
 #[napi]
-pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<FeedInfo>> {
+pub fn drop_database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
     let node = node.node.clone();
-    Call::abandoned(cancel, async move {
-        node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
-    })
-}
-
-#[napi]
-pub fn tokens(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<TokenInfo>> {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move {
-        node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
-    })
-}
-
-#[napi]
-pub fn content_hash(node: &NativeNode, cancel: Cancel<'_>) -> Call<ContentHash> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.content_hash().await.map(ContentHash::from) })
+    Call::detached(cancel, async move { node.drop_database(&name).await })
 }
 
 #[napi]
@@ -42,9 +26,132 @@ pub fn drop_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()
 }
 
 #[napi]
-pub fn flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+pub fn resume_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
     let node = node.node.clone();
-    Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
+    Call::detached(cancel, async move { node.resume_feed(&name).await })
+}
+
+#[napi]
+pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<FeedInfo>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move {
+        node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
+    })
+}
+
+#[napi]
+pub fn suspend(node: &NativeNode, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.suspend().await })
+}
+
+#[napi]
+pub fn resume(node: &NativeNode, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.resume().await })
+}
+
+#[napi]
+pub fn lock_holder(
+    node: &NativeNode,
+    name: String,
+    cancel: Cancel<'_>,
+) -> Call<Option<LockHolder>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move {
+        node.lock_holder(&name).await.map(|found| found.map(LockHolder::from))
+    })
+}
+
+#[napi]
+pub fn wait_for_leader(
+    node: &NativeNode,
+    timeout: Option<f64>,
+    cancel: Cancel<'_>,
+) -> Call<String> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.wait_for_leader(seconds("timeout", timeout)?).await })
+}
+
+#[napi]
+pub fn transfer_leadership(
+    node: &NativeNode,
+    node_id: String,
+    timeout: Option<f64>,
+    cancel: Cancel<'_>,
+) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move {
+        node.transfer_leadership(&node_id, seconds("timeout", timeout)?).await
+    })
+}
+
+#[napi]
+pub fn promote(
+    node: &NativeNode,
+    node_id: String,
+    timeout: Option<f64>,
+    cancel: Cancel<'_>,
+) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(
+        cancel,
+        async move { node.promote(&node_id, seconds("timeout", timeout)?).await },
+    )
+}
+
+#[napi]
+pub fn demote(
+    node: &NativeNode,
+    node_id: String,
+    force: bool,
+    timeout: Option<f64>,
+    cancel: Cancel<'_>,
+) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move {
+        node.demote(&node_id, force, seconds("timeout", timeout)?).await
+    })
+}
+
+#[napi]
+pub fn remove_member(
+    node: &NativeNode,
+    node_id: String,
+    force: bool,
+    timeout: Option<f64>,
+    cancel: Cancel<'_>,
+) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move {
+        node.remove_member(&node_id, force, seconds("timeout", timeout)?).await
+    })
+}
+
+#[napi]
+pub fn leave(node: &NativeNode, force: bool, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.leave(force, seconds("timeout", timeout)?).await })
+}
+
+#[napi]
+pub fn reset_clock(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.reset_clock(seconds("timeout", timeout)?).await })
+}
+
+#[napi]
+pub fn content_hash(node: &NativeNode, cancel: Cancel<'_>) -> Call<ContentHash> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.content_hash().await.map(ContentHash::from) })
+}
+
+#[napi]
+pub fn members(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<Member>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move {
+        node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
+    })
 }
 
 #[napi]
@@ -63,31 +170,21 @@ pub fn issue_token(
 }
 
 #[napi]
-pub fn members(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<Member>> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move {
-        node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
-    })
-}
-
-#[napi]
-pub fn resume_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.resume_feed(&name).await })
-}
-
-#[napi]
 pub fn revoke_token(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
     let node = node.node.clone();
     Call::detached(cancel, async move { node.revoke_token(&name).await })
 }
 
 #[napi]
-pub fn wait_for_leader(
-    node: &NativeNode,
-    timeout: Option<f64>,
-    cancel: Cancel<'_>,
-) -> Call<String> {
+pub fn tokens(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<TokenInfo>> {
     let node = node.node.clone();
-    Call::detached(cancel, async move { node.wait_for_leader(seconds("timeout", timeout)?).await })
+    Call::abandoned(cancel, async move {
+        node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
+    })
+}
+
+#[napi]
+pub fn flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
 }

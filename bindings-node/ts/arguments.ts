@@ -166,14 +166,14 @@ export function statements(list: unknown, dates: Dates | undefined): NativeSql[]
 }
 
 /** From milliseconds to the seconds of the native addon; undefined and null stay undefined. */
-export function duration(v: unknown, name: string): number | undefined {
+export function duration(v: unknown, name: string, max = MAX_MS): number | undefined {
   if (v === undefined || v === null) return undefined;
   if (typeof v !== "number") {
     throw new TypeError(`${name} must be a number of milliseconds, not ${describe(v)}`);
   }
-  if (!(v >= 0 && v <= MAX_MS)) {
+  if (!(v >= 0 && v <= max)) {
     throw new RangeError(
-      `${name} must be a number of milliseconds from 0 to ${MAX_MS}, not ${v}; leave it out for ` +
+      `${name} must be a number of milliseconds from 0 to ${max}, not ${v}; leave it out for ` +
         "the default",
     );
   }
@@ -213,7 +213,8 @@ export function url(v: unknown, name: string): string {
   return v instanceof URL ? v.href : text(v, name);
 }
 
-function addresses(v: unknown, name: string): string[] {
+/** A list of strings. */
+export function addresses(v: unknown, name: string): string[] {
   if (!Array.isArray(v)) {
     throw new TypeError(`${name} must be an array of strings, not ${describe(v)}`);
   }

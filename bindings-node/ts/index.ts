@@ -4,7 +4,7 @@ export type { Change, ChangeOf, Commit, FeedOptions, Webhook } from "./changes.j
 export { check, recoverLostQuorum } from "./directory.js";
 export { EventStream } from "./events.js";
 export type { Feed } from "./feed.js";
-export { Lock, type LockHolder, type LockOptions } from "./lock.js";
+export { Lock, type LockOptions } from "./lock.js";
 export { startLogging } from "./logging.js";
 export type {
   CreateDatabaseOptions,

@@ -14,14 +14,6 @@ export interface LockOptions extends SignalOptions {
   timeoutMs?: number | undefined;
 }
 
-/** The holder of a lock. */
-export interface LockHolder {
-  /** The node on which the lock was acquired. */
-  nodeId: string;
-  /** The holder's fencing token. */
-  token: number;
-}
-
 // Only this module can make a Lock.
 const MADE_BY_NODE = Symbol("made by lock");
 let make: (name: string, from: NativeLock, node: NativeNode) => Lock;
@@ -125,14 +117,11 @@ export async function whileHeld<T>(
   return result;
 }
 
-/** Returns the current holder of a lock. */
-export function lockHolder(node: NativeNode, name: string, signal: AbortSignal | undefined) {
-  return call(signal, (cancel) => native.lockHolder(node, check.text(name, "name"), cancel));
-}
-
 /** Yields the current holder, then each change. */
 export async function* watchLock(node: NativeNode, name: string, signal: AbortSignal | undefined) {
-  let holder = await lockHolder(node, name, signal);
+  let holder = await call(signal, (cancel) =>
+    native.lockHolder(node, check.text(name, "name"), cancel),
+  );
   for (;;) {
     const known = holder?.token;
     yield holder;

@@ -8,8 +8,9 @@ import type { FeedOptions } from "./changes.js";
 import { registerNames } from "./errors.js";
 import { type EventStream, toEvents } from "./events.js";
 import { type Feed, createFeed, openFeed } from "./feed.js";
+import { Verbs } from "./generated/verbs.js";
 import * as locks from "./lock.js";
-import type { Lock, LockHolder, LockOptions } from "./lock.js";
+import type { Lock, LockOptions } from "./lock.js";
 import {
   type CreateDatabaseOptions,
   type MigrateDatabasesOptions,
@@ -19,7 +20,7 @@ import {
   migrate,
   migrateDatabases,
 } from "./migration.js";
-import { type AdminArguments, type NativeNode, native } from "./native.js";
+import { type NativeNode, native } from "./native.js";
 import { type Outbox, outboxOf } from "./outbox.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
@@ -36,11 +37,8 @@ import type {
   Dates,
   CallOptions,
   Consistency,
-  ContentHash,
   ExecuteResult,
-  FeedInfo,
-  Member,
-  MemberOptions,
+  LockHolder,
   OpenOptions,
   QueryOptions,
   Row,
@@ -52,8 +50,6 @@ import type {
   Statement,
   Status,
   StreamOptions,
-  TokenInfo,
-  TokenOptions,
   TransactionOptions,
   VoterOptions,
   WriteOptions,
@@ -69,15 +65,6 @@ export const chosenConsistency = new WeakMap<NativeNode, Consistency | undefined
 
 /** The native side of a node, for the drivers. */
 export let nativeOf: (node: Node) => NativeNode;
-
-function memberOptions(options: unknown, name: string) {
-  const o = check.options(options, name, ["force", "timeoutMs", "signal"]);
-  return {
-    force: check.optional(o.force, "force", check.boolean) ?? false,
-    timeout: check.duration(o.timeoutMs, "timeoutMs"),
-    signal: check.signal(o.signal),
-  };
-}
 
 /**
  * Opens a node in the data directory `dir`, creating it if needed. Without `listen`, the node is
@@ -122,7 +109,7 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
  * `close`. Invalid arguments cause a `TypeError` or `RangeError`, and an aborted `signal` causes an
  * `AbortError`. Timeouts are in milliseconds.
  */
-export class Node {
+export class Node extends Verbs {
   readonly #native: NativeNode;
   readonly #dates: Dates | undefined;
   #closing: Promise<void> | undefined;
@@ -132,13 +119,14 @@ export class Node {
   static {
     make = (opened, dates) => new Node(MADE_BY_OPEN, opened, dates);
     nativeOf = (node) => node.#native;
-    registerNames(Object.getOwnPropertyNames(this.prototype));
+    registerNames([this.prototype, Verbs.prototype].flatMap(Object.getOwnPropertyNames));
   }
 
   private constructor(token: symbol, opened: NativeNode, dates: Dates | undefined) {
     if (token !== MADE_BY_OPEN) {
       throw new TypeError("Node has no public constructor: use open(dir, options)");
     }
+    super(opened);
     this.#native = opened;
     this.#dates = dates;
   }
@@ -231,17 +219,6 @@ export class Node {
   /** The durable outbox of this node's directory, for writes that must work offline. */
   get outbox(): Outbox {
     return outboxOf(this.#native, this.#dates);
-  }
-
-  /**
-   * Waits until every write queued so far has succeeded or failed.
-   *
-   * @throws {@link QuorumliteError} `Timeout` if some writes are unfinished at the timeout. They
-   * stay queued.
-   */
-  async flush(options?: CallOptions): Promise<void> {
-    const { timeout, signal } = check.callOptions(options, "flush");
-    await call(signal, (cancel) => native.flush(this.#native, timeout, cancel));
   }
 
   /**
@@ -475,7 +452,7 @@ export class Node {
       const file = check.path(path, "path");
       summary = await call(signal, (cancel) => native.load(this.#native, file, cancel));
     }
-    for (const warning of summary.warnings ?? []) process.emitWarning(warning, "QuorumliteWarning");
+    for (const warning of summary.warnings) process.emitWarning(warning, "QuorumliteWarning");
     return summary;
   }
 
@@ -505,55 +482,6 @@ export class Node {
   }
 
   /**
-   * Returns a `token` for `open`, with which one device replicates some databases. The cluster
-   * keeps only its hash, so it cannot be shown again. See docs/devices.md.
-   *
-   * @param name The device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its
-   * token is replaced and the device keeps its outbox.
-   * @throws {@link QuorumliteError} `CONFIG_INVALID` if an argument is invalid, or the node has no secret or
-   * certificates.
-   */
-  async issueToken(name: string, options?: TokenOptions): Promise<string> {
-    const o = check.options(options, "issueToken", ["rights", "expires", "databases", "signal"]);
-    const rights = check.optional(o.rights, "rights", check.text) ?? "read";
-    const expires = o.expires ?? undefined;
-    if (expires !== undefined && typeof expires !== "number") {
-      throw new TypeError("expires must be a number of milliseconds");
-    }
-    const seconds = expires === undefined ? undefined : expires / 1000;
-    const databases = check.optional(o.databases, "databases", (list) => {
-      if (!Array.isArray(list)) throw new TypeError("databases must be an array of names");
-      return list.map((each) => check.text(each, "databases"));
-    });
-    return call(check.signal(o.signal), (cancel) =>
-      native.issueToken(this.#native, check.text(name, "name"), rights, seconds, databases, cancel),
-    );
-  }
-
-  /**
-   * Revokes a token and disconnects its device, which keeps the data that it has.
-   *
-   * @throws {@link QuorumliteError} `Config` if there is no such token (`CONFIG_INVALID`).
-   */
-  async revokeToken(name: string, options?: SignalOptions): Promise<void> {
-    const signal = check.signalOption(options, "revokeToken");
-    await call(signal, (cancel) =>
-      native.revokeToken(this.#native, check.text(name, "name"), cancel),
-    );
-  }
-
-  /**
-   * Lists the device tokens by name, including expired ones.
-   *
-   * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
-   */
-  async tokens(options?: SignalOptions): Promise<TokenInfo[]> {
-    return call(check.signalOption(options, "tokens"), (cancel) =>
-      native.tokens(this.#native, cancel),
-    );
-  }
-
-  /**
    * Creates a feed, which records each later change until it is acknowledged. Does nothing if the
    * feed exists with the same definition, so every instance may call it at start.
    *
@@ -562,39 +490,6 @@ export class Node {
    */
   async createFeed(name: string, options?: FeedOptions): Promise<void> {
     return createFeed(this.#native, check.text(name, "name"), options);
-  }
-
-  /**
-   * Deletes a feed and its records.
-   *
-   * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
-   */
-  async dropFeed(name: string, options?: SignalOptions): Promise<void> {
-    const signal = check.signalOption(options, "dropFeed");
-    await call(signal, (cancel) => native.dropFeed(this.#native, check.text(name, "name"), cancel));
-  }
-
-  /**
-   * Lets a cluster that was restored from a backup send a feed's webhook.
-   *
-   * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
-   */
-  async resumeFeed(name: string, options?: SignalOptions): Promise<void> {
-    const signal = check.signalOption(options, "resumeFeed");
-    await call(signal, (cancel) =>
-      native.resumeFeed(this.#native, check.text(name, "name"), cancel),
-    );
-  }
-
-  /**
-   * Lists the feeds and their lag, by name.
-   *
-   * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
-   */
-  async feeds(options?: SignalOptions): Promise<FeedInfo[]> {
-    return call(check.signalOption(options, "feeds"), (cancel) =>
-      native.feeds(this.#native, cancel),
-    );
   }
 
   /**
@@ -668,16 +563,6 @@ export class Node {
   }
 
   /**
-   * Returns a lock's holder at the node's consistency level, or null if it is free.
-   *
-   * @throws {@link QuorumliteError} `Config` if the name is not 1 to 255 bytes long
-   * (`CONFIG_INVALID`).
-   */
-  async lockHolder(name: string, options?: SignalOptions): Promise<LockHolder | null> {
-    return locks.lockHolder(this.#native, name, check.signalOption(options, "lockHolder"));
-  }
-
-  /**
    * Yields a lock's holder, then each change until the node closes. A brief holder may be skipped.
    *
    * @throws {@link QuorumliteError} `Config` if the name is not 1 to 255 bytes long
@@ -710,16 +595,6 @@ export class Node {
     options?: MigrateOptions,
   ): Promise<MigrationReport> {
     return migrate(this.#native, this.#dates, migrations, options);
-  }
-
-  /**
-   * Lists the databases: first `main`, then the others by name. A device has only its own.
-   *
-   * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
-   */
-  async databases(options?: SignalOptions): Promise<string[]> {
-    const signal = check.signalOption(options, "databases");
-    return call(signal, (cancel) => native.databases(this.#native, cancel));
   }
 
   /**
@@ -767,17 +642,6 @@ export class Node {
   }
 
   /**
-   * Deletes a database on all nodes and devices, with its feeds and keys.
-   *
-   * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`), or for
-   * `main` (`CONFIG_INVALID`).
-   */
-  async dropDatabase(name: string, options?: CallOptions): Promise<void> {
-    const nodeId = check.text(name, "name");
-    await this.#admin("drop_database", { nodeId, ...check.callOptions(options, "dropDatabase") });
-  }
-
-  /**
    * Applies a folder of migrations to all databases that match `pattern`, and returns how many had
    * pending ones. After a crash or an error, calling this again continues with those that are left.
    *
@@ -799,82 +663,6 @@ export class Node {
     return unwrap(this.#native.metricsText());
   }
 
-  /** Lists the members of the cluster, and checks whether each is reachable. */
-  async members(options?: SignalOptions): Promise<Member[]> {
-    const signal = check.signalOption(options, "members");
-    return call(signal, (cancel) => native.members(this.#native, cancel));
-  }
-
-  /**
-   * Waits for a leader and returns its node ID.
-   *
-   * @throws {@link QuorumliteError} `Unavailable` if there is still no leader at the timeout
-   * (`NO_LEADER`).
-   */
-  async waitForLeader(options?: CallOptions): Promise<string> {
-    const { timeout, signal } = check.callOptions(options, "waitForLeader");
-    return call(signal, (cancel) => native.waitForLeader(this.#native, timeout, cancel));
-  }
-
-  /**
-   * Makes another voter the leader.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Config` if the target is not a voter, is unreachable, or lags behind.
-   * - `Unavailable` if the target did not take over (`NOT_READY`).
-   */
-  async transferLeadership(nodeId: string, options?: CallOptions): Promise<void> {
-    check.text(nodeId, "nodeId");
-    await this.#admin("transfer_leadership", {
-      nodeId,
-      ...check.callOptions(options, "transferLeadership"),
-    });
-  }
-
-  /**
-   * Makes a learner a voter once it has caught up.
-   *
-   * @throws {@link QuorumliteError} `Config` if the target is not a reachable member, or the
-   * cluster already has the number of voters set by `keepVoters`.
-   */
-  async promote(nodeId: string, options?: CallOptions): Promise<void> {
-    check.text(nodeId, "nodeId");
-    await this.#admin("promote", { nodeId, ...check.callOptions(options, "promote") });
-  }
-
-  /**
-   * Makes a voter a learner, until it is promoted again.
-   *
-   * @throws {@link QuorumliteError} `Config` if the node is not a member, is the last voter, or is
-   * needed for a quorum.
-   */
-  async demote(nodeId: string, options?: MemberOptions): Promise<void> {
-    check.text(nodeId, "nodeId");
-    await this.#admin("demote", { nodeId, ...memberOptions(options, "demote") });
-  }
-
-  /**
-   * Removes a member. That node keeps its data and reports `NOT_A_MEMBER`. Close it; it can rejoin
-   * if it is opened with `join`.
-   *
-   * @throws {@link QuorumliteError} `Config` if the node is not a member, is the last voter, or is
-   * needed for a quorum.
-   */
-  async removeMember(nodeId: string, options?: MemberOptions): Promise<void> {
-    check.text(nodeId, "nodeId");
-    await this.#admin("remove_member", { nodeId, ...memberOptions(options, "removeMember") });
-  }
-
-  /**
-   * Removes this node from its cluster; then close it.
-   *
-   * @throws {@link QuorumliteError} `Config` if this node is the last voter, or is needed for a
-   * quorum.
-   */
-  async leave(options?: MemberOptions): Promise<void> {
-    await this.#admin("leave", memberOptions(options, "leave"));
-  }
-
   /**
    * Sets the number of voters (3, 5, 7 or 9) that the cluster maintains automatically; `null` turns
    * this off. Additional members are learners; one of them replaces an unreachable voter until that
@@ -892,51 +680,6 @@ export class Node {
     await call(check.signal(o.signal), (cancel) =>
       this.#native.keepVoters(count, { replaceAfter, removeAfter, timeout }, cancel),
     );
-  }
-
-  /**
-   * Moves `CURRENT_TIMESTAMP` back to the leader's clock.
-   *
-   * @throws {@link QuorumliteError} `Config` if the cluster's time is not ahead of the leader's
-   * clock (`CONFIG_INVALID`).
-   */
-  async resetClock(options?: CallOptions): Promise<void> {
-    await this.#admin("reset_clock", check.callOptions(options, "resetClock"));
-  }
-
-  /**
-   * Disconnects from the cluster until `resume`. A leader first transfers leadership. Idempotent.
-   *
-   * Local reads and live queries keep working. Calls that need another node fail with
-   * `SUSPENDED` by their timeout. This affects all handles of the node.
-   *
-   * @throws {@link QuorumliteError} `Unavailable` if the node has stopped after a failure.
-   */
-  async suspend(options?: CallOptions): Promise<void> {
-    await this.#admin("suspend", check.callOptions(options, "suspend"));
-  }
-
-  /**
-   * Ends a suspension. The node reconnects and catches up in the background. Idempotent.
-   *
-   * @throws {@link QuorumliteError} `Unavailable` if the node has stopped after a failure.
-   */
-  async resume(options?: CallOptions): Promise<void> {
-    await this.#admin("resume", check.callOptions(options, "resume"));
-  }
-
-  #admin(name: string, args: AdminArguments & { signal: AbortSignal | undefined }): Promise<void> {
-    return call(args.signal, (cancel) => this.#native.admin(name, args, cancel));
-  }
-
-  /**
-   * Hashes the logical content of the local database: equal on nodes at the same index.
-   *
-   * @throws {@link QuorumliteError} `Corruption` if the local database is damaged.
-   */
-  async contentHash(options?: SignalOptions): Promise<ContentHash> {
-    const signal = check.signalOption(options, "contentHash");
-    return call(signal, (cancel) => native.contentHash(this.#native, cancel));
   }
 
   /**

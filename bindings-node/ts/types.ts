@@ -2,7 +2,8 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { Backups, Consistency, NodeOptions, Rights } from "./generated/types.js";
+import type * as core from "./generated/calls.js";
+import type { BackupProgress, Backups, NodeOptions } from "./generated/types.js";
 
 export type * from "./generated/types.js";
 
@@ -126,45 +127,10 @@ export interface ColumnInfo {
   database: string | null;
 }
 
-/** The result of `executeScript`. */
-export interface ScriptSummary {
-  /** The number of statements that ran. */
-  statements: number;
-  /** The number of rows that they inserted, updated or deleted. */
-  rowsAffected: number;
-  /** The log index of the last write. */
-  index: number;
-  /** The number of transactions that wrote. */
-  commands: number;
-}
-
 /** Options of `backup`. */
-export interface BackupOptions extends SignalOptions {
-  /**
-   * `sqlite`, the default: a database file. `sql`: a SQL script, for the `sqlite3` shell and for
-   * `executeScriptFile`.
-   */
-  format?: "sqlite" | "sql";
-  /** Replaces an existing file instead of failing with `CONFIG_EXISTS`. */
-  overwrite?: boolean;
-  /** Leaves out free pages, at the cost of a second copy. */
-  vacuum?: boolean;
-  /** Compresses with gzip. `load`, `boot` and `executeScriptFile` accept compressed files. */
-  compress?: boolean;
-  /** A log index that the backup must include, such as that of another node's write. */
-  after?: number;
+export interface BackupOptions extends core.BackupOptions, SignalOptions {
   /** Called periodically. An exception aborts the backup. */
   progress?: (progress: BackupProgress) => void;
-}
-
-/** The progress of a backup. */
-export interface BackupProgress {
-  /** The current stage. The requested stages run in this order. */
-  stage: "copy" | "vacuum" | "check" | "dump" | "compress";
-  /** Bytes of this stage that are done. */
-  done: number;
-  /** Bytes that this stage reads. */
-  total: number;
 }
 
 /** A destination stream: a Node.js `Writable` or a web `WritableStream`. */
@@ -175,16 +141,6 @@ export type BackupTarget =
       off(event: "error", listener: (error: Error) => void): unknown;
     }
   | { getWriter(): { write(chunk: Uint8Array): Promise<void>; releaseLock(): void } };
-
-/** The result of `backup` or `load`. */
-export interface BackupSummary {
-  /** The log index that the file's contents correspond to. */
-  index: number;
-  /** The file size in bytes. */
-  bytes: number;
-  /** After a load: how the schema behaves differently here than with the defaults of SQLite. */
-  warnings?: string[];
-}
 
 /** How much is logged. */
 export type LogLevel = "error" | "warning" | "info" | "debug" | "off";
@@ -222,76 +178,18 @@ export interface CallOptions {
 }
 
 /** Options of writes. */
-export interface WriteOptions extends CallOptions {
-  /**
-   * An idempotency key, unique to this write. If any process repeats an applied write with the same
-   * key within a day, it gets the first result and nothing is written. A failed write does not use
-   * up its key.
-   */
-  key?: string | undefined;
-}
+export interface WriteOptions extends core.WriteOptions, SignalOptions {}
 
-/**
- * When a transaction takes the cluster-wide write lock, for which other writers wait.
- *
- * - `optimistic`: it runs without the lock. The commit fails with `Conflict` if another write
- *   changed what it read.
- * - `deferred`: at its first write, which fails with `Conflict` if its earlier reads have changed.
- * - `immediate`: before its first statement.
- */
-export type TransactionMode = "optimistic" | "deferred" | "immediate";
-
-/** Options of `transaction`; `timeoutMs` is for each of its calls, and an aborted `signal` rolls it back. */
-export interface TransactionOptions extends CallOptions {
-  /** The maximum number of retries after a conflict; 10 by default. */
-  retries?: number | undefined;
-  /** Allows only reads, all from one snapshot. */
-  readOnly?: boolean | undefined;
-  /** `"optimistic"` by default. It takes the write lock after two conflicts, or if it grows large. */
-  mode?: TransactionMode | undefined;
-  /** The consistency level of the snapshot; by default the node's level. */
-  consistency?: Consistency | undefined;
-  /** Milliseconds without a statement before it can lose its snapshot or the write lock; 5,000 by default. */
-  idleTimeoutMs?: number | undefined;
-  /** Milliseconds in total before the snapshot is released; 60,000 by default. */
-  totalTimeoutMs?: number | undefined;
-  /**
-   * An idempotency key, as for a write. A transaction whose key has committed before is not run again: it
-   * rejects with the code `CONFIG_KEY_COMMITTED`.
-   */
-  key?: string | undefined;
-}
+/** Options of `transaction`. An aborted `signal` rolls it back. */
+export interface TransactionOptions extends core.TransactionOptions, SignalOptions {}
 
 /** Options of `session`. */
-export interface SessionOptions {
-  /** The consistency level of reads and transaction snapshots; by default the node's level. */
-  consistency?: Consistency | undefined;
-  /**
-   * Milliseconds for each statement. By default, writes and transactions run as long as they make
-   * progress, and the node's timeout applies to other reads and to waiting for the cluster.
-   */
-  timeoutMs?: number | undefined;
-  /** The mode of a plain BEGIN; `"deferred"` by default. */
-  transactionMode?: TransactionMode | undefined;
+export interface SessionOptions extends core.SessionOptions {
   /**
    * Milliseconds to wait for the write lock before `SQLITE_BUSY` (`PRAGMA busy_timeout`); 5,000 by
    * default. A wait for another node lasts at least as long as the node's timeout.
    */
   busyTimeoutMs?: number | undefined;
-  /** Milliseconds without a statement before a transaction can lose its snapshot or the write lock; 60,000 by default. */
-  idleTimeoutMs?: number | undefined;
-  /** Milliseconds that a transaction may last; unlimited by default. */
-  totalTimeoutMs?: number | undefined;
-  /** A log index that every read must include, such as the `index` of a session on another node. */
-  after?: number | undefined;
-  /** Outside a transaction, replaces invalid UTF-8 in TEXT with U+FFFD instead of failing. */
-  lossyText?: boolean | undefined;
-}
-
-/** Options of `removeMember`, `demote` and `leave`. */
-export interface MemberOptions extends CallOptions {
-  /** Proceeds even if the remaining reachable voters are not a majority. Writes then wait until one is back. */
-  force?: boolean | undefined;
 }
 
 /** Options of `keepVoters`. */
@@ -306,28 +204,7 @@ export interface VoterOptions extends CallOptions {
 export type SignalOptions = Pick<CallOptions, "signal">;
 
 /** Options of `queryStream`. */
-export interface StreamOptions extends QueryOptions {
-  /** Milliseconds without a fetch before the stream fails with `Busy`; 300,000 by default. */
-  idleTimeoutMs?: number | undefined;
-}
+export interface StreamOptions extends core.ReadOptions, SignalOptions {}
 
 /** Options of `query`. */
-export interface QueryOptions extends CallOptions {
-  /** How fresh the answer must be; by default the node's level. */
-  consistency?: Consistency | undefined;
-  /** The maximum age of this node's data in milliseconds. Older data fails with `Unavailable`. */
-  maxStalenessMs?: number | undefined;
-}
-
-/** The options of `issueToken`. */
-export interface TokenOptions extends SignalOptions {
-  /** `"write"` also lets the device change rows in any table. Default: `"read"`. */
-  rights?: Rights;
-  /** The token's lifetime from now, in milliseconds. By default there is no limit. */
-  expires?: number;
-  /**
-   * Names, or patterns such as `teams/7/*`. The device learns nothing about other databases.
-   * Default: this handle's database.
-   */
-  databases?: readonly string[];
-}
+export interface QueryOptions extends Omit<StreamOptions, "idleTimeoutMs"> {}

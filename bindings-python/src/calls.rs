@@ -4,7 +4,7 @@
 //! frames on that stack would abort the process, or free Python objects without the GIL. A thread
 //! requests the GIL after waiting, and periodically in any Python code. Therefore:
 //!
-//! - Anything that may run Python code is a `Call`, and exit waits for all of them. Later calls
+//! - Anything that may run Python code is a `CallGuard`, and exit waits for all of them. Later calls
 //!   are refused, and creating that error (`errors.rs`) runs no Python code.
 //! - A thread that exit could not wait for parks forever instead of returning.
 //! - Conversions may happen at any time, so they disable the garbage collector (`gc.rs`),

@@ -273,7 +273,10 @@ pub(crate) fn seconds(name: &str, v: Any<'_, '_>) -> PyResult<Option<Duration>> 
 
 /// A lifetime in seconds. An invalid one becomes 0, which the core refuses.
 pub(crate) fn lifetime(v: Any<'_, '_>) -> PyResult<Option<Duration>> {
-    Ok(v.extract::<Option<f64>>()?.map(|n| Duration::try_from_secs_f64(n).unwrap_or_default()))
+    let seconds = v.call_method0("total_seconds").unwrap_or_else(|_| v.clone());
+    Ok(seconds
+        .extract::<Option<f64>>()?
+        .map(|n| Duration::try_from_secs_f64(n).unwrap_or_default()))
 }
 
 /// A string option; `None` stays none.

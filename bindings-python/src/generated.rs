@@ -220,7 +220,7 @@ pub(crate) fn read_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::Rea
                     out.idle_timeout = Some(v);
                 }
             }
-            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+            name => return Err(options::unknown(name)),
         }
     }
     Ok(out)
@@ -238,7 +238,7 @@ pub(crate) fn write_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::Wr
             "key" => {
                 out.key = (!v.is_none()).then(|| convert::required_text("key", &v)).transpose()?
             }
-            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+            name => return Err(options::unknown(name)),
         }
     }
     Ok(out)
@@ -255,12 +255,12 @@ pub(crate) fn transaction_options(
                     out.retries = v;
                 }
             }
-            "mode" => out.mode = options::parsed("mode", &v)?,
             "read_only" => out.read_only = convert::boolean("read_only", &v)?,
             "consistency" => {
                 out.consistency =
                     (!v.is_none()).then(|| options::parsed("consistency", &v)).transpose()?
             }
+            "mode" => out.mode = options::parsed("mode", &v)?,
             "timeout" => {
                 if let Some(v) = convert::seconds("timeout", &v)? {
                     out.timeout = Some(v);
@@ -279,7 +279,7 @@ pub(crate) fn transaction_options(
             "key" => {
                 out.key = (!v.is_none()).then(|| convert::required_text("key", &v)).transpose()?
             }
-            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+            name => return Err(options::unknown(name)),
         }
     }
     Ok(out)
@@ -309,9 +309,9 @@ pub(crate) fn session_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::
                 }
             }
             "after" => out.after = options::index("after", &v)?,
-            "lossy_text" => out.lossy_text = convert::boolean("lossy_text", &v)?,
             "transaction_mode" => out.transaction_mode = options::parsed("transaction_mode", &v)?,
-            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+            "lossy_text" => out.lossy_text = convert::boolean("lossy_text", &v)?,
+            name => return Err(options::unknown(name)),
         }
     }
     Ok(out)
@@ -326,7 +326,7 @@ pub(crate) fn backup_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::B
             "vacuum" => out.vacuum = convert::boolean("vacuum", &v)?,
             "compress" => out.compress = convert::boolean("compress", &v)?,
             "after" => out.after = options::index("after", &v)?,
-            _ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())),
+            name => return Err(options::unknown(name)),
         }
     }
     Ok(out)
@@ -665,6 +665,59 @@ impl From<quorumlite::Recovery> for Recovery {
     }
 }
 
+pub(crate) struct ScriptSummary {
+    pub statements: u64,
+    pub rows_affected: u64,
+    pub index: u64,
+    pub commands: u64,
+}
+
+impl From<quorumlite::ScriptSummary> for ScriptSummary {
+    fn from(from: quorumlite::ScriptSummary) -> Self {
+        Self {
+            statements: from.statements,
+            rows_affected: from.rows_affected,
+            index: from.index,
+            commands: from.commands,
+        }
+    }
+}
+
+pub(crate) struct BackupSummary {
+    pub index: u64,
+    pub bytes: u64,
+    pub warnings: Vec<String>,
+}
+
+impl From<quorumlite::BackupSummary> for BackupSummary {
+    fn from(from: quorumlite::BackupSummary) -> Self {
+        Self { index: from.index, bytes: from.bytes, warnings: from.warnings }
+    }
+}
+
+pub(crate) struct BackupProgress {
+    pub stage: String,
+    pub done: u64,
+    pub total: u64,
+}
+
+impl From<quorumlite::BackupProgress> for BackupProgress {
+    fn from(from: quorumlite::BackupProgress) -> Self {
+        Self { stage: Into::into(from.stage), done: from.done, total: from.total }
+    }
+}
+
+pub(crate) struct LockHolder {
+    pub node_id: String,
+    pub token: u64,
+}
+
+impl From<quorumlite::LockHolder> for LockHolder {
+    fn from(from: quorumlite::LockHolder) -> Self {
+        Self { node_id: from.node_id, token: from.token }
+    }
+}
+
 impl<'py> IntoPyObject<'py> for Status {
     type Target = PyDict;
     type Output = Bound<'py, PyDict>;
@@ -897,6 +950,62 @@ impl<'py> IntoPyObject<'py> for Recovery {
         dict.set_item("cluster_id", self.cluster_id)?;
         dict.set_item("last_log_index", self.last_log_index)?;
         dict.set_item("removed", self.removed)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for ScriptSummary {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("statements", self.statements)?;
+        dict.set_item("rows_affected", self.rows_affected)?;
+        dict.set_item("index", self.index)?;
+        dict.set_item("commands", self.commands)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for BackupSummary {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("index", self.index)?;
+        dict.set_item("bytes", self.bytes)?;
+        dict.set_item("warnings", self.warnings)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for BackupProgress {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("stage", self.stage)?;
+        dict.set_item("done", self.done)?;
+        dict.set_item("total", self.total)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for LockHolder {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("node_id", self.node_id)?;
+        dict.set_item("token", self.token)?;
         Ok(dict)
     }
 }

@@ -52,7 +52,7 @@ mod _quorumlite {
         directory::{check, recover_lost_quorum},
         driver::{close_lingering, driver_file, parse_url, register_vfs},
         feed::{NativeFeed, create_feed, open_feed},
-        locks::{NativeLock, lock_holder, next_lock_holder, take_lock},
+        locks::{NativeLock, next_lock_holder, take_lock},
         logging::start_logging,
         migrations::{NativeMigrator, migrator},
         node::{NativeNode, open},

@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 use crate::errors::Failure;
 use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::process::{Call, Process};
+use crate::process::{CallGuard, Process};
 
 /// A core object that a forked child must not use or drop: its threads exist only in the parent.
 pub(crate) struct ProcessLocal<T> {
@@ -21,8 +21,8 @@ impl<T> ProcessLocal<T> {
     }
 
     /// Begins a call.
-    pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(Call, Arc<T>)> {
-        Ok((Call::begin(self.process).map_err(|f| f.into_py(py))?, self.value.clone()))
+    pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(CallGuard, Arc<T>)> {
+        Ok((CallGuard::begin(self.process).map_err(|f| f.into_py(py))?, self.value.clone()))
     }
 
     /// The object, for calls that run no Python code. They also work while the interpreter exits.

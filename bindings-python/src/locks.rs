@@ -4,6 +4,7 @@ use pyo3::prelude::*;
 use quorumlite::{Lock, LockOptions};
 
 use crate::convert::{self, Any};
+use crate::generated::LockHolder;
 use crate::local::ProcessLocal;
 use crate::node::NativeNode;
 use crate::operation::Operation;
@@ -32,20 +33,7 @@ pub(crate) fn take_lock(
     })
 }
 
-/// Returns `tuple[str, int] | None`: the fields of a `quorumlite.LockHolder`.
-#[pyfunction]
-pub(crate) fn lock_holder(
-    py: Python<'_>,
-    node: &NativeNode,
-    name: Any<'_, '_>,
-) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let name = convert::required_text("name", name)?;
-    let work = async move { node.lock_holder(&name).await.map(holder_fields) };
-    Operation::start_inline(py, &call, work)
-}
-
-/// Returns `tuple[str, int] | None`, once the holder's token differs from `known`.
+/// Returns `dict[str, Any] | None`, once the holder's token differs from `known`.
 #[pyfunction]
 pub(crate) fn next_lock_holder(
     py: Python<'_>,
@@ -54,12 +42,9 @@ pub(crate) fn next_lock_holder(
     known: Option<u64>,
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
-    let work = async move { node.next_lock_holder(&name, known).await.map(holder_fields) };
-    Operation::start_inline(py, &call, work)
-}
-
-fn holder_fields(holder: Option<quorumlite::LockHolder>) -> Success {
-    Success::new(holder.map(|h| (h.node_id, h.token)))
+    Operation::start_inline(py, &call, async move {
+        Ok(Success::new(node.next_lock_holder(&name, known).await?.map(LockHolder::from)))
+    })
 }
 
 /// The native side of a lock. When dropped, it is released.

@@ -11,7 +11,7 @@ use quorumlite::host::LogRecord;
 
 use crate::convert;
 use crate::errors::to_py;
-use crate::process::{Call, Process};
+use crate::process::{CallGuard, Process};
 
 /// Has `emit` called with lists of records: level, message, target, node id and log index.
 #[pyfunction]
@@ -22,13 +22,13 @@ pub(crate) fn start_logging(
     emit: Py<PyAny>,
 ) -> PyResult<()> {
     let process = Process::current();
-    let call = Call::begin(process).map_err(|f| f.into_py(py))?;
+    let call = CallGuard::begin(process).map_err(|f| f.into_py(py))?;
     let level = convert::required_text("level", level)?;
     // Leak it: the logging thread may end when Python objects can no longer be touched.
     let emit = ManuallyDrop::new(emit);
     let sink = move |records: Vec<LogRecord>| {
         // Drop the records once the interpreter is exiting.
-        if let Ok(_call) = Call::begin(process) {
+        if let Ok(_call) = CallGuard::begin(process) {
             process.calls.with_gil(|py| {
                 if let Err(e) = forward_records(py, &emit, records) {
                     e.write_unraisable(py, None);

@@ -7,7 +7,7 @@ use quorumlite::driver::SharedNode;
 use quorumlite::host::absolute;
 use quorumlite::{Cancel, LoadOptions, Node, ReadOptions, VoterPolicy};
 
-use crate::backup::{NativeBackup, NativeUpload, load_summary};
+use crate::backup::{NativeBackup, NativeUpload, summary};
 use crate::convert::{self, Any};
 use crate::errors::{Failure, to_py};
 use crate::generated::{self, read_options, write_options};
@@ -15,7 +15,7 @@ use crate::handle::Handle;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
-use crate::process::{Call, Process, detached};
+use crate::process::{CallGuard, Process, detached};
 use crate::queue;
 use crate::rows::{self, Rows};
 use crate::session::NativeSession;
@@ -32,7 +32,7 @@ type Options<'a, 'py> = &'a Bound<'py, PyDict>;
 #[pyo3(signature = (options, shared = false))]
 pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResult<Operation> {
     let process = Process::current();
-    let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
+    let _call = CallGuard::begin(process).map_err(|f| f.into_py(py))?;
     #[cfg(feature = "http")]
     quorumlite_http::install();
     let config = generated::config(options)?;
@@ -57,7 +57,7 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResu
 }
 
 fn script_summary(s: quorumlite::ScriptSummary) -> Success {
-    Success::new((s.statements, s.rows_affected, s.index, s.commands))
+    Success::new(generated::ScriptSummary::from(s))
 }
 
 /// The native side of a node.
@@ -68,8 +68,8 @@ pub(crate) struct NativeNode {
 
 impl NativeNode {
     /// Begins a call.
-    pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(Call, Node)> {
-        let begun = Call::begin(self.handle.process);
+    pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(CallGuard, Node)> {
+        let begun = CallGuard::begin(self.handle.process);
         begun.and_then(|call| Ok((call, self.handle.node()?))).map_err(|f| f.into_py(py))
     }
 
@@ -83,7 +83,7 @@ impl NativeNode {
 /// Starts a read, which stops if it is cancelled.
 fn start_read<F>(
     py: Python<'_>,
-    call: &Call,
+    call: &CallGuard,
     options: ReadOptions,
     work: impl FnOnce(ReadOptions) -> F,
 ) -> PyResult<Operation>
@@ -224,7 +224,7 @@ impl NativeNode {
         Ok(NativeSession { own: ProcessLocal::new(session), node: self.handle.key })
     }
 
-    /// Returns `tuple[int, int, int, int]`.
+    /// Returns `dict[str, Any]`.
     fn execute_script(
         &self,
         py: Python<'_>,
@@ -239,7 +239,7 @@ impl NativeNode {
         })
     }
 
-    /// Returns `tuple[int, int, int, int]`.
+    /// Returns `dict[str, Any]`.
     fn execute_script_file(
         &self,
         py: Python<'_>,
@@ -277,13 +277,13 @@ impl NativeNode {
         Ok(NativeUpload(ProcessLocal::new(node.begin_load())))
     }
 
-    /// Returns `tuple[int, int, list[str]]`.
+    /// Returns `dict[str, Any]`.
     fn load(&self, py: Python<'_>, path: Any<'_, '_>) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let path = absolute(convert::path("path", path)?);
         let cancel = Cancel::new();
         let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
-        let work = async move { node.load(path, options).await.map(load_summary) };
+        let work = async move { node.load(path, options).await.map(summary) };
         Ok(Operation::start_detached(py, &call, work)?.ending_with(move || cancel.cancel()))
     }
 
@@ -307,28 +307,6 @@ impl NativeNode {
     fn metrics_text(&self, py: Python<'_>) -> PyResult<String> {
         let (call, node) = self.begin(py)?;
         detached(py, &call, || node.metrics_text())
-    }
-
-    /// Starts `Node::admin`. `arguments` holds the fields of `AdminCommand` that the command uses.
-    fn admin(
-        &self,
-        py: Python<'_>,
-        name: String,
-        arguments: &Bound<'_, PyDict>,
-        timeout: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (call, node) = self.begin(py)?;
-        let mut command = quorumlite::AdminCommand { name, ..Default::default() };
-        if let Some(id) = arguments.get_item("node_id")? {
-            command.node_id = convert::required_text("node_id", &id)?;
-        }
-        if let Some(force) = arguments.get_item("force")? {
-            command.force = convert::boolean("force", &force)?;
-        }
-        let timeout = convert::seconds("timeout", timeout)?;
-        Operation::start_detached(py, &call, async move {
-            node.admin(command, timeout).await.map(|()| Success::Done)
-        })
     }
 
     fn keep_voters(

@@ -14,7 +14,7 @@ use crate::errors::Failure;
 use crate::lock::lock;
 use crate::outcome::{Outcome, Success};
 use crate::poll::Poller;
-use crate::process::{Call, Process};
+use crate::process::{CallGuard, Process};
 
 /// How often a waiting thread checks for signals (Ctrl-C).
 const SIGNAL_SLICE: Duration = Duration::from_millis(100);
@@ -123,7 +123,7 @@ impl Operation {
     }
 
     /// Like [`Operation::start`], for a future of the core.
-    pub(crate) fn start_detached<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
+    pub(crate) fn start_detached<F>(py: Python<'_>, call: &CallGuard, work: F) -> PyResult<Self>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
@@ -142,7 +142,7 @@ impl Operation {
 
     /// Like [`Operation::start_abandonable`], but polls `work` on the calling thread first, so an
     /// immediate result wakes no other thread.
-    pub(crate) fn start_inline<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
+    pub(crate) fn start_inline<F>(py: Python<'_>, call: &CallGuard, work: F) -> PyResult<Self>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
@@ -153,7 +153,7 @@ impl Operation {
     /// [`BLOCKING_LIMIT`].
     pub(crate) fn start_with<F>(
         py: Python<'_>,
-        call: &Call,
+        call: &CallGuard,
         blocks: bool,
         work: F,
     ) -> PyResult<Self>
@@ -220,7 +220,7 @@ impl Operation {
     pub(crate) fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let process = self.slot.process;
         loop {
-            let call = Call::begin(process);
+            let call = CallGuard::begin(process);
             if let Err(Failure::Forked) = call {
                 return Err(Failure::Forked.into_py(py));
             }
@@ -264,7 +264,7 @@ impl Operation {
     /// Sets the result on `future` through `event_loop.call_soon_threadsafe`.
     fn deliver(&self, py: Python<'_>, event_loop: Py<PyAny>, future: Py<PyAny>) -> PyResult<()> {
         let process = self.slot.process;
-        let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
+        let _call = CallGuard::begin(process).map_err(|f| f.into_py(py))?;
         process.start_delivery().map_err(|f| f.into_py(py))?;
         let target = Target { event_loop, future };
         let mut state = lock(&self.slot.state);

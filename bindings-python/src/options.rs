@@ -45,6 +45,10 @@ pub(crate) fn attributes<'py>(
     Err(PyTypeError::new_err(format!("{name} must be quorumlite.{class}(url), not {found}")))
 }
 
+pub(crate) fn unknown(name: &str) -> PyErr {
+    PyTypeError::new_err(format!("this call got an unexpected keyword argument '{name}'"))
+}
+
 pub(crate) fn parsed<T: FromStr<Err = quorumlite::Error>>(
     name: &str,
     v: Any<'_, '_>,

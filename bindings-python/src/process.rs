@@ -1,5 +1,5 @@
 //! [`Process`]: per-process state (the runtime, open nodes and result delivery), and its handling
-//! at exit and after a fork. A [`Call`] guards each use of it.
+//! at exit and after a fork. A [`CallGuard`] guards each use of it.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -125,9 +125,9 @@ impl Process {
         self.runtime.get().ok_or(Failure::Panic)
     }
 
-    /// Starts the delivery thread. Call it before setting a target, so that the caller sees any failure.
+    /// Starts the delivery thread. CallGuard it before setting a target, so that the caller sees any failure.
     pub(crate) fn start_delivery(&'static self) -> Result<(), Failure> {
-        self.delivery.start(move |batch| match Call::begin(self) {
+        self.delivery.start(move |batch| match CallGuard::begin(self) {
             Ok(_call) => self.calls.with_gil(|py| deliver(py, batch)),
             Err(_) => batch.into_iter().for_each(Completion::forget),
         })
@@ -198,9 +198,9 @@ pub(crate) fn shutdown(py: Python<'_>) {
 }
 
 /// A call in progress. It lasts until its result is a Python object.
-pub(crate) struct Call(&'static Process);
+pub(crate) struct CallGuard(&'static Process);
 
-impl Call {
+impl CallGuard {
     /// Begins a call, unless this is a child of the process or the interpreter is exiting.
     pub(crate) fn begin(process: &'static Process) -> Result<Self, Failure> {
         // After a fork not even the lock may be touched.
@@ -208,7 +208,7 @@ impl Call {
             return Err(Failure::Forked);
         }
         process.calls.enter()?;
-        Ok(Call(process))
+        Ok(CallGuard(process))
     }
 
     pub(crate) fn process(&self) -> &'static Process {
@@ -232,7 +232,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         // A signal handler may have forked during the call.
         if !self.0.forked() {
@@ -244,7 +244,7 @@ impl Drop for Call {
 /// Runs a part of the core on the calling thread, without the GIL.
 pub(crate) fn detached<T: Send>(
     py: Python<'_>,
-    call: &Call,
+    call: &CallGuard,
     work: impl FnOnce() -> quorumlite::Result<T> + Send,
 ) -> PyResult<T> {
     match call.without_gil(py, || catch_unwind(AssertUnwindSafe(work))) {

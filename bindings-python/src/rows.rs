@@ -15,7 +15,7 @@ use quorumlite::{ExecuteResult, Value};
 use crate::arrow;
 use crate::convert;
 use crate::gc::converting;
-use crate::process::{Call, Process};
+use crate::process::{CallGuard, Process};
 
 /// Above this many columns a name is looked up in a map instead of one by one.
 const FEW_COLUMNS: usize = 16;
@@ -93,8 +93,8 @@ fn position(index: &Bound<'_, PyAny>, len: usize) -> PyResult<Option<usize>> {
 }
 
 /// Begins a comparison, which may run Python code.
-fn comparing(py: Python<'_>) -> PyResult<Call> {
-    Call::begin(Process::current()).map_err(|f| f.into_py(py))
+fn comparing(py: Python<'_>) -> PyResult<CallGuard> {
+    CallGuard::begin(Process::current()).map_err(|f| f.into_py(py))
 }
 
 /// The rows that a query gave: a sequence of Row.

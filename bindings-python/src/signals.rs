@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 use quorumlite::Cancel;
 
 use crate::lock::lock;
-use crate::process::{Call, Process, detached};
+use crate::process::{CallGuard, Process, detached};
 
 thread_local! {
     /// The nodes that this thread reads from while it runs handlers, by their keys.
@@ -18,7 +18,7 @@ thread_local! {
 /// handler cancels it, and is the result.
 pub(crate) fn interruptible<T: Send>(
     py: Python<'_>,
-    call: &Call,
+    call: &CallGuard,
     key: u64,
     read: impl FnOnce(Cancel) -> quorumlite::Result<T> + Send,
 ) -> PyResult<T> {

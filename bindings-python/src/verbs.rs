@@ -6,14 +6,44 @@ use crate::convert::{self, Any};
 use crate::generated::*;
 use crate::{node::NativeNode, operation::Operation, options, outcome::Success};
 
-/// Returns `list[str]`.
+/// Returns `Any`.
 #[pyfunction]
 fn databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     Operation::start_inline(py, &call, async move { node.databases().await.map(Success::new) })
 }
 
-/// Returns `list[dict[str, Any]]`.
+/// Returns `Any`.
+#[pyfunction]
+fn drop_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.drop_database(&name).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn drop_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.drop_feed(&name).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn resume_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.resume_feed(&name).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
 #[pyfunction]
 fn feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -25,19 +55,139 @@ fn feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `list[dict[str, Any]]`.
+/// Returns `Any`.
 #[pyfunction]
-fn tokens(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+fn suspend(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
+    Operation::start_detached(
+        py,
+        &call,
+        async move { node.suspend().await.map(|()| Success::Done) },
+    )
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn resume(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_detached(py, &call, async move { node.resume().await.map(|()| Success::Done) })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn lock_holder(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
     Operation::start_inline(py, &call, async move {
-        node.tokens()
-            .await
-            .map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
-            .map(Success::new)
+        node.lock_holder(&name).await.map(|found| found.map(LockHolder::from)).map(Success::new)
     })
 }
 
-/// Returns `dict[str, Any]`.
+/// Returns `Any`.
+#[pyfunction]
+fn wait_for_leader(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.wait_for_leader(timeout).await.map(Success::new)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn transfer_leadership(
+    py: Python<'_>,
+    node: &NativeNode,
+    node_id: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let node_id = convert::required_text("node_id", node_id)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.transfer_leadership(&node_id, timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn promote(
+    py: Python<'_>,
+    node: &NativeNode,
+    node_id: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let node_id = convert::required_text("node_id", node_id)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.promote(&node_id, timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn demote(
+    py: Python<'_>,
+    node: &NativeNode,
+    node_id: Any<'_, '_>,
+    force: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let node_id = convert::required_text("node_id", node_id)?;
+    let force = convert::boolean("force", force)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.demote(&node_id, force, timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn remove_member(
+    py: Python<'_>,
+    node: &NativeNode,
+    node_id: Any<'_, '_>,
+    force: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let node_id = convert::required_text("node_id", node_id)?;
+    let force = convert::boolean("force", force)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.remove_member(&node_id, force, timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn leave(
+    py: Python<'_>,
+    node: &NativeNode,
+    force: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let force = convert::boolean("force", force)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.leave(force, timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn reset_clock(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.reset_clock(timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
 #[pyfunction]
 fn content_hash(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -46,27 +196,19 @@ fn content_hash(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `None`.
+/// Returns `Any`.
 #[pyfunction]
-fn drop_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+fn members(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
-    let name = convert::required_text("name", name)?;
-    Operation::start_detached(py, &call, async move {
-        node.drop_feed(&name).await.map(|()| Success::Done)
+    Operation::start_inline(py, &call, async move {
+        node.members()
+            .await
+            .map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
+            .map(Success::new)
     })
 }
 
-/// Returns `None`.
-#[pyfunction]
-fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let timeout = convert::seconds("timeout", timeout)?;
-    Operation::start_detached(py, &call, async move {
-        node.flush(timeout).await.map(|()| Success::Done)
-    })
-}
-
-/// Returns `str`.
+/// Returns `Any`.
 #[pyfunction]
 fn issue_token(
     py: Python<'_>,
@@ -86,29 +228,7 @@ fn issue_token(
     })
 }
 
-/// Returns `list[dict[str, Any]]`.
-#[pyfunction]
-fn members(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    Operation::start_detached(py, &call, async move {
-        node.members()
-            .await
-            .map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
-            .map(Success::new)
-    })
-}
-
-/// Returns `None`.
-#[pyfunction]
-fn resume_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let name = convert::required_text("name", name)?;
-    Operation::start_detached(py, &call, async move {
-        node.resume_feed(&name).await.map(|()| Success::Done)
-    })
-}
-
-/// Returns `None`.
+/// Returns `Any`.
 #[pyfunction]
 fn revoke_token(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -118,27 +238,49 @@ fn revoke_token(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResul
     })
 }
 
-/// Returns `str`.
+/// Returns `Any`.
 #[pyfunction]
-fn wait_for_leader(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
+fn tokens(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_inline(py, &call, async move {
+        node.tokens()
+            .await
+            .map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
+            .map(Success::new)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let timeout = convert::seconds("timeout", timeout)?;
     Operation::start_detached(py, &call, async move {
-        node.wait_for_leader(timeout).await.map(Success::new)
+        node.flush(timeout).await.map(|()| Success::Done)
     })
 }
 
 pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(databases, module)?)?;
-    module.add_function(wrap_pyfunction!(feeds, module)?)?;
-    module.add_function(wrap_pyfunction!(tokens, module)?)?;
-    module.add_function(wrap_pyfunction!(content_hash, module)?)?;
+    module.add_function(wrap_pyfunction!(drop_database, module)?)?;
     module.add_function(wrap_pyfunction!(drop_feed, module)?)?;
-    module.add_function(wrap_pyfunction!(flush, module)?)?;
-    module.add_function(wrap_pyfunction!(issue_token, module)?)?;
-    module.add_function(wrap_pyfunction!(members, module)?)?;
     module.add_function(wrap_pyfunction!(resume_feed, module)?)?;
-    module.add_function(wrap_pyfunction!(revoke_token, module)?)?;
+    module.add_function(wrap_pyfunction!(feeds, module)?)?;
+    module.add_function(wrap_pyfunction!(suspend, module)?)?;
+    module.add_function(wrap_pyfunction!(resume, module)?)?;
+    module.add_function(wrap_pyfunction!(lock_holder, module)?)?;
     module.add_function(wrap_pyfunction!(wait_for_leader, module)?)?;
+    module.add_function(wrap_pyfunction!(transfer_leadership, module)?)?;
+    module.add_function(wrap_pyfunction!(promote, module)?)?;
+    module.add_function(wrap_pyfunction!(demote, module)?)?;
+    module.add_function(wrap_pyfunction!(remove_member, module)?)?;
+    module.add_function(wrap_pyfunction!(leave, module)?)?;
+    module.add_function(wrap_pyfunction!(reset_clock, module)?)?;
+    module.add_function(wrap_pyfunction!(content_hash, module)?)?;
+    module.add_function(wrap_pyfunction!(members, module)?)?;
+    module.add_function(wrap_pyfunction!(issue_token, module)?)?;
+    module.add_function(wrap_pyfunction!(revoke_token, module)?)?;
+    module.add_function(wrap_pyfunction!(tokens, module)?)?;
+    module.add_function(wrap_pyfunction!(flush, module)?)?;
     Ok(())
 }

@@ -6,7 +6,7 @@
 
   <groupId>io.quorumlite</groupId>
   <artifactId>quorumlite</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <name>quorumlite</name>
   <description>SQLite that lives inside your process and keeps a quorum of copies</description>
   <url>${quorumlite.url}</url>
@@ -109,7 +109,7 @@
         <directory>${project.build.directory}/uniffi/resources</directory>
       </resource>
       <resource>
-        <directory>${project.basedir}/../../LICENSES</directory>
+        <directory>${project.basedir}/../../docs/licenses</directory>
         <targetPath>META-INF</targetPath>
         <includes>
           <include>LICENSE-MIT</include>

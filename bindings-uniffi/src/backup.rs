@@ -3,24 +3,20 @@
 use std::sync::Arc;
 
 use quorumlite::host::absolute;
-use quorumlite::{Backup, BackupProgress, BackupSummary, LoadOptions, Upload};
+use quorumlite::{Backup, LoadOptions, Upload};
 
 use crate::cancellation::Cancellation;
-use crate::generated::BackupOptions;
+use crate::generated::{BackupOptions, BackupProgress, BackupSummary};
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 
 /// An update from a running backup.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Enum)]
+#[derive(Debug, Clone, PartialEq, uniffi::Enum)]
 pub enum BackupStep {
     /// The progress of a backup.
     Progress {
-        /// The current stage.
-        stage: String,
-        /// The bytes processed in this stage.
-        done: u64,
-        /// The bytes to process in this stage.
-        total: u64,
+        /// The current stage and its progress.
+        progress: BackupProgress,
     },
     /// Output of a backup that has no path.
     Chunk {
@@ -37,11 +33,9 @@ pub enum BackupStep {
 impl From<quorumlite::BackupStep> for BackupStep {
     fn from(step: quorumlite::BackupStep) -> Self {
         match step {
-            quorumlite::BackupStep::Progress(BackupProgress { stage, done, total }) => {
-                BackupStep::Progress { stage: stage.to_owned(), done, total }
-            }
+            quorumlite::BackupStep::Progress(now) => BackupStep::Progress { progress: now.into() },
             quorumlite::BackupStep::Bytes(bytes) => BackupStep::Chunk { bytes },
-            quorumlite::BackupStep::Done(summary) => BackupStep::Done { summary },
+            quorumlite::BackupStep::Done(summary) => BackupStep::Done { summary: summary.into() },
         }
     }
 }
@@ -71,7 +65,7 @@ impl NativeNode {
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<BackupSummary>> {
         let (node, path) = (self.node.clone(), absolute(path.into()));
-        let work = async move { node.load(path, LoadOptions::default()).await };
+        let work = async move { node.load(path, LoadOptions::default()).await.map(Into::into) };
         cancellation.run(cancellable(work)).await
     }
 
@@ -116,7 +110,7 @@ impl NativeUpload {
     /// Loads the uploaded file. If cancelled in time, the database is unchanged.
     pub async fn finish(&self, cancellation: Arc<Cancellation>) -> Result<Option<BackupSummary>> {
         let upload = self.upload.clone();
-        let work = async move { upload.finish(LoadOptions::default()).await };
+        let work = async move { upload.finish(LoadOptions::default()).await.map(Into::into) };
         cancellation.run(cancellable(work)).await
     }
 

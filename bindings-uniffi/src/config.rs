@@ -1,8 +1,8 @@
-//! Converts the values in options, and the options of a write.
+//! Converts the values in options.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorumlite::{Error, ErrorCode, WriteOptions};
+use quorumlite::{Error, ErrorCode};
 
 /// Converts seconds to a `Duration`.
 ///
@@ -17,29 +17,4 @@ pub(crate) fn seconds(name: &str, v: Option<f64>) -> quorumlite::Result<Option<D
 /// The time that is `seconds` after 1970, to the microsecond. Values out of range saturate.
 pub(crate) fn time(seconds: f64) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros((seconds * 1e6).round() as u64)
-}
-
-pub(crate) fn write_options(
-    timeout: Option<f64>,
-    key: Option<String>,
-) -> quorumlite::Result<WriteOptions> {
-    Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
-}
-
-/// The format of a backup.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
-pub enum BackupFormat {
-    /// An SQLite database file.
-    Sqlite,
-    /// An SQL script.
-    Sql,
-}
-
-impl From<BackupFormat> for quorumlite::BackupFormat {
-    fn from(format: BackupFormat) -> Self {
-        match format {
-            BackupFormat::Sqlite => quorumlite::BackupFormat::Sqlite,
-            BackupFormat::Sql => quorumlite::BackupFormat::Sql,
-        }
-    }
 }

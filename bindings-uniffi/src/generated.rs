@@ -2,9 +2,6 @@
 
 #![allow(missing_docs, reason = "the core documents these types")]
 
-use quorumlite::TransactionMode;
-
-use crate::config::BackupFormat;
 use crate::config::{seconds, time};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
@@ -87,6 +84,57 @@ impl From<quorumlite::Rights> for Rights {
         match from {
             quorumlite::Rights::Read => Self::Read,
             quorumlite::Rights::Write => Self::Write,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
+pub enum TransactionMode {
+    Optimistic,
+    Deferred,
+    Immediate,
+}
+
+impl From<TransactionMode> for quorumlite::TransactionMode {
+    fn from(from: TransactionMode) -> Self {
+        match from {
+            TransactionMode::Optimistic => Self::Optimistic,
+            TransactionMode::Deferred => Self::Deferred,
+            TransactionMode::Immediate => Self::Immediate,
+        }
+    }
+}
+
+impl From<quorumlite::TransactionMode> for TransactionMode {
+    fn from(from: quorumlite::TransactionMode) -> Self {
+        match from {
+            quorumlite::TransactionMode::Optimistic => Self::Optimistic,
+            quorumlite::TransactionMode::Deferred => Self::Deferred,
+            quorumlite::TransactionMode::Immediate => Self::Immediate,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
+pub enum BackupFormat {
+    Sqlite,
+    Sql,
+}
+
+impl From<BackupFormat> for quorumlite::BackupFormat {
+    fn from(from: BackupFormat) -> Self {
+        match from {
+            BackupFormat::Sqlite => Self::Sqlite,
+            BackupFormat::Sql => Self::Sql,
+        }
+    }
+}
+
+impl From<quorumlite::BackupFormat> for BackupFormat {
+    fn from(from: quorumlite::BackupFormat) -> Self {
+        match from {
+            quorumlite::BackupFormat::Sqlite => Self::Sqlite,
+            quorumlite::BackupFormat::Sql => Self::Sql,
         }
     }
 }
@@ -714,6 +762,63 @@ impl From<quorumlite::Recovery> for Recovery {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct ScriptSummary {
+    pub statements: u64,
+    pub rows_affected: u64,
+    pub index: u64,
+    pub commands: u64,
+}
+
+impl From<quorumlite::ScriptSummary> for ScriptSummary {
+    fn from(from: quorumlite::ScriptSummary) -> Self {
+        Self {
+            statements: from.statements,
+            rows_affected: from.rows_affected,
+            index: from.index,
+            commands: from.commands,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct BackupSummary {
+    pub index: u64,
+    pub bytes: u64,
+    pub warnings: Vec<String>,
+}
+
+impl From<quorumlite::BackupSummary> for BackupSummary {
+    fn from(from: quorumlite::BackupSummary) -> Self {
+        Self { index: from.index, bytes: from.bytes, warnings: from.warnings }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct BackupProgress {
+    pub stage: String,
+    pub done: u64,
+    pub total: u64,
+}
+
+impl From<quorumlite::BackupProgress> for BackupProgress {
+    fn from(from: quorumlite::BackupProgress) -> Self {
+        Self { stage: Into::into(from.stage), done: from.done, total: from.total }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct LockHolder {
+    pub node_id: String,
+    pub token: u64,
+}
+
+impl From<quorumlite::LockHolder> for LockHolder {
+    fn from(from: quorumlite::LockHolder) -> Self {
+        Self { node_id: from.node_id, token: from.token }
+    }
+}
+
 #[derive(Debug, Clone, Default, uniffi::Record)]
 pub struct ReadOptions {
     #[uniffi(default = None)]
@@ -748,15 +853,38 @@ impl TryFrom<ReadOptions> for quorumlite::ReadOptions {
 }
 
 #[derive(Debug, Clone, Default, uniffi::Record)]
+pub struct WriteOptions {
+    #[uniffi(default = None)]
+    pub timeout: Option<f64>,
+    #[uniffi(default = None)]
+    pub key: Option<String>,
+}
+
+impl TryFrom<WriteOptions> for quorumlite::WriteOptions {
+    type Error = quorumlite::Error;
+
+    fn try_from(from: WriteOptions) -> quorumlite::Result<Self> {
+        let mut out = quorumlite::WriteOptions::default();
+        if let Some(v) = seconds("timeout", from.timeout)? {
+            out.timeout = Some(v);
+        }
+        if let Some(v) = from.key {
+            out.key = Some(v);
+        }
+        Ok(out)
+    }
+}
+
+#[derive(Debug, Clone, Default, uniffi::Record)]
 pub struct TransactionOptions {
     #[uniffi(default = None)]
     pub retries: Option<u32>,
     #[uniffi(default = None)]
-    pub mode: Option<TransactionMode>,
-    #[uniffi(default = None)]
     pub read_only: Option<bool>,
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
+    #[uniffi(default = None)]
+    pub mode: Option<TransactionMode>,
     #[uniffi(default = None)]
     pub timeout: Option<f64>,
     #[uniffi(default = None)]
@@ -775,14 +903,14 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
         if let Some(v) = from.retries {
             out.retries = v;
         }
-        if let Some(v) = from.mode {
-            out.mode = v;
-        }
         if let Some(v) = from.read_only {
             out.read_only = v;
         }
         if let Some(v) = from.consistency {
             out.consistency = Some(v.into());
+        }
+        if let Some(v) = from.mode {
+            out.mode = v.into();
         }
         if let Some(v) = seconds("timeout", from.timeout)? {
             out.timeout = Some(v);
@@ -813,9 +941,9 @@ pub struct SessionOptions {
     #[uniffi(default = None)]
     pub after: Option<u64>,
     #[uniffi(default = None)]
-    pub lossy_text: Option<bool>,
-    #[uniffi(default = None)]
     pub transaction_mode: Option<TransactionMode>,
+    #[uniffi(default = None)]
+    pub lossy_text: Option<bool>,
 }
 
 impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
@@ -838,11 +966,11 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
         if let Some(v) = from.after {
             out.after = v;
         }
+        if let Some(v) = from.transaction_mode {
+            out.transaction_mode = v.into();
+        }
         if let Some(v) = from.lossy_text {
             out.lossy_text = v;
-        }
-        if let Some(v) = from.transaction_mode {
-            out.transaction_mode = v;
         }
         Ok(out)
     }

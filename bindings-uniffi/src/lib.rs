@@ -42,7 +42,7 @@ pub use backup::{BackupStep, NativeBackup, NativeUpload};
 pub use bytes::Bytes;
 pub use cancellation::Cancellation;
 pub use commit::{Change, Commit};
-pub use config::BackupFormat;
+
 pub use connection::{DatabaseFile, NativeConnection, open_connection};
 pub use direct::{AsyncCall, DirectReply, DirectRequest, NativeCursor, SessionCounter};
 pub use directory::{check_directory, recover_lost_quorum};

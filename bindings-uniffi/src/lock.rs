@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use quorumlite::{Lock, LockHolder, LockOptions};
+use quorumlite::{Lock, LockOptions};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
+use crate::generated::LockHolder;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 
 /// The observed state of a lock.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
 pub struct LockState {
     /// `None` if the lock is free.
     pub holder: Option<LockHolder>,
@@ -45,12 +46,6 @@ impl NativeNode {
         cancellation.run(cancellable(work)).await
     }
 
-    /// The holder of a lock.
-    pub async fn lock_holder(&self, name: String) -> Result<LockState> {
-        let node = self.node.clone();
-        Ok(LockState { holder: cancellable(async move { node.lock_holder(&name).await }).await? })
-    }
-
     /// Waits until the holder's token differs from `known`, and returns the new state.
     pub async fn next_lock_holder(
         &self,
@@ -59,7 +54,7 @@ impl NativeNode {
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<LockState>> {
         let node = self.node.clone();
-        let work = async move { node.next_lock_holder(&name, known).await };
+        let work = async move { Ok(node.next_lock_holder(&name, known).await?.map(Into::into)) };
         Ok(cancellation.run(cancellable(work)).await?.map(|holder| LockState { holder }))
     }
 }

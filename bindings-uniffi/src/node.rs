@@ -7,10 +7,10 @@ use quorumlite::{Node, VoterPolicy};
 use tokio::sync::watch;
 
 use crate::cancellation::Cancellation;
-use crate::config::{seconds, write_options};
+use crate::config::seconds;
 use crate::direct::{Registration, Target};
 use crate::events::NativeEvents;
-use crate::generated::{Config, ReadOptions, Status};
+use crate::generated::{Config, ReadOptions, Status, WriteOptions};
 use crate::operation::{Result, cancellable, detachable, inline};
 use crate::queue::NativeQueuedWrite;
 use crate::rows::Rows;
@@ -71,10 +71,9 @@ impl NativeNode {
     pub async fn execute(
         &self,
         statement: Statement,
-        timeout: Option<f64>,
-        key: Option<String>,
+        options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        let (node, options) = (self.node.clone(), write_options(timeout, key)?);
+        let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.execute_with(statement.into(), options).await };
         detachable(work).await.map(Into::into)
     }
@@ -83,10 +82,9 @@ impl NativeNode {
     pub async fn execute_batch(
         &self,
         statements: Vec<Statement>,
-        timeout: Option<f64>,
-        key: Option<String>,
+        options: WriteOptions,
     ) -> Result<Vec<ExecuteResult>> {
-        let (node, options) = (self.node.clone(), write_options(timeout, key)?);
+        let (node, options) = (self.node.clone(), options.try_into()?);
         let statements = statements.into_iter().map(Into::into).collect();
         let work = async move { node.execute_batch_with(statements, options).await };
         Ok(detachable(work).await?.into_iter().map(Into::into).collect())
@@ -96,10 +94,9 @@ impl NativeNode {
     pub async fn enqueue(
         &self,
         statement: Statement,
-        timeout: Option<f64>,
-        key: Option<String>,
+        options: WriteOptions,
     ) -> Result<Arc<NativeQueuedWrite>> {
-        let options = write_options(timeout, key)?;
+        let options = options.try_into()?;
         let enqueued = self.node.enqueue_with(statement.into(), options);
         cancellable(enqueued).await.map(NativeQueuedWrite::new)
     }
@@ -145,15 +142,6 @@ impl NativeNode {
     /// This node's metrics in Prometheus's text format; never waits.
     pub fn metrics_text(&self) -> Result<String> {
         Ok(self.node.metrics_text()?)
-    }
-
-    /// Suspends or resumes the node's connections to its cluster.
-    pub async fn set_suspended(&self, suspended: bool) -> Result<()> {
-        let node = self.node.clone();
-        detachable(
-            async move { if suspended { node.suspend().await } else { node.resume().await } },
-        )
-        .await
     }
 
     /// Sets the number of voters that the cluster maintains; `None` disables this.

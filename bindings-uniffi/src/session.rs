@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use quorumlite::{ScriptSummary, Session, StatementInfo};
+use quorumlite::{Session, StatementInfo};
 
 use crate::cancellation::Cancellation;
-use crate::config::write_options;
 use crate::direct::{Registration, Target};
-use crate::generated::SessionOptions;
+use crate::generated::{ScriptSummary, SessionOptions, WriteOptions};
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable, inline};
 use crate::transaction_result::NativeTransactionResult;
@@ -124,20 +123,20 @@ impl NativeNode {
     pub async fn execute_script(
         &self,
         script: String,
-        timeout: Option<f64>,
+        options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        let (node, options) = (self.node.clone(), write_options(timeout, None)?);
-        detachable(async move { node.execute_script(script, options).await }).await
+        let (node, options) = (self.node.clone(), options.try_into()?);
+        detachable(async move { node.execute_script(script, options).await }).await.map(Into::into)
     }
 
     /// Runs an SQL script from a file.
     pub async fn execute_script_file(
         &self,
         path: String,
-        timeout: Option<f64>,
+        options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        let (node, options) = (self.node.clone(), write_options(timeout, None)?);
+        let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.execute_script_file(path, options).await };
-        detachable(work).await
+        detachable(work).await.map(Into::into)
     }
 }

@@ -75,7 +75,7 @@ fn count(node: &NativeNode) -> Rows {
 fn values_round_trip_and_a_dropped_write_completes() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(config(dir.path())).expect("a node").expect("not cancelled");
-    wait(node.execute(sql("CREATE TABLE t(a)", Vec::new()), None, None)).expect("a table");
+    wait(node.execute(sql("CREATE TABLE t(a)", Vec::new()), Default::default())).expect("a table");
     let values = [
         Value::Null,
         Value::Integer { value: i64::MIN },
@@ -91,7 +91,7 @@ fn values_round_trip_and_a_dropped_write_completes() {
     // Polled once, so that it is under way, then dropped.
     {
         let mut call =
-            Box::pin(node.execute(sql("INSERT INTO t VALUES (1)", Vec::new()), None, None));
+            Box::pin(node.execute(sql("INSERT INTO t VALUES (1)", Vec::new()), Default::default()));
         let _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
     wait_until(|| count(&node) == single("count(*)", Value::Integer { value: 1 }));

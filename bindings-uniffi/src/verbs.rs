@@ -14,6 +14,21 @@ impl NativeNode {
         cancellable(async move { node.databases().await }).await
     }
 
+    pub async fn drop_database(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.drop_database(&name).await }).await
+    }
+
+    pub async fn drop_feed(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.drop_feed(&name).await }).await
+    }
+
+    pub async fn resume_feed(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.resume_feed(&name).await }).await
+    }
+
     pub async fn feeds(&self) -> Result<Vec<FeedInfo>> {
         let node = self.node.clone();
         cancellable(async move {
@@ -22,12 +37,69 @@ impl NativeNode {
         .await
     }
 
-    pub async fn tokens(&self) -> Result<Vec<TokenInfo>> {
+    pub async fn suspend(&self) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.suspend().await }).await
+    }
+
+    pub async fn resume(&self) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.resume().await }).await
+    }
+
+    pub async fn lock_holder(&self, name: String) -> Result<Option<LockHolder>> {
         let node = self.node.clone();
         cancellable(async move {
-            node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
+            node.lock_holder(&name).await.map(|found| found.map(LockHolder::from))
         })
         .await
+    }
+
+    pub async fn wait_for_leader(&self, timeout: Option<f64>) -> Result<String> {
+        let node = self.node.clone();
+        detachable(async move { node.wait_for_leader(seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn transfer_leadership(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(
+            async move { node.transfer_leadership(&node_id, seconds("timeout", timeout)?).await },
+        )
+        .await
+    }
+
+    pub async fn promote(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.promote(&node_id, seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn demote(&self, node_id: String, force: bool, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.demote(&node_id, force, seconds("timeout", timeout)?).await })
+            .await
+    }
+
+    pub async fn remove_member(
+        &self,
+        node_id: String,
+        force: bool,
+        timeout: Option<f64>,
+    ) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move {
+            node.remove_member(&node_id, force, seconds("timeout", timeout)?).await
+        })
+        .await
+    }
+
+    pub async fn leave(&self, force: bool, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.leave(force, seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.reset_clock(seconds("timeout", timeout)?).await }).await
     }
 
     pub async fn content_hash(&self) -> Result<ContentHash> {
@@ -35,14 +107,12 @@ impl NativeNode {
         detachable(async move { node.content_hash().await.map(ContentHash::from) }).await
     }
 
-    pub async fn drop_feed(&self, name: String) -> Result<()> {
+    pub async fn members(&self) -> Result<Vec<Member>> {
         let node = self.node.clone();
-        detachable(async move { node.drop_feed(&name).await }).await
-    }
-
-    pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.flush(seconds("timeout", timeout)?).await }).await
+        cancellable(async move {
+            node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
+        })
+        .await
     }
 
     pub async fn issue_token(
@@ -59,73 +129,21 @@ impl NativeNode {
         .await
     }
 
-    pub async fn members(&self) -> Result<Vec<Member>> {
-        let node = self.node.clone();
-        detachable(async move {
-            node.members().await.map(|all| Vec::from_iter(all.into_iter().map(Member::from)))
-        })
-        .await
-    }
-
-    pub async fn resume_feed(&self, name: String) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.resume_feed(&name).await }).await
-    }
-
     pub async fn revoke_token(&self, name: String) -> Result<()> {
         let node = self.node.clone();
         detachable(async move { node.revoke_token(&name).await }).await
     }
 
-    pub async fn wait_for_leader(&self, timeout: Option<f64>) -> Result<String> {
+    pub async fn tokens(&self) -> Result<Vec<TokenInfo>> {
         let node = self.node.clone();
-        detachable(async move { node.wait_for_leader(seconds("timeout", timeout)?).await }).await
-    }
-
-    pub async fn demote(&self, node_id: String, force: bool, timeout: Option<f64>) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.demote(&node_id, force, seconds("timeout", timeout)?).await })
-            .await
-    }
-
-    pub async fn drop_database(&self, name: String) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.drop_database(&name).await }).await
-    }
-
-    pub async fn leave(&self, force: bool, timeout: Option<f64>) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.leave(force, seconds("timeout", timeout)?).await }).await
-    }
-
-    pub async fn promote(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.promote(&node_id, seconds("timeout", timeout)?).await }).await
-    }
-
-    pub async fn remove_member(
-        &self,
-        node_id: String,
-        force: bool,
-        timeout: Option<f64>,
-    ) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move {
-            node.remove_member(&node_id, force, seconds("timeout", timeout)?).await
+        cancellable(async move {
+            node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
         })
         .await
     }
 
-    pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
+    pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
         let node = self.node.clone();
-        detachable(async move { node.reset_clock(seconds("timeout", timeout)?).await }).await
-    }
-
-    pub async fn transfer_leadership(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
-        let node = self.node.clone();
-        detachable(
-            async move { node.transfer_leadership(&node_id, seconds("timeout", timeout)?).await },
-        )
-        .await
+        detachable(async move { node.flush(seconds("timeout", timeout)?).await }).await
     }
 }

@@ -178,10 +178,9 @@ pub struct Names {
 /// read at `weak` needs, it is answered with `rows`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Read {
-    #[prost(string, tag = "1")]
-    pub consistency: ::prost::alloc::string::String,
-    #[prost(uint64, optional, tag = "2")]
-    pub max_staleness_us: ::core::option::Option<u64>,
+    /// An encoded `ReadOptions`, which tools/codegen defines.
+    #[prost(bytes = "vec", tag = "7")]
+    pub options: ::prost::alloc::vec::Vec<u8>,
     /// A log index that the read must include.
     #[prost(uint64, tag = "3")]
     pub after: u64,

@@ -97,7 +97,7 @@ pub use migration::{
     DatabasesMigrator, MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations,
     Migrator,
 };
-pub use node::{AdminCommand, Node, Outbox, OutboxWrite, TemporaryFeed};
+pub use node::{Node, Outbox, OutboxWrite, TemporaryFeed};
 pub use offline::{check, recover_lost_quorum};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};

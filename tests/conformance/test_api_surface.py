@@ -34,11 +34,11 @@ LANGUAGES = {
     "python": Language(f"{PYTHON}/_sync/*.py", r"class TYPE\b", PYTHON_MEMBER),
     "asyncio": Language(f"{PYTHON}/_async/*.py", r"class AsyncTYPE\b", PYTHON_MEMBER),
     "node": Language(
-        "bindings-node/ts/*.ts",
+        "bindings-node/ts/**/*.ts",
         r"export (?:class|interface) TYPE\b",
         r"^  (?:async |get |readonly )*\*?([a-z]\w*)[(<:]",
     ),
-    "kotlin": Language(f"{KOTLIN}/*.kt", r"public class TYPE\b", KOTLIN_MEMBER),
+    "kotlin": Language(f"{KOTLIN}/*.kt", r"public (?:abstract )?class TYPE\b", KOTLIN_MEMBER),
     "java": Language(f"{KOTLIN}/future/*.kt", r"public class AsyncTYPE\b", KOTLIN_MEMBER),
     "swift": Language(
         "bindings-uniffi/swift/Sources/Quorumlite/*.swift",
@@ -86,7 +86,7 @@ EXCEPTIONS = {
         "Session": "create_aggregate create_collation create_function load_extension",
     },
     "for the HTTP server and the command line tool": {
-        "Node": "ack_feed admin execute_each read_feed restored stored_backups sync_database",
+        "Node": "ack_feed execute_each read_feed restored stored_backups sync_database",
     },
 }
 
@@ -106,8 +106,8 @@ def verbs(language: Language, handle: str) -> dict[str, re.Match[str]]:
     for member in re.finditer(language.member, body, re.MULTILINE):
         name = re.sub("(?<=[a-z])(?=[A-Z])", "_", "".join(member.groups(""))).lower()
         found.setdefault(name, member)
-    bases = re.match(r"class \w+\(([^)]*)|export class .* extends (\w+)", body)
-    for base in re.findall(r"(?:Async)?(\w+)", bases[1] or bases[2]) if bases else []:
+    bases = re.match(r"class \w+\(([^)]*)|export class .* extends (\w+)|(?s:[^{]*) : (\w+)\(\)", body)
+    for base in re.findall(r"(?:Async)?(\w+)", "".join(bases.groups(""))) if bases else []:
         found = verbs(language, base) | found
     return found
 

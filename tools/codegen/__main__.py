@@ -10,10 +10,12 @@ import declarations
 import error_codes
 import java
 import kotlin
+import kotlin_verbs
 import python
 import reference
 import rust
 import swift
+import swift_verbs
 import typescript
 import verbs
 from definitions import ROOT
@@ -31,8 +33,9 @@ HEADERS = {
 }
 
 problems = list(error_codes.find_unused())
-# `declarations` reads what `rust` writes.
-for target in (rust, verbs, declarations, python, typescript, kotlin, java, swift, reference):
+# `declarations` reads what `rust` and `verbs` write, and `java` what `kotlin_verbs` writes.
+LANGUAGES = (python, typescript, kotlin, kotlin_verbs, java, swift, swift_verbs)
+for target in (rust, verbs, declarations, *LANGUAGES, reference):
     for name, lines in target.FILES.items():
         path = ROOT / name
         text = "\n".join([HEADERS[path.suffix], "", *lines()]).rstrip() + "\n"

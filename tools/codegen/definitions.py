@@ -1,4 +1,4 @@
-"""Reads the core's Rust types, which define the options and the status for every language.
+"""Reads the core's Rust types, which define the options, results and verbs for every language.
 
 The patterns rely on rustfmt's layout. An item that they cannot read stops the generator.
 """
@@ -16,6 +16,8 @@ ENUM_FILES = {
     "Role": "base/src/role.rs",
     "Consistency": "base/src/consistency.rs",
     "Rights": "base/src/token.rs",
+    "TransactionMode": "src/connection/options.rs",
+    "BackupFormat": "src/backup/make.rs",
 }
 # Enums that may gain variants, and are therefore strings outside Rust.
 LABEL_FILES = {"EventKind": "base/src/events.rs", "Severity": "cluster/src/check.rs"}
@@ -46,7 +48,15 @@ OUTPUT_FILES = {
     "CheckReport": "cluster/src/check.rs",
     "Finding": "cluster/src/check.rs",
     "Recovery": "cluster/src/recover.rs",
+    "ScriptSummary": "src/script.rs",
+    "BackupSummary": "src/backup/make.rs",
+    "BackupProgress": "src/backup/make.rs",
+    "LockHolder": "src/lock/watch.rs",
 }
+
+# Any other asynchronous method of `Node` is generated for every language, if its types allow that.
+OWN_VERBS = {"close", "load_warnings", "sync_database"}
+ARGUMENTS = {"&str", "bool", "Option<Duration>", "Option<Vec<String>>", "Rights"}
 
 # The supported Rust types. Each target has a table with one entry for each of these kinds.
 KINDS = {
@@ -60,7 +70,7 @@ KINDS = {
     "Duration": "duration",
     "SystemTime": "time",
     "BTreeMap<String, String>": "map",
-    **dict.fromkeys([*ENUM_FILES, "BackupFormat", "TransactionMode"], "enum"),
+    **dict.fromkeys(ENUM_FILES, "enum"),
     **dict.fromkeys(LABEL_FILES, "text"),
     **dict.fromkeys(INPUT_FILES | OUTPUT_FILES, "struct"),
 }
@@ -110,14 +120,34 @@ class Type:
     fields: list[Field]  # or an enum's variants
 
 
+@dataclass
+class Verb:
+    name: str
+    doc: str  # all paragraphs, without examples
+    errors: str
+    parameters: dict[str, str]  # one of ARGUMENTS or "lifetime", by name
+    result: Field | None
+
+    @property
+    def is_read(self) -> bool:
+        """Cancellation stops a read. Any other verb runs to completion."""
+        return bool(self.result and (self.result.repeated or self.result.optional))
+
+
 def snake(name: str) -> str:
     return re.sub(r"(?<=.)(?=[A-Z])", "_", name).lower()
 
 
+def paragraphs(comment: str) -> list[str]:
+    """The paragraphs of a doc comment, without links and examples."""
+    text = re.sub(r"(?s)```.*?```\n*", "", re.sub(r"(?m)^ */// ?", "", comment))
+    text = re.sub(r"\[([^]]+)\](\([^)]*\))?", r"\1", text)
+    return [" ".join(paragraph.split()) for paragraph in text.split("\n\n")]
+
+
 def summary(comment: str) -> str:
-    """The first paragraph of a doc comment, without links. Later paragraphs are for Rust only."""
-    paragraph = re.sub(r"(?m)^ */// ?", "", comment).split("\n\n")[0]
-    return re.sub(r"\[([^]]+)\](\([^)]*\))?", r"\1", " ".join(paragraph.split()))
+    """The first paragraph. For a type or a field, the later ones are for Rust only."""
+    return paragraphs(comment)[0]
 
 
 def block(file: str, head: str) -> tuple[str, str]:
@@ -177,10 +207,42 @@ def read_input(name: str, file: str) -> Type:
     return struct
 
 
+def read_verbs():
+    source = "".join(p.read_text("utf-8") for p in sorted(ROOT.glob("core/src/node/*.rs")))
+    source = "".join(re.findall(r"(?ms)^impl Node {.*?^}", source))
+    head = r"(?<!hidden\)\]\n    )pub (?:async )?fn (\w+)[^(]*\(([^)]*)\)"
+    for comment, name, text, result in re.findall(rf"(?m){DOC}{head} -> (.*) {{", source):
+        parameters = dict(re.findall(r"(\w+): ([^,\n]+)", text.replace("&'a ", "&")))
+        is_async = "Future" in result or f"async fn {name}(" in source
+        found = re.search(
+            r"Result<((?:Vec<|Option<)?([\w()]+)>?)>$", result.removesuffix("> + Send")
+        )
+        is_supported = found and found[2] in ("()", "String", *OUTPUT_FILES)
+        if (
+            is_async
+            and is_supported
+            and {*parameters.values()} <= ARGUMENTS
+            and name not in OWN_VERBS
+        ):
+            doc, _, errors = "\n\n".join(paragraphs(comment)).partition("\n\n# Errors ")
+            # Unlike a timeout, a lifetime may exceed a day.
+            parameters |= {"expires": "lifetime"} if "expires" in parameters else {}
+            result = None if found[1] == "()" else parse_field("", "", found[1])
+            yield Verb(name, doc, errors.removeprefix("`Closed`."), parameters, result)
+
+
+def call_fields(options: str, signature: str) -> list[Field]:
+    """The options of a method. Some apply only to streams, and some only to files."""
+    unused = {"idle_timeout"} if re.match(r"query\b", signature) else set()
+    unused |= set() if "path" in signature else {"overwrite"}
+    return [f for f in CALLS[options].fields if f.name not in unused]
+
+
 ENUMS = {name: read_enum(name, file) for name, file in ENUM_FILES.items()}
 LABELS = {name: read_enum(name, file) for name, file in LABEL_FILES.items()}
 INPUTS = {name: read_input(name, file) for name, file in INPUT_FILES.items()}
 OUTPUTS = {name: read_struct(name, file) for name, file in OUTPUT_FILES.items()}
 CALLS = {name: read_struct(name, *where) for name, where in CALL_FILES.items()}
+VERBS = [*read_verbs()]
 CONFIG = INPUTS["Config"]
 OPTIONS = CONFIG.fields[1:]

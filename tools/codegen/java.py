@@ -71,6 +71,8 @@ def members(handle: str):
     """The documented public members, without the overloads that take a `List` or a `Map`."""
     source = (ROOT / FOLDER / f"{handle}.kt").read_text("utf-8")
     body = re.search(rf"(?ms)^public class {handle}\b.*?^}}", source)[0]
+    if handle == "Node":
+        body = (ROOT / FOLDER / "Verbs.kt").read_text("utf-8") + body
     for doc, *head, name, text, result in MEMBER.findall(body):
         found = re.findall(r"(\w[\w ]*): (.+?)(?: = (.+?))?(?:,\s*(?=\w[\w ]*: |$)|$)", text)
         parameters = [Parameter(*each) for each in found]

@@ -4,7 +4,7 @@ import error_codes
 from definitions import CALLS, CONFIG, ENUMS, INPUTS, OPTIONS, OUTPUTS, Field, Type
 from style import Style, block_comment, camel
 
-STYLE = Style(camel, "null")
+STYLE = Style(camel, "null", variant=str.upper)
 FFI = "io.quorumlite.ffi"
 TYPES = {"text": "String", "path": "String", "bool": "Boolean", "map": "Map<String, String>"}
 TYPES |= {"u32": "Int", "u64": "Long", "i64": "Long", "time": "java.time.Instant"}
@@ -82,10 +82,9 @@ def types():
     for struct in INPUTS.values():
         yield from option_class(struct)
     for name, struct in CALLS.items():
-        if name != "WriteOptions":
-            yield f"\ninternal fun {name[0].lower()}{name[1:]}("
-            yield from (f"    {camel(f.name)}: {type_of(f)}? = null," for f in struct.fields)
-            yield from [f") = {FFI}.{name}(", *(to_native(f, "?") for f in struct.fields), ")"]
+        yield f"\ninternal fun {name[0].lower()}{name[1:]}("
+        yield from (f"    {camel(f.name)}: {type_of(f)}? = null," for f in struct.fields)
+        yield from [f") = {FFI}.{name}(", *(to_native(f, "?") for f in struct.fields), ")"]
     for name, struct in OUTPUTS.items():
         yield f"\n{block_comment(STYLE.doc(struct))}\npublic data class {name}("
         for f in struct.fields:

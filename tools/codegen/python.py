@@ -1,7 +1,20 @@
-"""Python: records, option classes, the signature of `open`, and `ErrorCode`."""
+"""Python: records, option classes, the signature of `open`, verbs, and `ErrorCode`."""
+
+import re
 
 import error_codes
-from definitions import CONFIG, ENUMS, INPUTS, OPTIONS, OUTPUTS, Field, snake
+from definitions import (
+    CALLS,
+    CONFIG,
+    ENUMS,
+    INPUTS,
+    OPTIONS,
+    OUTPUTS,
+    VERBS,
+    Field,
+    call_fields,
+    snake,
+)
 from style import Style, wrap
 
 STYLE = Style(lambda name: name, "None", "seconds", config="")
@@ -47,18 +60,58 @@ def expand_options(function: _F) -> _F:
     doc = function.__doc__ or ""
     indent = "\\n    " if "\\n\\n    " in doc else "\\n"  # Python 3.13 dedents docstrings
     open.__doc__ = doc.rstrip() + "\\n" + _ARGUMENTS.replace("\\n    ", indent)
-    return cast(_F, open)'''
+    return cast(_F, open)
+
+
+def takes(options: type) -> Callable[[_F], _F]:
+    """Add the documentation of a method's ``**options`` to its docstring."""
+
+    def document(method: _F) -> _F:
+        doc = method.__doc__ or ""
+        indent = "\\n        " if "\\n\\n        " in doc else "\\n"
+        method.__doc__ = doc.rstrip() + "\\n" + _KEYWORDS[options].replace("\\n    ", indent)
+        return method
+
+    return document'''
+
+VERBS_HEAD = '''\
+"""The methods of ``AsyncNode`` that only call the method of the same name in the core."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import cast
+
+from .. import _generated, _quorumlite
+from .._generated import {names}
+from .._handle import Handle
+from .._tasks import run
+
+
+class AsyncVerbs(Handle[_quorumlite.NativeNode]):
+    """A base class of ``AsyncNode``."""
+
+    __slots__ = ()'''
+ARGUMENTS = {
+    "&str": "{}: str",
+    "bool": "*, {}: bool = False",
+    "Option<Duration>": "{}: float | None = None",
+    "lifetime": "{}: float | timedelta | None = None",
+    "Option<Vec<String>>": "{}: Sequence[str] | None = None",
+    "Rights": '{}: Rights = "read"',
+}
 
 
 def docstring(text: str, indent: str = "    ") -> str:
     return wrap(f'"""{text}"""'.replace("`", "``"), indent)
 
 
-def arguments(fields: list[Field]) -> str:
+def arguments(fields: list[Field], title: str = "Args") -> str:
     lines = [
         wrap(f"{f.name}: {STYLE.doc(f)}".replace("`", "``"), " " * 8, " " * 12) for f in fields
     ]
-    return "\n".join(["    Args:", *lines])
+    return "\n".join([f"    {title}:", *lines])
 
 
 def option_type(f: Field) -> str:
@@ -91,6 +144,17 @@ def types():
         parameters=parameters(CONFIG.fields),
         keywords="\n".join(f"            {f.name}={f.name}," for f in OPTIONS),
     )
+    yield "\n\n_KEYWORDS: dict[type, str] = {}"
+    calls = {name: struct.fields for name, struct in CALLS.items()}
+    for name, fields in (calls | {"QueryOptions": call_fields("ReadOptions", "query")}).items():
+        fields = [f for f in fields if f.name != "retries"]  # Only `run_in_transaction` retries.
+        yield f"\n\nclass {name}(TypedDict, total=False):"
+        for f in fields:
+            python = (
+                option_type(f) if f.optional or f.kind == "duration" else TYPES.get(f.kind, f.type)
+            )
+            yield f"    {f.name}: {python}\n{docstring(STYLE.doc(f))}"
+        yield f'\n\n_KEYWORDS[{name}] = """\n{arguments(fields, "Keyword Args")}\n"""'
     for struct in (struct for struct in INPUTS.values() if struct is not CONFIG):
         yield f"\n\n@final\nclass {struct.name}:\n{docstring(STYLE.doc(struct))[:-3]}\n"
         yield f'{arguments(struct.fields)}\n    """\n'
@@ -116,6 +180,34 @@ def types():
         yield "    )"
 
 
+def verbs():
+    structs = sorted({v.result.type for v in VERBS if v.result and v.result.kind == "struct"})
+    yield VERBS_HEAD.format(names=", ".join([*structs, "Rights"]))
+    for verb in VERBS:
+        declared = "".join(
+            ", " + ARGUMENTS[it].format(name) for name, it in verb.parameters.items()
+        )
+        arguments = ", ".join([f"_quorumlite.{verb.name}", "self._native", *verb.parameters])
+        f, python, value = verb.result, "None", "result"
+        if f:
+            python, make = TYPES.get(f.kind, f.type), f"_generated.make_{snake(f.type)}"
+            python = f"list[{python}]" if f.repeated else python + " | None" * f.optional
+            each = (
+                f"None if result is None else {make}(result)" if f.optional else f"{make}(result)"
+            )
+            value = f"[*map({make}, result)]" if f.repeated else each
+            value = value if f.kind == "struct" else f'cast("{python}", result)'
+        text = wrap(STYLE.doc(verb), " " * 8).lstrip()
+        if errors := re.sub(r"`([A-Z][a-z]+)`", r"`\1Error`", STYLE.text(verb.errors)):
+            text += f"\n\n        Raises:\n{wrap(f'Error: {errors}', ' ' * 12, ' ' * 16)}"
+        yield f"\n    async def {verb.name}(self{declared}) -> {python}:"
+        yield f'        """{text}\n        """'.replace("`", "``")
+        yield (
+            f"        {'result = ' * bool(f)}await run({arguments})"
+            + f"\n        return {value}" * bool(f)
+        )
+
+
 def codes():
     yield f"from typing import Final\n\n\nclass ErrorCode:\n{docstring(error_codes.DOC)}\n"
     for code in error_codes.CODES:
@@ -124,5 +216,6 @@ def codes():
 
 FILES = {
     "bindings-python/python/quorumlite/_generated.py": types,
+    "bindings-python/python/quorumlite/_async/verbs.py": verbs,
     "bindings-python/python/quorumlite/_error_code.py": codes,
 }

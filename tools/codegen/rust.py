@@ -97,27 +97,25 @@ def inputs(derive: str, types: dict[str, str], values: dict[str, str]):
         yield "out.validate()?; Ok(out) }}" if struct is CONFIG else "Ok(out) }}"
 
 
-def calls(names, derive: str, types: dict[str, str], value, attribute=lambda f: ""):
+def calls(names, derive: str, types, value, attribute=lambda f: "", core="quorumlite"):
     for struct in map(CALLS.get, names):
         yield from declare(struct, derive, types, attribute)
-        body = f"let mut out = quorumlite::{struct.name}::default();"
-        for f in struct.fields:
-            given = f"from.{f.name}"
-            given = f'seconds("{f.name}", {given})?' if f.kind == "duration" else given
-            body += assign(struct, f, given, value(f))
         name = struct.name
+        body = f"let mut out = {core}::{name}::default();"
+        for f in struct.fields:
+            given, is_seconds = f"from.{f.name}", f.kind == "duration" and types[f.kind] == "f64"
+            given = f'seconds("{f.name}", {given})?' if is_seconds else given
+            body += assign(struct, f, given, value(f))
         if "?" in body:
-            yield f"\nimpl TryFrom<{name}> for quorumlite::{name} {{"
-            yield "type Error = quorumlite::Error;\n"
-            yield f"fn try_from(from: {name}) -> quorumlite::Result<Self> {{ {body} Ok(out) }}}}"
+            yield f"\nimpl TryFrom<{name}> for {core}::{name} {{ type Error = {core}::Error;\n"
+            yield f"fn try_from(from: {name}) -> {core}::Result<Self> {{ {body} Ok(out) }}}}"
         else:
-            yield f"\nimpl From<{name}> for quorumlite::{name} {{"
+            yield f"\nimpl From<{name}> for {core}::{name} {{"
             yield f"fn from(from: {name}) -> Self {{ {body} out }}}}"
 
 
 def uniffi():
     yield '#![allow(missing_docs, reason = "the core documents these types")]\n'
-    yield "use quorumlite::TransactionMode;\n\nuse crate::config::BackupFormat;"
     yield "use crate::config::{seconds, time};"
     for name, enum in ENUMS.items():
         variants = [f.name.title().replace("_", "") for f in enum.fields]
@@ -131,10 +129,10 @@ def uniffi():
     yield from inputs("#[derive(Clone, Default, uniffi::Record)] pub", UNIFFI, {"enum": "v.into()"})
     yield from outputs(OUTPUTS, "#[derive(Debug, Clone, PartialEq, uniffi::Record)] pub", UNIFFI)
     yield from calls(
-        [name for name in CALLS if name != "WriteOptions"],  # Writes take separate arguments.
+        CALLS,
         "#[derive(Debug, Clone, Default, uniffi::Record)] pub",
         UNIFFI,
-        lambda f: "v.into()" if f.kind == "enum" and f.type != "TransactionMode" else "v",
+        lambda f: "v.into()" if f.kind == "enum" else "v",
         lambda f: "#[uniffi(default = None)]",
     )
 
@@ -191,7 +189,7 @@ def python():
             value = f'{checks.get(f.check, f"options::{f.check}")}("{f.name}", &v)'
             value = f"(!v.is_none()).then(|| {value}).transpose()" if f.optional else value
             yield f'"{f.name}" => out.{f.name} = {value}?,'
-        yield "_ => return Err(pyo3::exceptions::PyKeyError::new_err(name.unbind())), }} Ok(out) }"
+        yield "name => return Err(options::unknown(name)), }} Ok(out) }"
     yield from outputs(OUTPUTS, "pub(crate)", PLAIN)
     # pyo3's derive macro interns the keys, which can release the GIL (see calls.rs).
     for name, struct in OUTPUTS.items():
@@ -244,6 +242,7 @@ def http():
 def protocol():
     def attribute(f: Field) -> str:
         types = {"bool": "bool", "u32": "uint32", "u64": "uint64", "i64": "sint64"}
+        types["duration"] = "uint64"  # microseconds
         wire = "message" if f.kind == "struct" else types.get(f.kind, "string")
         wire += ", repeated" if f.repeated else ", optional" if f.optional else ""
         # A tag depends only on the name, so adding or moving a field does not confuse a client of
@@ -257,11 +256,19 @@ def protocol():
 
     core = "quorumlite_base::status"
     yield "use quorumlite_base::role::Role;\nuse quorumlite_base::token::Rights;"
-    yield "\nuse super::intern;"
+    yield "\nuse super::intern;\nuse crate::protocol::{from_micros, to_micros};"
     derive = "#[derive(Clone, PartialEq, prost::Message)] pub(crate)"
     yield from outputs(STATUS, derive, PLAIN, core, attribute)
     for name in STATUS:
         yield from convert(OUTPUTS[name], name, f"{core}::{name}", conversion)
+        yield f"\nimpl super::Record for {core}::{name} {{ type Wire = {name}; }}"
+    read, types = CALLS["ReadOptions"], PLAIN | {"duration": "u64"}
+    values = {"enum": "v.parse()?", "duration": "from_micros(v)"}
+    yield from calls(
+        [read.name], derive, types, lambda f: values.get(f.kind, "v"), attribute, "crate"
+    )
+    sent = {"enum": "{}.as_str().to_owned()", "duration": "to_micros"}
+    yield from convert(read, f"crate::{read.name}", read.name, lambda f: sent.get(f.kind, ""))
 
 
 def url():

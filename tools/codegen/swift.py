@@ -14,9 +14,11 @@ def rename(name: str) -> str:
     return "directory" if name == "dir" else camel(name)
 
 
+STYLE = Style(rename, "nil", "seconds", variant=camel)
+
+
 def doc(item: Field | Type) -> str:
-    prefix = "    /// " if isinstance(item, Field) else "/// "
-    return wrap(Style(rename, "nil", "seconds").doc(item), prefix)
+    return wrap(STYLE.doc(item), "    /// " if isinstance(item, Field) else "/// ")
 
 
 def default(f: Field) -> str:

@@ -60,18 +60,44 @@ def test_a_new_option_and_status_field_reach_every_language(copy):
     assert generate(copy, "--check").returncode == 0
 
 
-def test_a_new_call_option_reaches_every_native_module(copy):
+def test_a_new_call_option_reaches_every_language(copy):
     place = "core/src/local/options.rs", "pub struct ReadOptions {\n"
     insert(copy, place, "/// A nap.\n    pub nap_time: Option<Duration>,")
     written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
     text = "".join((copy / name).read_text("utf-8") for name in written)
     assert text.count("out.nap_time = Some(v);") == 3
-    assert '["napTimeMs", "napTime", "duration"]' in text
-    assert "napTime: Duration? = null" in text
+    for expected in [
+        "out.nap_time = Some(from_micros(v));",  # between processes
+        '["napTimeMs", "napTime", "duration"]',
+        "napTimeMs?: number",
+        "nap_time: float | None",
+        "fun query(sql: String, vararg params: Any?, napTime: Duration? = null",
+        "fun napTime(napTime: Duration): ReadOptions",
+        "func query(_ sql: String, _ params: Params = [], napTime: TimeInterval? = nil",
+    ]:
+        assert expected in text
+
+
+def test_a_new_verb_reaches_every_language(copy):
+    method = "pub async fn nap(&self, timeout: Option<Duration>) -> Result<Vec<Member>> {\n    }"
+    doc = "/// Naps.\n    ///\n    /// # Errors\n    /// `Busy` if it cannot."
+    insert(copy, ("core/src/node/repair.rs", "impl Node {\n"), f"{doc}\n    {method}")
+    written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
+    text = "".join((copy / name).read_text("utf-8") for name in written)
+    assert text.count("node.nap(") == 4  # three native modules and Java
+    for expected in [
+        "async def nap(self, timeout: float | None = None) -> list[Member]:",
+        "Error: ``BusyError`` if it cannot.",
+        "async nap(options?: types.CallOptions): Promise<types.Member[]>",
+        "public suspend fun nap(timeout: Duration? = null): List<Member>",
+        "public fun nap(timeout: Duration? = null): CompletableFuture<List<Member>>",
+        "public func nap(timeout: TimeInterval? = nil) async throws -> [Member]",
+    ]:
+        assert expected in text
 
 
 def test_a_new_method_reaches_java_and_the_declarations(copy):
-    kotlin = "bindings-uniffi/kotlin/src/main/kotlin/io/quorumlite/Node.kt", ": AutoCloseable {\n"
+    kotlin = "bindings-uniffi/kotlin/src/main/kotlin/io/quorumlite/Node.kt", ", AutoCloseable {\n"
     insert(copy, kotlin, "/** Naps. */\n    public suspend fun nap(time: Duration?): Long = 0")
     node = "bindings-node/src/node.rs", "#[napi]\nimpl NativeNode {\n"
     insert(copy, node, "#[napi]\n    pub fn nap(&self, time: Option<f64>) -> Call<f64> {\n    }")

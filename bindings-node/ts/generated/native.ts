@@ -20,7 +20,6 @@ export interface Native {
   createFeed(node: NativeNode, name: string, o: FeedOptions, cancel: Cancellation | undefined): Pending<void>;
   openFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<NativeFeed>;
   takeLock(node: NativeNode, name: string, ttl: number | undefined, timeout: number | undefined, wait: boolean, cancel: Cancellation | undefined): Pending<NativeLock | null>;
-  lockHolder(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<LockHolder | null>;
   nextHolder(node: NativeNode, name: string, known: number | undefined, cancel: Cancellation | undefined): Pending<LockHolder | null>;
   startLogging(level: string, callback: Callback<Array<NativeLogRecord>, void>): Outcome<void>;
   migrator(node: NativeNode, folder: string | undefined, list: Array<NativeMigration>, dryRun: boolean, timeout: number | undefined): Outcome<NativeMigrator>;
@@ -32,16 +31,26 @@ export interface Native {
   shutdown(isMainThread: boolean): void;
   runTool(args: Array<string>): number;
   databases(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<string>>;
-  feeds(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<FeedInfo>>;
-  tokens(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<TokenInfo>>;
-  contentHash(node: NativeNode, cancel: Cancellation | undefined): Pending<ContentHash>;
+  dropDatabase(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
   dropFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
-  flush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
-  issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
-  members(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<Member>>;
   resumeFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
-  revokeToken(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
+  feeds(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<FeedInfo>>;
+  suspend(node: NativeNode, cancel: Cancellation | undefined): Pending<void>;
+  resume(node: NativeNode, cancel: Cancellation | undefined): Pending<void>;
+  lockHolder(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<LockHolder | null>;
   waitForLeader(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<string>;
+  transferLeadership(node: NativeNode, nodeId: string, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  promote(node: NativeNode, nodeId: string, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  demote(node: NativeNode, nodeId: string, force: boolean, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  removeMember(node: NativeNode, nodeId: string, force: boolean, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  leave(node: NativeNode, force: boolean, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  resetClock(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
+  contentHash(node: NativeNode, cancel: Cancellation | undefined): Pending<ContentHash>;
+  members(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<Member>>;
+  issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
+  revokeToken(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
+  tokens(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<TokenInfo>>;
+  flush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
   openWatch(node: NativeNode, sql: NativeSql, cancel: Cancellation | undefined): Pending<NativeWatch>;
   Cancellation: new () => Cancellation;
 }
@@ -102,8 +111,7 @@ export interface NativeNode {
   status(): Outcome<Status>;
   events(): Outcome<NativeEvents>;
   metricsText(): Outcome<string>;
-  admin(name: string, o: AdminArguments, cancel: Cancellation | undefined): Pending<void>;
-  keepVoters(voters: number | undefined, o: AdminArguments, cancel: Cancellation | undefined): Pending<void>;
+  keepVoters(voters: number | undefined, o: VoterArguments, cancel: Cancellation | undefined): Pending<void>;
   isOwner(): boolean;
   close(): Pending<void>;
 }
@@ -201,9 +209,7 @@ export interface OpenOptions {
   bigint?: boolean | undefined;
 }
 
-export interface AdminArguments {
-  nodeId?: string | undefined;
-  force?: boolean | undefined;
+export interface VoterArguments {
   replaceAfter?: number | undefined;
   removeAfter?: number | undefined;
   timeout?: number | undefined;

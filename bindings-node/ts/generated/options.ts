@@ -81,9 +81,9 @@ export const OPTIONS = {
   ],
   TransactionOptions: [
     ["retries", "retries", "u32"],
-    ["mode", "mode", "enum"],
     ["readOnly", "readOnly", "bool"],
     ["consistency", "consistency", "enum"],
+    ["mode", "mode", "enum"],
     ["timeoutMs", "timeout", "duration"],
     ["idleTimeoutMs", "idleTimeout", "duration"],
     ["totalTimeoutMs", "totalTimeout", "duration"],
@@ -95,8 +95,8 @@ export const OPTIONS = {
     ["idleTimeoutMs", "idleTimeout", "duration"],
     ["totalTimeoutMs", "totalTimeout", "duration"],
     ["after", "after", "index"],
-    ["lossyText", "lossyText", "bool"],
     ["transactionMode", "transactionMode", "enum"],
+    ["lossyText", "lossyText", "bool"],
   ],
   BackupOptions: [
     ["format", "format", "enum"],

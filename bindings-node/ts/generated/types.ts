@@ -9,6 +9,12 @@ export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong
 /** What a device may do with its token. */
 export type Rights = "read" | "write";
 
+/** How a transaction treats concurrent writers. */
+export type TransactionMode = "optimistic" | "deferred" | "immediate";
+
+/** The file format of a backup. */
+export type BackupFormat = "sqlite" | "sql";
+
 /** The type of an event. Later releases may add types. */
 export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "connected" | "disconnected" | "missed";
 
@@ -668,4 +674,50 @@ export interface Recovery {
   lastLogIndex: number;
   /** The members of the old cluster that are not in the new one. */
   removed: string[];
+}
+
+/** The result of a script. */
+export interface ScriptSummary {
+  /**
+   * The statements that were run, without transaction control and the PRAGMAs of the
+   * connection.
+   */
+  statements: number;
+  /** The rows that they inserted, updated or deleted. */
+  rowsAffected: number;
+  /** The log index of the last write. */
+  index: number;
+  /** The number of transactions that wrote. */
+  commands: number;
+}
+
+/** The result of a backup or load. */
+export interface BackupSummary {
+  /** The log index of the content: it includes every write up to this index and none after it. */
+  index: number;
+  /** The file size in bytes. */
+  bytes: number;
+  /** After a load: how the schema behaves differently here than with the defaults of SQLite. */
+  warnings: string[];
+}
+
+/** The progress of a backup. */
+export interface BackupProgress {
+  /**
+   * `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
+   * order.
+   */
+  stage: string;
+  /** Bytes processed in this stage. Only `copy` and `compress` report partial progress. */
+  done: number;
+  /** Bytes that this stage reads. */
+  total: number;
+}
+
+/** The holder of a lock. */
+export interface LockHolder {
+  /** The node on which the lock was acquired. */
+  nodeId: string;
+  /** The fencing token. */
+  token: number;
 }

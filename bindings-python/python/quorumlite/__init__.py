@@ -43,28 +43,34 @@ from ._errors import (
     UnavailableError,
 )
 from ._generated import (
+    BackupFormat,
+    BackupProgress,
     Backups,
+    BackupSummary,
     CheckReport,
     Consistency,
     ContentHash,
     Event,
     FeedInfo,
     Finding,
+    LockHolder,
     Member,
     MigrationProgress,
     Recovery,
     Restore,
     Rights,
     Role,
+    ScriptSummary,
     SnapshotProgress,
     Status,
     TokenInfo,
+    TransactionMode,
 )
 from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
-from ._results import ColumnInfo, LockHolder, OutboxWrite, ScriptSummary, StatementInfo
+from ._results import ColumnInfo, OutboxWrite, StatementInfo
 from ._sync.feed import Feed
 from ._sync.lock import Lock
 from ._sync.node import Node
@@ -73,16 +79,7 @@ from ._sync.queue import QueuedWrite
 from ._sync.session import Session
 from ._sync.streams import EventStream, RowStream, Watch
 from ._sync.transaction import Transaction
-from ._types import (
-    BackupFormat,
-    BackupProgress,
-    BackupSummary,
-    Params,
-    Path,
-    Statement,
-    TransactionMode,
-    Value,
-)
+from ._types import Params, Path, Statement, Value
 
 __all__ = [
     "BackupFormat",

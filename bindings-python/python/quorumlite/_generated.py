@@ -27,6 +27,12 @@ Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["weak"] 
 Rights: TypeAlias = Literal["read"] | Literal["write"]
 """What a device may do with its token."""
 
+TransactionMode: TypeAlias = Literal["optimistic"] | Literal["deferred"] | Literal["immediate"]
+"""How a transaction treats concurrent writers."""
+
+BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]
+"""The file format of a backup."""
+
 
 class Options(TypedDict, total=False):
     """The options of ``open``."""
@@ -404,6 +410,196 @@ def expand_options(function: _F) -> _F:
     indent = "\n    " if "\n\n    " in doc else "\n"  # Python 3.13 dedents docstrings
     open.__doc__ = doc.rstrip() + "\n" + _ARGUMENTS.replace("\n    ", indent)
     return cast(_F, open)
+
+
+def takes(options: type) -> Callable[[_F], _F]:
+    """Add the documentation of a method's ``**options`` to its docstring."""
+
+    def document(method: _F) -> _F:
+        doc = method.__doc__ or ""
+        indent = "\n        " if "\n\n        " in doc else "\n"
+        method.__doc__ = doc.rstrip() + "\n" + _KEYWORDS[options].replace("\n    ", indent)
+        return method
+
+    return document
+
+
+_KEYWORDS: dict[type, str] = {}
+
+
+class ReadOptions(TypedDict, total=False):
+    consistency: Consistency | None
+    """How fresh the result must be. The default is the node's level."""
+    max_staleness: float | None
+    """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
+    ``STALE``. Given in seconds."""
+    timeout: float | None
+    """The timeout of the call. For a stream, it applies to opening it and to each batch. Given
+    in seconds."""
+    idle_timeout: float | None
+    """How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and
+    fails with ``BUSY_TRANSACTION_TIME``. Given in seconds."""
+
+
+_KEYWORDS[ReadOptions] = """
+    Keyword Args:
+        consistency: How fresh the result must be. The default is the node's level.
+        max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
+            data fails with ``STALE``. Given in seconds.
+        timeout: The timeout of the call. For a stream, it applies to opening it and to each
+            batch. Given in seconds.
+        idle_timeout: How long a stream may go unread; 5 minutes if unset. It then releases its
+            snapshot and fails with ``BUSY_TRANSACTION_TIME``. Given in seconds.
+"""
+
+
+class WriteOptions(TypedDict, total=False):
+    timeout: float | None
+    """The deadline of the call. A write that misses it may still be applied; the error's code
+    says so. Given in seconds."""
+    key: str | None
+    """An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write
+    with the same key within a day, on any node, returns the first result and applies nothing. A
+    failed write does not use up its key."""
+
+
+_KEYWORDS[WriteOptions] = """
+    Keyword Args:
+        timeout: The deadline of the call. A write that misses it may still be applied; the
+            error's code says so. Given in seconds.
+        key: An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied
+            write with the same key within a day, on any node, returns the first result and
+            applies nothing. A failed write does not use up its key.
+"""
+
+
+class TransactionOptions(TypedDict, total=False):
+    read_only: bool
+    """Allows only reads, all from one snapshot."""
+    consistency: Consistency | None
+    """How fresh the snapshot must be; by default the node's level. A transaction that writes is
+    validated against the newest state regardless."""
+    mode: TransactionMode
+    """When to take the write lock; ``optimistic`` by default. A retry after two conflicts uses
+    ``immediate``."""
+    timeout: float | None
+    """The deadline of each call. Given in seconds."""
+    idle_timeout: float | None
+    """The longest pause between statements before the transaction can lose its snapshot or the
+    write lock; 5 s by default. Given in seconds."""
+    total_timeout: float | None
+    """The time limit, counted from the first statement; 60 s by default. Given in seconds."""
+    key: str | None
+    """An idempotency key, as for a single write. If it has already committed, the first
+    statement or the commit fails with ``CONFIG_KEY_COMMITTED``."""
+
+
+_KEYWORDS[TransactionOptions] = """
+    Keyword Args:
+        read_only: Allows only reads, all from one snapshot.
+        consistency: How fresh the snapshot must be; by default the node's level. A transaction
+            that writes is validated against the newest state regardless.
+        mode: When to take the write lock; ``optimistic`` by default. A retry after two
+            conflicts uses ``immediate``.
+        timeout: The deadline of each call. Given in seconds.
+        idle_timeout: The longest pause between statements before the transaction can lose its
+            snapshot or the write lock; 5 s by default. Given in seconds.
+        total_timeout: The time limit, counted from the first statement; 60 s by default. Given
+            in seconds.
+        key: An idempotency key, as for a single write. If it has already committed, the first
+            statement or the commit fails with ``CONFIG_KEY_COMMITTED``.
+"""
+
+
+class SessionOptions(TypedDict, total=False):
+    consistency: Consistency | None
+    """The consistency level of reads and of each transaction's snapshot."""
+    timeout: float | None
+    """The deadline of each statement. If unset, the node's timeout limits only waiting. Given
+    in seconds."""
+    idle_timeout: float | None
+    """The longest pause between two statements of a transaction; 60 s by default. A holder of
+    the write lock may pause longer while no other writer waits. A stream outside a transaction
+    may go unread for as long, but at least 5 minutes. Given in seconds."""
+    total_timeout: float | None
+    """How long a transaction may take from its first statement on; unlimited by default. Given
+    in seconds."""
+    after: int
+    """Reads include at least this log index, typically another session's ``Session.index``."""
+    transaction_mode: TransactionMode
+    """The mode of a plain BEGIN; ``deferred`` by default, as in SQLite."""
+    lossy_text: bool
+    """Replaces invalid UTF-8 with U+FFFD instead of failing with ``SQL_INVALID_UTF8``."""
+
+
+_KEYWORDS[SessionOptions] = """
+    Keyword Args:
+        consistency: The consistency level of reads and of each transaction's snapshot.
+        timeout: The deadline of each statement. If unset, the node's timeout limits only
+            waiting. Given in seconds.
+        idle_timeout: The longest pause between two statements of a transaction; 60 s by
+            default. A holder of the write lock may pause longer while no other writer waits. A
+            stream outside a transaction may go unread for as long, but at least 5 minutes.
+            Given in seconds.
+        total_timeout: How long a transaction may take from its first statement on; unlimited by
+            default. Given in seconds.
+        after: Reads include at least this log index, typically another session's
+            ``Session.index``.
+        transaction_mode: The mode of a plain BEGIN; ``deferred`` by default, as in SQLite.
+        lossy_text: Replaces invalid UTF-8 with U+FFFD instead of failing with
+            ``SQL_INVALID_UTF8``.
+"""
+
+
+class BackupOptions(TypedDict, total=False):
+    format: BackupFormat
+    """The file format; a SQLite file by default."""
+    overwrite: bool
+    """Atomically replaces an existing file. Without this, an existing file is an error."""
+    vacuum: bool
+    """Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
+    copies."""
+    compress: bool
+    """Compresses with gzip. ``Node.load``, ``boot`` and ``Node.execute_script_file`` accept
+    compressed files."""
+    after: int
+    """Waits until this log index is applied, for example that of a write made on another
+    node."""
+
+
+_KEYWORDS[BackupOptions] = """
+    Keyword Args:
+        format: The file format; a SQLite file by default.
+        overwrite: Atomically replaces an existing file. Without this, an existing file is an
+            error.
+        vacuum: Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
+            copies.
+        compress: Compresses with gzip. ``Node.load``, ``boot`` and ``Node.execute_script_file``
+            accept compressed files.
+        after: Waits until this log index is applied, for example that of a write made on
+            another node.
+"""
+
+
+class QueryOptions(TypedDict, total=False):
+    consistency: Consistency | None
+    """How fresh the result must be. The default is the node's level."""
+    max_staleness: float | None
+    """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
+    ``STALE``. Given in seconds."""
+    timeout: float | None
+    """The timeout of the call. For a stream, it applies to opening it and to each batch. Given
+    in seconds."""
+
+
+_KEYWORDS[QueryOptions] = """
+    Keyword Args:
+        consistency: How fresh the result must be. The default is the node's level.
+        max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
+            data fails with ``STALE``. Given in seconds.
+        timeout: The timeout of the call. For a stream, it applies to opening it and to each
+            batch. Given in seconds.
+"""
 
 
 @final
@@ -987,4 +1183,84 @@ def make_recovery(fields: dict[str, Any]) -> Recovery:
         fields["cluster_id"],
         fields["last_log_index"],
         fields["removed"],
+    )
+
+
+class ScriptSummary(Record):
+    """The result of a script."""
+
+    statements: int
+    """The statements that were run, without transaction control and the PRAGMAs of the
+    connection."""
+    rows_affected: int
+    """The rows that they inserted, updated or deleted."""
+    index: int
+    """The log index of the last write."""
+    commands: int
+    """The number of transactions that wrote."""
+
+
+def make_script_summary(fields: dict[str, Any]) -> ScriptSummary:
+    return ScriptSummary(
+        fields["statements"],
+        fields["rows_affected"],
+        fields["index"],
+        fields["commands"],
+    )
+
+
+class BackupSummary(Record):
+    """The result of a backup or load."""
+
+    index: int
+    """The log index of the content: it includes every write up to this index and none after
+    it."""
+    bytes: int
+    """The file size in bytes."""
+    warnings: list[str]
+    """After a load: how the schema behaves differently here than with the defaults of
+    SQLite."""
+
+
+def make_backup_summary(fields: dict[str, Any]) -> BackupSummary:
+    return BackupSummary(
+        fields["index"],
+        fields["bytes"],
+        fields["warnings"],
+    )
+
+
+class BackupProgress(Record):
+    """The progress of a backup."""
+
+    stage: str
+    """``copy``, ``vacuum``, ``check``, ``dump`` or ``compress``. The stages that are needed run
+    in this order."""
+    done: int
+    """Bytes processed in this stage. Only ``copy`` and ``compress`` report partial progress."""
+    total: int
+    """Bytes that this stage reads."""
+
+
+def make_backup_progress(fields: dict[str, Any]) -> BackupProgress:
+    return BackupProgress(
+        fields["stage"],
+        fields["done"],
+        fields["total"],
+    )
+
+
+class LockHolder(Record):
+    """The holder of a lock."""
+
+    node_id: str
+    """The node on which the lock was acquired."""
+    token: int
+    """The fencing token."""
+
+
+def make_lock_holder(fields: dict[str, Any]) -> LockHolder:
+    return LockHolder(
+        fields["node_id"],
+        fields["token"],
     )

@@ -1,4 +1,4 @@
-"""The records returned by sessions, scripts, locks and the outbox."""
+"""The records returned by sessions and the outbox."""
 
 from __future__ import annotations
 
@@ -34,28 +34,6 @@ class StatementInfo(Record):
     """Whether the statement leaves the database unchanged."""
     tail: str
     """The text after the first statement. It was not compiled."""
-
-
-@final
-class ScriptSummary(Record):
-    """The result of ``execute_script``."""
-
-    statements: int
-    """The number of statements that ran."""
-    rows_affected: int
-    """The number of rows that they inserted, updated or deleted."""
-    index: int
-    """The log index of the last write."""
-    commands: int
-    """The number of transactions that wrote."""
-
-
-@final
-class LockHolder(Record):
-    """The node that holds a lock, and its fencing token."""
-
-    node_id: str
-    token: int
 
 
 @final

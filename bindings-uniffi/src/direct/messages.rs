@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorumlite::StatementInfo;
 
 use super::blocking::NativeCursor;
-use crate::generated::ReadOptions;
+use crate::generated::{ReadOptions, WriteOptions};
 use crate::rows::Rows;
 use crate::transaction_result::NativeTransactionResult;
 use crate::value::{ExecuteResult, Statement};
@@ -39,7 +39,7 @@ pub enum AsyncCall {
     /// On a node or transaction: `Queried`.
     Query { statement: Statement, options: ReadOptions },
     /// On a node: `Written`.
-    Write { statement: Statement, timeout: Option<f64>, key: Option<String> },
+    Write { statement: Statement, options: WriteOptions },
     /// On a session or transaction: `Settled` or `Provisional`.
     Execute { statement: Statement },
     /// On a transaction: `Done`.

@@ -18,7 +18,7 @@ pub(crate) use targets::{Registration, Target};
 use uniffi::{Lift, Lower};
 
 use crate::UniFfiTag;
-use crate::config::write_options;
+
 use crate::error::NativeError;
 use crate::operation::Result;
 use crate::runtime::runtime;
@@ -94,8 +94,8 @@ async fn run(target: Arc<Target>, call: AsyncCall) -> Result<DirectReply> {
         (Target::Node(node), AsyncCall::Query { statement, options }) => {
             queried(node.query_with(statement.into(), options.try_into()?).await?)
         }
-        (Target::Node(node), AsyncCall::Write { statement, timeout, key }) => {
-            let result = node.execute_with(statement.into(), write_options(timeout, key)?).await?;
+        (Target::Node(node), AsyncCall::Write { statement, options }) => {
+            let result = node.execute_with(statement.into(), options.try_into()?).await?;
             DirectReply::Written { result: result.into() }
         }
         (Target::Session(session), AsyncCall::Execute { statement }) => {

@@ -93,7 +93,7 @@ impl Connection {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let _turn = self.calls.acquire().await;
+        let _permit = self.calls.acquire().await;
         let _pending = self.expect_traffic(body.len());
         self.link.call(method as u32, body, timeout).await
     }

@@ -27,14 +27,14 @@ pub(crate) struct Hooks {
     pub(crate) access: RefCell<Option<Access>>,
     /// Why a callback has made the statement fail.
     pub(crate) failure: RefCell<Option<Error>>,
-    call: RefCell<Option<Call>>,
+    call: RefCell<Option<CallLimits>>,
     /// `last_insert_rowid()` before the statement, until that inserts the same rowid again.
     pub(crate) old_rowid: Cell<Option<i64>>,
     /// The value of `PRAGMA busy_timeout`, if it was set. It replaces each call's `lock_deadline`.
     pub(crate) busy_timeout: Cell<Option<Duration>>,
 }
 
-struct Call {
+struct CallLimits {
     deadline: Instant,
     /// The deadline of waiting for the write lock.
     lock_deadline: Instant,
@@ -74,7 +74,7 @@ impl Hooks {
         work: impl FnOnce() -> T,
     ) -> T {
         let next_poll = cancel.has_check().then(|| env::now() + POLL_INTERVAL);
-        self.call.replace(Some(Call {
+        self.call.replace(Some(CallLimits {
             deadline,
             lock_deadline,
             cancel: cancel.clone(),

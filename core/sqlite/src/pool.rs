@@ -67,7 +67,7 @@ pub struct Pool {
     /// The connections have used up the descriptors of the process.
     lacks_files: AtomicBool,
     /// Held by the query that gets the next connection then.
-    turn: Mutex<()>,
+    serial: Mutex<()>,
     /// The hashes of SQL texts that were [`QUICK`].
     quick: [AtomicU64; 512],
 }
@@ -95,7 +95,7 @@ impl Pool {
             holders,
             all_holders: Arc::new(Semaphore::new(MAX_ALL_HOLDERS)),
             lacks_files: AtomicBool::new(false),
-            turn: Mutex::default(),
+            serial: Mutex::default(),
             quick,
         })
     }
@@ -299,9 +299,9 @@ impl Pool {
         origin: Origin,
         limits: &Limits,
     ) -> Result<Pooled> {
-        let (mut turn, mut waits_alone) = (None, 0);
+        let (mut serial, mut waits_alone) = (None, 0);
         loop {
-            turn = turn.or_else(|| self.lacks_files.load(Relaxed).then(|| self.turn.lock()));
+            serial = serial.or_else(|| self.lacks_files.load(Relaxed).then(|| self.serial.lock()));
             // Connections that are being closed, and the node's own work, release descriptors soon.
             waits_alone += u32::from(self.running() <= 1);
             let may_wait = waits_alone <= MAX_DESCRIPTOR_WAITS && env::now() < limits.deadline;

@@ -18,7 +18,6 @@ use crate::local::ReadOptions;
 
 /// The file format of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub enum BackupFormat {
     /// A plain SQLite file, which can also be opened without write access.
     #[default]
@@ -62,7 +61,7 @@ pub struct BackupSummary {
     pub index: u64,
     /// The file size in bytes.
     pub bytes: u64,
-    /// After a load, the [warnings about settings](crate::Node::load_warnings).
+    /// After a load: how the schema behaves differently here than with the defaults of SQLite.
     pub warnings: Vec<String>,
 }
 

@@ -8,10 +8,12 @@ use quorumlite_base::consistency::Consistency;
 /// The options of one read. Unset fields default to the node's configuration.
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
-    /// How fresh the answer must be.
+    /// How fresh the result must be. The default is the node's level.
     pub consistency: Option<Consistency>,
-    /// For [`Consistency::None`] and [`Consistency::Session`]: fails with `Unavailable` (`STALE`)
-    /// unless this node has applied everything that the leader had committed at some moment within
+    /// The maximum age of this node's data, for [`Consistency::None`] and [`Consistency::Session`].
+    /// Older data fails with `STALE`.
+    ///
+    /// The node must have applied everything that the leader had committed at some moment within
     /// this duration.
     pub max_staleness: Option<Duration>,
     /// The timeout of the call. For a stream, it applies to opening it and to each batch.
@@ -19,7 +21,7 @@ pub struct ReadOptions {
     /// Cancels the read. Dropping the future does the same.
     pub cancel: Option<Cancel>,
     /// How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and fails
-    /// with `Busy` (`BUSY_TRANSACTION_TIME`).
+    /// with `BUSY_TRANSACTION_TIME`.
     pub idle_timeout: Option<Duration>,
     /// Fails with `Busy` (`BUSY_RESULT_TOO_LARGE`) as soon as the result needs more bytes of memory
     /// than this. The default and the maximum are 64 MiB. Streams ignore it.
@@ -33,8 +35,8 @@ pub struct WriteOptions {
     /// says so.
     pub timeout: Option<Duration>,
     /// An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with
-    /// the same key, on any node, returns the first result and applies nothing. A failed write does
-    /// not use up its key.
+    /// the same key within a day, on any node, returns the first result and applies nothing. A failed
+    /// write does not use up its key.
     ///
     /// Keys are kept for 24 hours of log time. Beyond a million keys the oldest expire sooner, but
     /// never within 10 minutes.

@@ -16,41 +16,16 @@ use crate::protocol::admin_call::Call;
 use crate::protocol::reply::Body;
 use crate::protocol::{self, ContentHash, Records, StoredBackups, from_micros, unsupported};
 
-/// An administrative call as data, for [`Node::admin`]. Unused fields are ignored.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AdminCommand {
-    /// The name of the [`Node`] method, such as `promote`.
-    pub name: String,
-    /// The member or the database to act on.
-    pub node_id: String,
-    /// Whether to skip the method's safety check.
-    pub force: bool,
-}
-
-impl AdminCommand {
-    pub(super) fn named(name: &str) -> AdminCommand {
-        AdminCommand::on_member(name, "")
-    }
-
-    pub(super) fn on_member(name: &str, node_id: &str) -> AdminCommand {
-        AdminCommand { name: name.to_owned(), node_id: node_id.to_owned(), force: false }
-    }
-}
-
 impl Node {
-    /// Calls a membership, lifecycle or repair method by name. Bindings and the command line tool use this, so
-    /// they need no conversion code for each method. Rust applications call the methods directly.
-    ///
-    /// # Errors
-    /// Those of the method; `Config` (`CONFIG_INVALID`) for an unknown name. If another process owns
-    /// the node and exits during the call, each method fails with `Unavailable` (`ATTACH_FAILED`)
-    /// and may have taken effect.
-    pub fn admin(
+    /// Runs the command `name` (see [`run`]) on a member or a database.
+    pub(super) fn admin(
         &self,
-        command: AdminCommand,
+        name: &str,
+        target: &str,
+        force: bool,
         timeout: Option<Duration>,
-    ) -> impl Future<Output = Result<()>> + Send {
-        let AdminCommand { name, node_id, force } = command;
+    ) -> Boxed<'_, Result<()>> {
+        let (name, node_id) = (name.to_owned(), target.to_owned());
         let call = Call::Command(protocol::AdminCommand { name, node_id, force });
         boxed(async move { self.ask(call, timeout).await.map(drop) })
     }

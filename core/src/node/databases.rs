@@ -5,7 +5,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_pages::{MAIN, names};
 
-use super::{AdminCommand, Node};
+use super::Node;
 use crate::backend::Route;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{Names, body_of};
@@ -118,7 +118,7 @@ impl Node {
     /// `Config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for `main`
     /// (`CONFIG_INVALID`); otherwise as [`Node::execute`].
     pub fn drop_database(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
-        self.admin(AdminCommand::on_member("drop_database", name), None)
+        self.admin("drop_database", name, false, None)
     }
 
     /// A handle whose transactions may create the database `name`.

@@ -2,7 +2,7 @@
 
 use quorumlite_base::error::Result;
 
-use super::{AdminCommand, Node};
+use super::Node;
 
 impl Node {
     /// Disconnects the node from its cluster until [`Node::resume`], for example while a mobile
@@ -16,7 +16,7 @@ impl Node {
     /// # Errors
     /// `Closed`, or the error that stopped the node.
     pub fn suspend(&self) -> impl Future<Output = Result<()>> + Send {
-        self.admin(AdminCommand::named("suspend"), None)
+        self.admin("suspend", "", false, None)
     }
 
     /// Ends a suspension. The node listens again at the same address, and reconnects and catches up
@@ -25,6 +25,6 @@ impl Node {
     /// # Errors
     /// As [`Node::suspend`].
     pub fn resume(&self) -> impl Future<Output = Result<()>> + Send {
-        self.admin(AdminCommand::named("resume"), None)
+        self.admin("resume", "", false, None)
     }
 }

@@ -7,7 +7,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_cluster::consensus::codec::policy_to_proto;
 
-use super::{AdminCommand, Node};
+use super::Node;
 use crate::protocol::admin_call::Call;
 use crate::protocol::{Empty, KeepVoters, body_of};
 
@@ -36,7 +36,7 @@ impl Node {
         node_id: &'a str,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.admin(AdminCommand::on_member("transfer_leadership", node_id), timeout)
+        self.admin("transfer_leadership", node_id, false, timeout)
     }
 
     /// Makes a learner a voter once it has caught up. Does nothing to a voter.
@@ -45,7 +45,7 @@ impl Node {
     /// `Config` if it is not a member (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would
     /// exceed the voter policy (`CONFIG_QUORUM`); `Unavailable` or `Timeout` without a quorum.
     pub async fn promote(&self, node_id: &str, timeout: Option<Duration>) -> Result<()> {
-        self.admin(AdminCommand::on_member("promote", node_id), timeout).await
+        self.admin("promote", node_id, false, timeout).await
     }
 
     /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
@@ -59,8 +59,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let command = AdminCommand { force, ..AdminCommand::on_member("demote", node_id) };
-        self.admin(command, timeout).await
+        self.admin("demote", node_id, force, timeout).await
     }
 
     /// Removes a member. It keeps its data, receives no more updates and fails with `NOT_A_MEMBER`,
@@ -78,8 +77,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let command = AdminCommand { force, ..AdminCommand::on_member("remove_member", node_id) };
-        self.admin(command, timeout).await
+        self.admin("remove_member", node_id, force, timeout).await
     }
 
     /// Removes this node from its cluster; close it afterwards. Does nothing if it is no longer a
@@ -92,7 +90,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.admin(AdminCommand { force, ..AdminCommand::named("leave") }, timeout)
+        self.admin("leave", "", force, timeout)
     }
 
     /// Sets the cluster-wide policy for maintaining the number of voters. `None`, the default,

@@ -19,7 +19,6 @@ mod writes;
 
 use std::sync::Arc;
 
-pub use admin::AdminCommand;
 use futures_util::future::OptionFuture;
 pub use outbox::{Outbox, OutboxWrite};
 use quorumlite_base::error::Result;

@@ -6,7 +6,7 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::Result;
 use quorumlite_base::status::ContentHash;
 
-use super::{AdminCommand, Node};
+use super::Node;
 use crate::protocol::admin_call::Call;
 use crate::protocol::{Empty, body_of};
 
@@ -22,7 +22,7 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.admin(AdminCommand::named("reset_clock"), timeout)
+        self.admin("reset_clock", "", false, timeout)
     }
 
     /// A hash of the pages of all local databases, and the applied index that it belongs to. Two nodes

@@ -11,13 +11,14 @@ use crate::protocol::admin_call::Call;
 use crate::protocol::{Empty, IssueToken, body_of, to_micros};
 
 impl Node {
-    /// Returns a token for [`Config::token`](crate::Config::token), with which one device can
+    /// Returns a value for the option [`Config::token`](crate::Config::token), with which one device can
     /// replicate `databases`, and learns nothing about others. The default is this handle's database. In a
     /// name, `*` stands for any text, and never matches `main`. The cluster keeps only the token's hash, so it
     /// cannot be shown again.
     ///
     /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced and
-    /// the device keeps its outbox. `expires` is the lifetime from now; `None` means no limit.
+    /// the device keeps its outbox. `expires` is the lifetime from now; by default there is no limit.
+    /// With `rights` set to [`Rights::Write`], the device may also change rows in any table.
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node without a secret or

@@ -6,7 +6,7 @@ mod frames;
 mod messages {
     include!("../../proto/generated.rs");
 }
-mod outbox;
+mod send_queue;
 pub(crate) mod status;
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ pub(crate) use frames::{
 };
 pub use messages::SupervisorView;
 pub(crate) use messages::*;
-pub(crate) use outbox::Outbox;
+pub(crate) use send_queue::SendQueue;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::status::VERSION;

@@ -27,7 +27,7 @@ impl Link {
     ) -> Boxed<'a, Result<Reply, CallError>> {
         boxed(async move {
             let shared = self.shared();
-            let mut call = Call::start(shared, body, timeout)?;
+            let mut call = PendingCall::start(shared, body, timeout)?;
             tokio::select! {
                 biased;
                 result = call.reply() => result,
@@ -44,7 +44,7 @@ impl Link {
         if self.shared().runtime.may_need_this_thread() {
             return None;
         }
-        let mut call = Call::start(self.shared(), body, None).ok()?;
+        let mut call = PendingCall::start(self.shared(), body, None).ok()?;
         park_until(unconstrained(call.reply()), Some(env::now() + BLOCKING_LIMIT), || false)
             .ok()?
             .ok()
@@ -68,22 +68,22 @@ async fn silence(shared: &Shared, timeout: Duration) {
 }
 
 /// Dropping a call before its reply cancels it.
-struct Call<'a> {
+struct PendingCall<'a> {
     shared: &'a Shared,
     id: u64,
     receiver: Option<oneshot::Receiver<Reply>>,
 }
 
-impl<'a> Call<'a> {
+impl<'a> PendingCall<'a> {
     fn start(
         shared: &'a Shared,
         body: &request::Body,
         timeout: Option<Duration>,
-    ) -> Result<Call<'a>, CallError> {
+    ) -> Result<PendingCall<'a>, CallError> {
         let (id, frame) =
             shared.encode(body, timeout.map(to_micros)).map_err(CallError::Rejected)?;
-        let call = Call { shared, id, receiver: Some(shared.register(id)) };
-        if shared.outbox.send(frame) { Ok(call) } else { Err(CallError::NotStarted) }
+        let call = PendingCall { shared, id, receiver: Some(shared.register(id)) };
+        if shared.send_queue.send(frame) { Ok(call) } else { Err(CallError::NotStarted) }
     }
 
     async fn reply(&mut self) -> Result<Reply, CallError> {
@@ -96,7 +96,7 @@ impl<'a> Call<'a> {
     }
 }
 
-impl Drop for Call<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         if let Some(receiver) = &mut self.receiver {
             receiver.close();

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::handshake::{Accepted, handshake};
 use crate::protocol::{
-    Empty, FrameReader, Hello, MAX_REQUEST_BYTES, Outbox, Owner, Reply, Request, frame,
+    Empty, FrameReader, Hello, MAX_REQUEST_BYTES, Owner, Reply, Request, SendQueue, frame,
     from_micros, request, request_frame, unexpected,
 };
 
@@ -50,7 +50,7 @@ pub(super) struct Shared {
     is_other_user: bool,
     pub(super) default_timeout: Duration,
     pub(super) runtime: env::Spawner,
-    pub(super) outbox: Outbox,
+    pub(super) send_queue: SendQueue,
     ended: CancellationToken,
     next_id: AtomicU64,
     waiting: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
@@ -78,7 +78,7 @@ impl Link {
             is_other_user: stream.is_other_user(),
             default_timeout,
             runtime: env::Spawner::current(),
-            outbox: Outbox::new(stream.clone()),
+            send_queue: SendQueue::new(stream.clone()),
             ended: CancellationToken::new(),
             next_id: AtomicU64::new(1),
             waiting: Mutex::default(),
@@ -86,7 +86,7 @@ impl Link {
             has_pinged: AtomicBool::new(false),
         });
         // Confirms the handshake: see `Hello.claims`.
-        shared.outbox.send(frame(&Request::default()));
+        shared.send_queue.send(frame(&Request::default()));
         env::spawn(run(CloseOnDrop(shared.clone()), stream, reader));
         Ok(Some(Link(Arc::new(CloseOnDrop(shared)))))
     }
@@ -147,12 +147,12 @@ async fn run(link: CloseOnDrop, stream: Arc<Stream>, mut reader: FrameReader) {
         }
         // After a malformed reply the owner is still running.
         shared.request_disconnect();
-        _ = env::timeout(FLUSH_TIMEOUT, shared.outbox.drained_to(0)).await;
+        _ = env::timeout(FLUSH_TIMEOUT, shared.send_queue.drained_to(0)).await;
     };
     tokio::select! {
         biased;
         () = shared.ended.cancelled() => {}
-        () = shared.outbox.run(&stream) => {}
+        () = shared.send_queue.run(&stream) => {}
         () = receiving => {}
     }
 }
@@ -190,7 +190,7 @@ impl Shared {
     pub(super) fn cancel(&self, id: u64) {
         let was_waiting = self.waiting.lock().remove(&id).is_some();
         if was_waiting {
-            self.outbox.send(request_frame(&Request::default(), &request::Body::Cancel(id)));
+            self.send_queue.send(request_frame(&Request::default(), &request::Body::Cancel(id)));
         }
     }
 
@@ -204,7 +204,7 @@ impl Shared {
     /// Drops the object `id` in the owner, unless that is 0.
     pub(super) fn release(&self, id: u64) {
         if id != 0 {
-            self.outbox.send(request_frame(&Request::default(), &request::Body::Release(id)));
+            self.send_queue.send(request_frame(&Request::default(), &request::Body::Release(id)));
         }
     }
 
@@ -214,7 +214,7 @@ impl Shared {
         let before = self.received.load(Ordering::SeqCst);
         if !self.has_pinged.swap(true, Ordering::SeqCst) {
             let envelope = Request { id: self.new_id(), ..Request::default() };
-            self.outbox.send(request_frame(&envelope, &request::Body::Ping(Empty {})));
+            self.send_queue.send(request_frame(&envelope, &request::Body::Ping(Empty {})));
         }
         move || self.received.load(Ordering::SeqCst) != before
     }
@@ -232,12 +232,13 @@ impl Shared {
     /// Asks the owner to end the link. If this side ended it, the owner would release the client's
     /// locks while they are still in use.
     fn request_disconnect(&self) {
-        self.outbox.send(request_frame(&Request::default(), &request::Body::Disconnect(Empty {})));
+        self.send_queue
+            .send(request_frame(&Request::default(), &request::Body::Disconnect(Empty {})));
     }
 
     fn close(&self) {
         self.ended.cancel();
-        self.outbox.close();
+        self.send_queue.close();
         let waiting = mem::take(&mut *self.waiting.lock());
         drop(waiting);
     }

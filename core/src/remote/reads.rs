@@ -7,7 +7,7 @@ use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 
 use super::RemoteNode;
 use crate::local::ReadOptions;
-use crate::protocol::{Read, body_of, request, to_micros};
+use crate::protocol::{Read, body_of, request};
 
 impl RemoteNode {
     /// See [`LocalNode::catch_up`](crate::local::LocalNode::catch_up).
@@ -17,9 +17,7 @@ impl RemoteNode {
         options: &ReadOptions,
         after: u64,
     ) -> Result<()> {
-        let (consistency, max_staleness_us) =
-            (level.as_str().to_owned(), options.max_staleness.map(to_micros));
-        let read = Read { consistency, max_staleness_us, after, ..Read::default() };
+        let read = Read { after, ..Read::new(options, level) };
         self.ask(request::Body::Read(read), options.timeout).await.map(drop)
     }
 
@@ -31,11 +29,9 @@ impl RemoteNode {
         options: &ReadOptions,
     ) -> Result<Rows> {
         let read = Read {
-            consistency: Consistency::Weak.as_str().to_owned(),
             database: database.to_owned(),
             statement: Some(statement_to_proto(statement)),
-            max_bytes: options.max_bytes.map(|bytes| bytes as u64),
-            ..Read::default()
+            ..Read::new(options, Consistency::Weak)
         };
         let body = self.ask(request::Body::Read(read), options.timeout).await?;
         rows_from_proto(Some(body_of!(Rows, body)?))

@@ -14,11 +14,11 @@ use quorumlite_cluster::Caller;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-use super::handover::Handover;
+use super::drain::Drain;
 use crate::backend::Backend;
 use crate::local::LocalNode;
 use crate::node::Node;
-use crate::protocol::{ClaimSet, Hello, Outbox};
+use crate::protocol::{ClaimSet, Hello, SendQueue};
 
 /// The limit on a client's objects, on its long polls, and on its other calls in flight.
 const MAX_OPEN: usize = 100_000;
@@ -31,8 +31,8 @@ pub(super) struct Client {
     /// The backend of `node`.
     pub(super) local: LocalNode,
     pub(super) claims: ClaimSet,
-    pub(super) handover: Arc<Handover>,
-    pub(super) outbox: Outbox,
+    pub(super) drain: Arc<Drain>,
+    pub(super) send_queue: SendQueue,
     /// Cancelled by [`Client::disconnect`].
     pub(super) ended: Cancel,
     /// The client's calls.
@@ -48,15 +48,15 @@ impl Client {
     pub(super) fn new(
         local: LocalNode,
         hello: Hello,
-        outbox: Outbox,
-        handover: Arc<Handover>,
+        send_queue: SendQueue,
+        drain: Arc<Drain>,
     ) -> Client {
         Client {
             node: Node::on(Backend::local(local.clone()).with(|sql| sql.fence = hello.fence)),
             local,
             claims: ClaimSet::new(hello.claims),
-            handover,
-            outbox,
+            drain,
+            send_queue,
             ended: Cancel::new(),
             tasks: TaskTracker::new(),
             call_permits: Semaphore::new(MAX_OPEN),
@@ -97,7 +97,7 @@ impl Client {
 
     /// Whether the owner is closing.
     pub(super) fn is_draining(&self) -> bool {
-        self.handover.draining.is_cancelled()
+        self.drain.started.is_cancelled()
     }
 
     /// Runs the call `id` until it completes, or [`Client::cancel`] or a parent ends `cancel`.
@@ -141,7 +141,7 @@ impl Client {
     /// Ends the connection and all calls, and drops all objects. No reply is sent afterwards.
     pub(super) fn disconnect(&self) {
         self.ended.close();
-        self.outbox.close();
+        self.send_queue.close();
         let objects = std::mem::take(&mut *self.objects.lock());
         drop(objects);
     }

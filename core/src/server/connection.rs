@@ -19,10 +19,10 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::client::{Client, too_many};
 use super::dispatch;
-use super::handover::Handover;
+use super::drain::Drain;
 use crate::local::LocalNode;
 use crate::protocol::{
-    FrameReader, Hello, MAX_REQUEST_BYTES, Outbox, Owner, PREAMBLE, Request, VERSIONS, Welcome,
+    FrameReader, Hello, MAX_REQUEST_BYTES, Owner, PREAMBLE, Request, SendQueue, VERSIONS, Welcome,
     frame, from_micros, unsupported, write_all,
 };
 
@@ -42,7 +42,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The state that all connections share.
 pub(super) struct Server {
     pub(super) node: LocalNode,
-    pub(super) handover: Arc<Handover>,
+    pub(super) drain: Arc<Drain>,
     owner: Owner,
     client_permits: Arc<Semaphore>,
     handshake_permits: Arc<Semaphore>,
@@ -61,7 +61,7 @@ impl Server {
     pub(super) fn new(node: LocalNode, owner: Owner, shutdown: CancellationToken) -> Arc<Server> {
         Arc::new(Server {
             node,
-            handover: Arc::new(Handover::new(shutdown)),
+            drain: Arc::new(Drain::new(shutdown)),
             owner,
             client_permits: Arc::new(Semaphore::new(MAX_CLIENTS)),
             handshake_permits: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
@@ -71,10 +71,10 @@ impl Server {
     /// Serves a new connection in its own task.
     pub(super) fn accept(self: &Arc<Self>, stream: Stream) {
         let Ok(permit) = self.handshake_permits.clone().try_acquire_owned() else { return };
-        let (server, tracked) = (self.clone(), self.handover.connections.token());
+        let (server, tracked) = (self.clone(), self.drain.connections.token());
         env::spawn(async move {
             let handshake = env::timeout(HANDSHAKE_TIMEOUT, server.handshake(stream));
-            let outcome = server.handover.draining.run_until_cancelled(handshake).await;
+            let outcome = server.drain.started.run_until_cancelled(handshake).await;
             drop((permit, server));
             if let Some(Ok(Some(registration))) = outcome {
                 registration.serve(tracked).await;
@@ -106,9 +106,9 @@ impl Server {
             Err(error) => return refuse(&stream, error).await,
         };
         let stream = Arc::new(stream);
-        let outbox = Outbox::new(stream.clone());
-        let client = Arc::new(Client::new(local, hello, outbox, self.handover.clone()));
-        client.outbox.send(frame(&Welcome {
+        let send_queue = SendQueue::new(stream.clone());
+        let client = Arc::new(Client::new(local, hello, send_queue, self.drain.clone()));
+        client.send_queue.send(frame(&Welcome {
             error: None,
             version,
             owner: Some(self.owner.clone()),
@@ -142,14 +142,14 @@ impl Registration {
         // Closing such a handle may shut the node down, which would wait for this token.
         let tracked = (!self.keeps_open).then_some(tracked);
         // In all other cases the client may still rely on its locks, so they must expire.
-        let releasing = client.handover.admit_call().filter(|_| has_left);
+        let releasing = client.drain.admit_call().filter(|_| has_left);
         drop(self);
         client.tasks.close();
         // A call that is still running could add a claim.
         let _ = env::timeout(CANCEL_TIMEOUT, client.tasks.wait()).await;
         if let Some(_in_flight) = releasing {
             let release = client.release_claims();
-            client.handover.disconnecting.run_until_cancelled(release).await;
+            client.drain.disconnecting.run_until_cancelled(release).await;
         }
         // Closing can fail only if writes are queued, and the client has its own queue.
         let _ = client.node.close().await;
@@ -161,13 +161,13 @@ impl Registration {
         let (client, stream, reader) = (&self.client, &*self.stream, &mut self.reader);
         let receiving = async move { Ok::<_, Error>(receive(client, stream, reader).await) };
         let disconnecting = async {
-            client.handover.disconnecting.cancelled().await;
-            let _ = env::timeout(FLUSH_TIMEOUT, client.outbox.drained_to(0)).await;
+            client.drain.disconnecting.cancelled().await;
+            let _ = env::timeout(FLUSH_TIMEOUT, client.send_queue.drained_to(0)).await;
         };
         tokio::select! {
             biased;
             () = disconnecting => false,
-            () = client.outbox.run(stream) => false,
+            () = client.send_queue.run(stream) => false,
             has_left = client.ended.unless(receiving) => {
                 has_left.unwrap_or(false) && !client.ended.ended()
             }
@@ -186,7 +186,7 @@ impl Drop for Registration {
 async fn receive(client: &Arc<Client>, stream: &Stream, reader: &mut FrameReader) -> bool {
     let mut was_used = false;
     loop {
-        client.outbox.drained_to(MAX_UNSENT_BYTES).await;
+        client.send_queue.drained_to(MAX_UNSENT_BYTES).await;
         let request = match reader.receive::<Request>(stream).await {
             Ok(request) => request,
             Err(error) => return was_used && error.kind() != io::ErrorKind::InvalidData,

@@ -24,7 +24,7 @@ pub(super) async fn answer(client: &Arc<Client>, Request { id, timeout_us, body 
     let finish = |result: Result<Reply>| {
         // The error of a call that the disconnect interrupted could wrongly deny its effect.
         if id != 0 && !client.ended.ended() {
-            client.outbox.send(encode(result, id));
+            client.send_queue.send(encode(result, id));
         }
     };
     let body = match body {
@@ -35,7 +35,7 @@ pub(super) async fn answer(client: &Arc<Client>, Request { id, timeout_us, body 
         Some(body) => body,
         None => return finish(Err(unsupported())),
     };
-    let Some(in_flight) = client.handover.admit_call() else {
+    let Some(in_flight) = client.drain.admit_call() else {
         return finish(Ok(reply::Body::Moved(Empty {}).into()));
     };
     let is_long_poll = is_long_poll(&body);

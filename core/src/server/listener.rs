@@ -35,13 +35,13 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
         }
     };
     env::spawn_tracked(&core.server_tasks, async move {
-        let handover = &server.handover;
+        let drain = &server.drain;
         let serve =
             async { tokio::join!(acceptor.run(|stream| server.accept(stream)), report_failure) };
-        handover.draining.run_until_cancelled(serve).await;
+        drain.started.run_until_cancelled(serve).await;
         // The acceptor returns early if it has no socket.
-        handover.draining.cancelled().await;
-        handover.run().await;
+        drain.started.cancelled().await;
+        drain.run().await;
         // Closing can fail only if writes are queued.
         let _ = server.node.close().await;
     });

@@ -1,13 +1,13 @@
 //! The owner's side: accepts other processes, and runs their calls on a local handle.
 //!
 //! [`listener`] accepts connections, [`connection`] serves them, and [`dispatch`]
-//! passes each call to the module for its family. [`handover`] orders the shutdown.
+//! passes each call to the module for its family. [`drain`] orders the shutdown.
 
 mod admin;
 mod client;
 mod connection;
 mod dispatch;
-mod handover;
+mod drain;
 mod listener;
 mod reads;
 mod subscriptions;

@@ -7,20 +7,14 @@ use quorumlite_cluster::consensus::codec::{rows_to_proto, statement_from_proto};
 
 use super::client::Client;
 use crate::local::ReadOptions;
-use crate::protocol::{Read, Reply, from_micros, reply};
+use crate::protocol::{Read, Reply, reply};
 
 pub(super) async fn handle(
     client: &Client,
     read: Read,
     timeout: Option<Duration>,
 ) -> Result<Reply> {
-    let options = ReadOptions {
-        consistency: Some(read.consistency.parse()?),
-        max_staleness: read.max_staleness_us.map(from_micros),
-        max_bytes: read.max_bytes.map(|bytes| bytes as usize),
-        timeout,
-        ..ReadOptions::default()
-    };
+    let options = ReadOptions { timeout, ..read.options()? };
     let Some(statement) = read.statement else {
         return client.node.backend.catch_up(&options, read.after).await.map(|()| Reply::default());
     };

@@ -16,7 +16,7 @@ pub struct SessionOptions {
     pub consistency: Option<Consistency>,
     /// The deadline of each statement. If unset, the node's timeout limits only waiting.
     pub timeout: Option<Duration>,
-    /// The longest pause between two statements of a [`Transaction`](crate::Transaction); 60 s by
+    /// The longest pause between two statements of a transaction; 60 s by
     /// default. A holder of the write lock may pause longer while no other writer waits.
     /// A stream outside a transaction may go unread for as long, but at least 5 minutes.
     pub idle_timeout: Duration,
@@ -25,10 +25,10 @@ pub struct SessionOptions {
     /// Reads include at least this log index, typically another session's
     /// [`Session::index`](crate::Session::index).
     pub after: u64,
-    /// Replaces invalid UTF-8 with U+FFFD instead of failing with `SQL_INVALID_UTF8`.
-    pub lossy_text: bool,
     /// The mode of a plain BEGIN; [`TransactionMode::Deferred`] by default, as in SQLite.
     pub transaction_mode: TransactionMode,
+    /// Replaces invalid UTF-8 with U+FFFD instead of failing with `SQL_INVALID_UTF8`.
+    pub lossy_text: bool,
     /// The initial settings, which PRAGMAs can change. Unset ones follow the node's defaults.
     pub settings: ConnectionSettings,
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::call::{CallError, Calls, PendingCall};
-use crate::connection::Outbox;
+use crate::connection::SendQueue;
 use crate::handshake::{Established, dial};
 use crate::outgoing::{lost, run, too_large};
 use crate::wire::Frame;
@@ -81,7 +81,7 @@ type Attempt = Shared<BoxFuture<'static, Result<Arc<Connection>, Error>>>;
 
 struct Connection {
     peer: Peer,
-    outbox: Outbox,
+    send_queue: SendQueue,
     calls: Arc<Calls>,
     opened: Instant,
 }
@@ -193,7 +193,7 @@ impl Client {
                         deadline,
                     );
                     let frame = Frame::request(id, method, body.clone());
-                    match env::timeout_at(deadline, connection.outbox.push(frame)).await {
+                    match env::timeout_at(deadline, connection.send_queue.push(frame)).await {
                         Ok(Ok(())) => return Ok(pending),
                         Ok(Err(_)) => lost(&address, "it was closed"),
                         Err(_) => {
@@ -430,7 +430,7 @@ impl Pool {
         let Established { reader, writer, peer } = env::timeout(self.limits.connect, dialling)
             .await
             .unwrap_or_else(|_| Err(connect_timeout(address)))?;
-        let (outbox, queue) = Outbox::new(&self.limits);
+        let (send_queue, queue) = SendQueue::new(&self.limits);
         let calls = Arc::new(Calls::default());
         env::spawn_tracked(
             &self.tasks,
@@ -444,7 +444,7 @@ impl Pool {
                 queue,
             ),
         );
-        Ok(Arc::new(Connection { peer, outbox, calls, opened: env::now() }))
+        Ok(Arc::new(Connection { peer, send_queue, calls, opened: env::now() }))
     }
 }
 

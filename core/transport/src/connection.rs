@@ -120,7 +120,7 @@ impl Queued {
 
 /// A connection's FIFO write queue, bounded in frames and in bytes.
 #[derive(Clone)]
-pub(super) struct Outbox {
+pub(super) struct SendQueue {
     queue: mpsc::Sender<Queued>,
     capacity: Arc<Semaphore>,
     max_bytes: u32,
@@ -129,12 +129,12 @@ pub(super) struct Outbox {
 /// The connection is closed; nothing was queued.
 pub(super) struct Closed;
 
-impl Outbox {
-    pub(super) fn new(limits: &Limits) -> (Outbox, mpsc::Receiver<Queued>) {
+impl SendQueue {
+    pub(super) fn new(limits: &Limits) -> (SendQueue, mpsc::Receiver<Queued>) {
         let (queue, receiver) = mpsc::channel(limits.max_queued_frames);
         let max_bytes = limits.max_queued_bytes;
         let capacity = Arc::new(Semaphore::new(max_bytes as usize));
-        (Outbox { queue, capacity, max_bytes }, receiver)
+        (SendQueue { queue, capacity, max_bytes }, receiver)
     }
 
     /// Queues a frame, waiting for capacity. If cancelled, nothing is queued.

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::call::{CallError, Calls, PendingCall};
-use crate::connection::Outbox;
+use crate::connection::SendQueue;
 use crate::handshake::Established;
 use crate::outgoing::{lost, run, too_large};
 use crate::wire::Frame;
@@ -22,7 +22,7 @@ use crate::{Limits, Peer};
 pub struct Link {
     pub peer: Peer,
     address: Arc<str>,
-    outbox: Outbox,
+    send_queue: SendQueue,
     calls: Arc<Calls>,
     closed: CancellationToken,
 }
@@ -35,7 +35,7 @@ impl Link {
         closed: CancellationToken,
         tasks: &TaskTracker,
     ) -> Link {
-        let ((outbox, queue), calls) = (Outbox::new(&limits), Arc::<Calls>::default());
+        let ((send_queue, queue), calls) = (SendQueue::new(&limits), Arc::<Calls>::default());
         let interrupted = closed.clone().cancelled_owned().map(|()| Error::closed());
         let running =
             run(limits, interrupted, address.clone(), calls.clone(), reader, writer, queue);
@@ -44,7 +44,7 @@ impl Link {
             running.await;
             drop(ended);
         });
-        Link { peer, address, outbox, calls, closed }
+        Link { peer, address, send_queue, calls, closed }
     }
 
     /// Sends a request and waits for its response, as [`Client::call`](crate::Client::call).
@@ -60,7 +60,9 @@ impl Link {
         let deadline = env::now() + timeout.min(env::FOREVER);
         let (id, answer) = self.calls.register().map_err(CallError::NotSent)?;
         let call = PendingCall::new(id, self.calls.clone(), answer, self.address.clone(), deadline);
-        match env::timeout_at(deadline, self.outbox.push(Frame::request(id, method, body))).await {
+        match env::timeout_at(deadline, self.send_queue.push(Frame::request(id, method, body)))
+            .await
+        {
             Ok(Ok(())) => call.wait().await,
             _ => Err(CallError::NotSent(lost(&self.address, "it accepts no requests"))),
         }

@@ -21,7 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use crate::connection::{Outbox, Reader, share, write_loop};
+use crate::connection::{Reader, SendQueue, share, write_loop};
 use crate::handshake::{Established, Rejected, accept, open};
 use crate::listener::Acceptor;
 use crate::unauthenticated::{Permit, Unauthenticated};
@@ -189,19 +189,19 @@ impl Shared {
         let (Established { reader, mut writer, peer }, permit) = established;
         self.handler.connected(&peer);
         let peer = Arc::new(peer);
-        let (outbox, mut queue) = Outbox::new(&self.limits);
+        let (send_queue, mut queue) = SendQueue::new(&self.limits);
         let gone = CancellationToken::new();
         let _gone = gone.clone().drop_guard();
         let requests = Requests {
             shared: self.clone(),
-            outbox,
+            send_queue,
             running: Arc::new(Semaphore::new(peer.concurrency() as usize)),
             peer: peer.clone(),
             capacity: Arc::new(Semaphore::new(self.limits.max_queued_bytes as usize)),
             permit: Arc::new(permit),
             gone,
         };
-        // The writer ends when the last sender of the outbox is gone: `Requests` and each handler
+        // The writer ends when the last sender of the send_queue is gone: `Requests` and each handler
         // that still runs.
         let reading = async move {
             let mut reader = reader;
@@ -287,7 +287,7 @@ enum Ended {
 struct Requests {
     shared: Arc<Shared>,
     peer: Arc<Peer>,
-    outbox: Outbox,
+    send_queue: SendQueue,
     /// Limits the requests being handled.
     running: Arc<Semaphore>,
     /// Bounds the bytes of these requests.
@@ -370,14 +370,14 @@ impl Requests {
             Poll::Ready(std::pin::pin!(tokio::task::unconstrained(&mut answer)).poll(cx))
         })
         .await;
-        let outbox = self.outbox.clone();
+        let send_queue = self.send_queue.clone();
         let respond = move |result: Result<Bytes>| async move {
             let result = match result {
                 Ok(body) if body.len() > max_body => Err(response_too_large(body.len(), max_body)),
                 result => result,
             };
             // The push only fails if the connection is closed.
-            let _ = outbox.push(Frame::response(id, result)).await;
+            let _ = send_queue.push(Frame::response(id, result)).await;
             drop(slot);
         };
         match first {
@@ -399,7 +399,7 @@ impl Requests {
 
     async fn refuse(&self, id: u64) {
         let error = Error::new(ErrorCode::NotReady, "the node is shutting down; try another node");
-        let _ = self.outbox.push(Frame::refused(id, &error)).await;
+        let _ = self.send_queue.push(Frame::refused(id, &error)).await;
     }
 }
 

@@ -8,9 +8,9 @@ import warnings
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from .._generated import BackupProgress, BackupSummary, make_backup_progress, make_backup_summary
 from .._quorumlite import NativeNode
 from .._tasks import IS_ASYNC, maybe_await, run
-from .._types import BackupProgress, BackupSummary
 
 _CHUNK_BYTES = 1 << 20
 
@@ -61,29 +61,29 @@ async def write_backup(
             step = await run(backup.next)
             if isinstance(step, bytes):
                 await _write_all(file, step)
-            elif len(step) == 2:
-                return BackupSummary(*step)
+            elif "index" in step:
+                return make_backup_summary(step)
             elif progress is not None:
-                progress(BackupProgress(*step))
+                progress(make_backup_progress(step))
     finally:
         backup.close()
 
 
-def _loaded(index: int, size: int, messages: list[str]) -> BackupSummary:
-    for message in messages:
+def _loaded(fields: dict[str, Any]) -> BackupSummary:
+    for message in fields["warnings"]:
         warnings.warn(message, stacklevel=4)
-    return BackupSummary(index, size)
+    return make_backup_summary(fields)
 
 
 async def load_backup(node: NativeNode, source: object) -> BackupSummary:
     """Implement ``AsyncNode.load``."""
     file = _file_object(source, "read")
     if file is None:
-        return _loaded(*await run(node.load, source))
+        return _loaded(await run(node.load, source))
     upload = node.upload()
     try:
         while chunk := await _read_chunk(file):
             await run(upload.write, chunk)
-        return _loaded(*await run(upload.finish))
+        return _loaded(await run(upload.finish))
     finally:
         upload.close()

@@ -28,14 +28,6 @@ class AsyncDatabaseMethods(Handle[NativeNode]):
         database._dir = self._dir
         return database
 
-    async def databases(self) -> list[str]:
-        """List the databases: first ``main``, then the others by name. A device has only its own.
-
-        Raises:
-            UnavailableError: The node's consistency level cannot be met.
-        """
-        return await run(_quorumlite.databases, self._native)
-
     async def database(self, name: str) -> Self:
         """Return a handle on the database ``name``.
 
@@ -68,15 +60,6 @@ class AsyncDatabaseMethods(Handle[NativeNode]):
         """
         native = await run(_quorumlite.create_database, self._native, name, migrations)
         return self._on_database(native)
-
-    async def drop_database(self, name: str) -> None:
-        """Delete a database on all nodes and devices, with its feeds and keys.
-
-        Raises:
-            ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``), or it is ``main``
-                (``CONFIG_INVALID``).
-        """
-        await run(self._native.admin, "drop_database", {"node_id": name}, None)
 
     async def migrate_databases(
         self,

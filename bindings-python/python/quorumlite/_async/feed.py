@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, final
 
 from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
-from .._generated import FeedInfo, make_feed_info
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
@@ -140,30 +139,6 @@ class AsyncFeedMethods(Handle[NativeNode]):
             found = type(webhook).__name__
             raise TypeError(f"webhook must be quorumlite.Webhook(url), not {found}")
         await run(_quorumlite.create_feed, self._native, name, tables, snapshot, max_bytes, webhook)
-
-    async def drop_feed(self, name: str) -> None:
-        """Delete a feed and its unacknowledged changes.
-
-        Raises:
-            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``).
-        """
-        await run(_quorumlite.drop_feed, self._native, name)
-
-    async def resume_feed(self, name: str) -> None:
-        """Let a restored cluster send a feed's webhook.
-
-        Raises:
-            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``).
-        """
-        await run(_quorumlite.resume_feed, self._native, name)
-
-    async def feeds(self) -> list[FeedInfo]:
-        """List the feeds and their lag, at the node's consistency level.
-
-        Raises:
-            UnavailableError: The node's consistency level cannot be met.
-        """
-        return [*map(make_feed_info, await run(_quorumlite.feeds, self._native))]
 
     def feed(self, name: str) -> Request[AsyncFeed]:
         """Open a consumer.

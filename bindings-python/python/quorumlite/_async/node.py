@@ -6,24 +6,16 @@ import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, TypeVar
 
+from .. import _generated as core
 from .. import _quorumlite
 from .._errors import ClosedError, ConflictError
 from .._fastapi import register_rows
-from .._generated import Consistency
+from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary, takes
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
 from .._request import Request, WatchRequest
-from .._results import LockHolder, ScriptSummary
 from .._tasks import IS_ASYNC, MaybeAwaitable, run
-from .._types import (
-    BackupFormat,
-    BackupProgress,
-    BackupSummary,
-    Params,
-    Path,
-    Statement,
-    TransactionMode,
-)
+from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
 from .cluster import AsyncClusterMethods
 from .databases import AsyncDatabaseMethods
@@ -33,17 +25,17 @@ from .outbox import AsyncOutbox
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
 from .streams import AsyncRowStream, AsyncWatch
-from .tokens import AsyncTokenMethods
 from .transaction import AsyncTransaction
+from .verbs import AsyncVerbs
 
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
-    from typing_extensions import Self
+    from typing_extensions import Self, Unpack
 
 _T = TypeVar("_T")
 
 
-class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, AsyncTokenMethods):
+class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, AsyncVerbs):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.
@@ -70,13 +62,9 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         register_rows()
         return node
 
+    @takes(core.WriteOptions)
     async def execute(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        timeout: float | None = None,
-        key: str | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> Result:
         """Run one write on the cluster and wait until it is committed.
 
@@ -85,10 +73,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         Args:
             sql: Exactly one SQL statement.
             params: A sequence for ``?``, or a mapping for ``:name``.
-            timeout: In seconds.
-            key: An idempotency key, unique to this write. If any process repeats an applied write
-                with the same key within a day, it gets the first result and nothing is written.
-                A failed write does not use up its key.
 
         Returns:
             ``rows_affected``, ``last_insert_rowid``, the log ``index`` and, for a RETURNING clause,
@@ -109,19 +93,15 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> result.rows_affected, result.last_insert_rowid
             (1, 2)
         """
-        return await run(self._native.execute, sql, params, {"timeout": timeout, "key": key})
+        return await run(self._native.execute, sql, params, options)
 
+    @takes(core.WriteOptions)
     async def execute_batch(
-        self,
-        statements: Iterable[Statement],
-        *,
-        timeout: float | None = None,
-        key: str | None = None,
+        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
     ) -> list[Result]:
         """Run several statements as one atomic write, and return one result for each.
 
-        Each statement is ``"sql"`` or ``("sql", params)``. ``timeout`` (seconds) and ``key`` are as
-        for ``execute``.
+        Each statement is ``"sql"`` or ``("sql", params)``.
 
         Raises:
             Error: As for ``execute``. The message names the statement that failed.
@@ -132,15 +112,11 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> [result.last_insert_rowid for result in results]
             [2, 3]
         """
-        return await run(self._native.execute_batch, statements, {"timeout": timeout, "key": key})
+        return await run(self._native.execute_batch, statements, options)
 
+    @takes(core.WriteOptions)
     async def enqueue(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        timeout: float | None = None,
-        key: str | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> AsyncQueuedWrite:
         """Queue a write and return without waiting for its commit.
 
@@ -150,7 +126,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
 
         The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
         for up to 5 seconds. When it is full, this call waits up to ``timeout`` seconds for space.
-        The other arguments are as for ``execute``.
 
         Raises:
             BusyError: The queue stayed full (16,384 writes or 16 MiB) until the timeout. The write
@@ -163,45 +138,22 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> write.done
             True
         """
-        options = {"timeout": timeout, "key": key}
         return AsyncQueuedWrite._wrap(await run(self._native.enqueue, sql, params, options))
-
-    async def flush(self, *, timeout: float | None = None) -> None:
-        """Wait until every write queued so far has succeeded or failed.
-
-        ``timeout`` is in seconds.
-
-        Raises:
-            TimeoutError: Some writes are unfinished at the timeout. They stay queued.
-        """
-        await run(_quorumlite.flush, self._native, timeout)
 
     @property
     def outbox(self) -> AsyncOutbox:
         """The durable outbox of this node's directory, for writes that must work offline."""
         return AsyncOutbox._wrap(self._native, self)
 
+    @takes(core.QueryOptions)
     async def query(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        consistency: Consistency | None = None,
-        max_staleness: float | None = None,
-        timeout: float | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
     ) -> Rows:
         """Run a query and return all its rows.
 
         Args:
             sql: Exactly one SQL statement that does not write.
             params: A sequence for ``?``, or a mapping for ``:name``.
-            consistency: How fresh the result must be: ``"none"`` (the local state, however old),
-                ``"session"`` (includes what this handle has written or read), ``"weak"`` (the state
-                of the presumed leader), ``"acknowledged"`` (includes every write acknowledged
-                before the read began), ``"linearizable"`` (also every write that any earlier read
-                saw) or ``"strong"`` (the read goes through the log). Defaults to the node's level.
-            max_staleness: The maximum age of this node's data, in seconds.
-            timeout: In seconds.
 
         Returns:
             A sequence of rows. Index a row by position or by column name, or unpack it.
@@ -221,26 +173,15 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
-        options = {"consistency": consistency, "max_staleness": max_staleness, "timeout": timeout}
         if IS_ASYNC:
             return await run(self._native.query, sql, params, options, quick=True)
         return self._native.query_wait(sql, params, options)
 
+    @takes(core.ReadOptions)
     async def query_stream(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        consistency: Consistency | None = None,
-        max_staleness: float | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
     ) -> AsyncRowStream:
         """Stream a result of any size from one snapshot, in bounded memory.
-
-        ``timeout`` (seconds) applies to opening the stream and to each fetch. The stream ends after
-        ``idle_timeout`` seconds without a fetch, 300 by default. Other arguments are as for
-        ``query``.
 
         Avoid long pauses: SQLite's write-ahead log grows while a stream is open.
 
@@ -254,12 +195,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             ...         print(row["name"])
             ann
         """
-        options = {
-            "consistency": consistency,
-            "max_staleness": max_staleness,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-        }
         native = await run(self._native.query_stream, sql, params, options)
         return AsyncRowStream._wrap(native, self)
 
@@ -288,32 +223,12 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
 
         return WatchRequest(start())
 
-    def transaction(
-        self,
-        *,
-        read_only: bool = False,
-        mode: TransactionMode = "optimistic",
-        consistency: Consistency | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
-        total_timeout: float | None = None,
-        key: str | None = None,
-    ) -> AsyncTransaction:
+    @takes(core.TransactionOptions)
+    def transaction(self, **options: Unpack[core.TransactionOptions]) -> AsyncTransaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
         The ``async with`` block commits at its end, or rolls back on an exception. This method does
         not retry after a conflict; ``run_in_transaction`` does.
-
-        Args:
-            read_only: Allow only reads, all from one snapshot.
-            mode: ``"deferred"`` takes the cluster's write lock at the first write, and
-                ``"immediate"`` at the first statement. Other writers then wait for the commit.
-            consistency: How fresh the snapshot must be; see ``query``.
-            timeout: Seconds for each call.
-            idle_timeout: Seconds without a statement before the snapshot is released; 5 by default.
-            total_timeout: Seconds in total before the snapshot is released; 60 by default.
-            key: An idempotency key, as for ``execute``. If it has already committed, the first
-                statement or the commit raises ``ConfigError`` (``CONFIG_KEY_COMMITTED``).
 
         Raises:
             ConflictError: At the commit, another write had changed what the transaction read.
@@ -328,37 +243,22 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> result.rows_affected
             1
         """
-        options = {
-            "mode": mode,
-            "read_only": read_only,
-            "consistency": consistency,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-            "total_timeout": total_timeout,
-            "key": key,
-        }
-        attempts = self._native.attempts({"retries": 0, **options})
+        attempts = self._native.attempts(dict(retries=0, **options))
         return AsyncTransaction._wrap(attempts.begin())
 
+    @takes(core.TransactionOptions)
     async def run_in_transaction(
         self,
         work: Callable[[AsyncTransaction], Awaitable[_T]],
         *,
         retries: int = 10,
-        read_only: bool = False,
-        mode: TransactionMode = "optimistic",
-        consistency: Consistency | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
-        total_timeout: float | None = None,
-        key: str | None = None,
+        **options: Unpack[core.TransactionOptions],
     ) -> _T:
         """Run ``await work(tx)`` in a transaction, commit, and return its result.
 
         **``work`` may run more than once**, so its other side effects must be safe to repeat. A
         conflict is retried up to ``retries`` times, with the write lock after two conflicts.
-        Any other exception rolls back. The other arguments are as for ``transaction``, with
-        timeouts in seconds.
+        Any other exception rolls back.
 
         Raises:
             ConflictError: The last attempt also conflicted. Nothing was applied.
@@ -375,17 +275,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> await node.run_in_transaction(withdraw)
             70
         """
-        options = {
-            "retries": retries,
-            "mode": mode,
-            "read_only": read_only,
-            "consistency": consistency,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-            "total_timeout": total_timeout,
-            "key": key,
-        }
-        attempts = self._native.attempts(options)
+        attempts = self._native.attempts(dict(retries=retries, **options))
         while True:
             native = attempts.begin()
             try:
@@ -395,27 +285,9 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
                 if not await run(attempts.prepare_retry, native):
                     raise
 
-    def session(
-        self,
-        *,
-        consistency: Consistency | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
-        total_timeout: float | None = None,
-        after: int = 0,
-        transaction_mode: TransactionMode = "deferred",
-    ) -> AsyncSession:
+    @takes(core.SessionOptions)
+    def session(self, **options: Unpack[core.SessionOptions]) -> AsyncSession:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
-
-        Args:
-            consistency: How fresh reads and transaction snapshots must be; see ``query``.
-            timeout: Seconds for each statement. By default, writes and transactions that make
-                progress have no deadline.
-            idle_timeout: Seconds that a transaction may pause between statements; 60 by default.
-            total_timeout: Seconds that a transaction may last; unlimited by default.
-            after: A log index that every read must include, such as another session's ``index``.
-            transaction_mode: When a plain BEGIN takes the write lock: at the first write
-                (``"deferred"``) or at once (``"immediate"``). ``"optimistic"`` does without it.
 
         Examples:
             >>> async with node.session() as session:
@@ -425,14 +297,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             ...     print(session.last_insert_rowid)
             2
         """
-        options = {
-            "consistency": consistency,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-            "total_timeout": total_timeout,
-            "after": after,
-            "transaction_mode": transaction_mode,
-        }
         return AsyncSession._wrap(self._native.session(options), self)
 
     async def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
@@ -442,7 +306,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         60 by default.
 
         Raises:
-            ProgrammingError: The script is invalid, uses savepoints or ends inside a transaction.
+            ProgrammingError: The script is invalid or ends inside a transaction.
             Error: As for ``execute``. The message names the line.
 
         Examples:
@@ -451,7 +315,8 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> summary.statements, summary.rows_affected
             (2, 1)
         """
-        return ScriptSummary(*await run(self._native.execute_script, script, {"timeout": timeout}))
+        fields = await run(self._native.execute_script, script, {"timeout": timeout})
+        return core.make_script_summary(fields)
 
     async def execute_script_file(
         self, path: Path, *, timeout: float | None = None
@@ -464,20 +329,16 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             OSError: The file cannot be opened.
             Error: As for ``execute_script``.
         """
-        return ScriptSummary(
-            *await run(self._native.execute_script_file, path, {"timeout": timeout})
-        )
+        fields = await run(self._native.execute_script_file, path, {"timeout": timeout})
+        return core.make_script_summary(fields)
 
+    @takes(core.BackupOptions)
     async def backup(
         self,
         path: Path | SupportsWrite[bytes],
         *,
-        format: BackupFormat = "sqlite",
-        overwrite: bool = False,
-        vacuum: bool = False,
-        compress: bool = False,
-        after: int = 0,
         progress: Callable[[BackupProgress], object] | None = None,
+        **options: Unpack[core.BackupOptions],
     ) -> BackupSummary:
         """Write an online backup of this node's database.
 
@@ -489,12 +350,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
                 a file object, the backup is first staged and verified in the data directory; the
                 object is neither flushed nor closed. The ``aio`` API also accepts an awaitable
                 ``write``, and calls ``drain`` if there is one.
-            format: ``"sqlite"`` for a standard database file, or ``"sql"`` for a script that the
-                ``sqlite3`` shell and ``execute_script_file`` can run.
-            overwrite: Replace an existing file.
-            vacuum: Leave out free pages, at the cost of a second copy.
-            compress: Use gzip. ``load``, ``boot`` and ``execute_script_file`` read it directly.
-            after: A log index that the backup must include, such as that of another node's write.
             progress: Called periodically on this thread. An exception aborts the backup.
 
         Raises:
@@ -507,13 +362,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             >>> summary.bytes > 0
             True
         """
-        options = {
-            "format": format,
-            "overwrite": overwrite,
-            "vacuum": vacuum,
-            "compress": compress,
-            "after": after,
-        }
         return await write_backup(self._native, path, options, progress)
 
     async def load(self, path: Path | SupportsRead[MaybeAwaitable[bytes]]) -> BackupSummary:
@@ -581,15 +429,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         native = await run(_quorumlite.take_lock, self._native, name, ttl, timeout, False)
         return None if native is None else AsyncLock._wrap(native, self)
 
-    async def lock_holder(self, name: str) -> LockHolder | None:
-        """Return a lock's holder at the node's consistency level, or ``None`` if it is free.
-
-        Raises:
-            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_INVALID``).
-        """
-        fields = await run(_quorumlite.lock_holder, self._native, name)
-        return None if fields is None else LockHolder(*fields)
-
     async def watch_lock(self, name: str) -> AsyncIterator[LockHolder | None]:
         """Yield a lock's holder, then each change until the node closes.
 
@@ -606,7 +445,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
                 fields = await run(_quorumlite.next_lock_holder, self._native, name, token)
             except ClosedError:
                 return
-            holder = None if fields is None else LockHolder(*fields)
+            holder = None if fields is None else core.make_lock_holder(fields)
 
     async def migrate(
         self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None

@@ -9,8 +9,8 @@ import warnings
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from .._generated import BackupProgress, BackupSummary, make_backup_progress, make_backup_summary
 from .._quorumlite import NativeNode
-from .._types import BackupProgress, BackupSummary
 
 _CHUNK_BYTES = 1 << 20
 
@@ -56,29 +56,29 @@ def write_backup(
             step = backup.next().wait()
             if isinstance(step, bytes):
                 _write_all(file, step)
-            elif len(step) == 2:
-                return BackupSummary(*step)
+            elif "index" in step:
+                return make_backup_summary(step)
             elif progress is not None:
-                progress(BackupProgress(*step))
+                progress(make_backup_progress(step))
     finally:
         backup.close()
 
 
-def _loaded(index: int, size: int, messages: list[str]) -> BackupSummary:
-    for message in messages:
+def _loaded(fields: dict[str, Any]) -> BackupSummary:
+    for message in fields["warnings"]:
         warnings.warn(message, stacklevel=4)
-    return BackupSummary(index, size)
+    return make_backup_summary(fields)
 
 
 def load_backup(node: NativeNode, source: object) -> BackupSummary:
     """Implement ``Node.load``."""
     file = _file_object(source, "read")
     if file is None:
-        return _loaded(*node.load(source).wait())
+        return _loaded(node.load(source).wait())
     upload = node.upload()
     try:
         while chunk := (_read_chunk(file)):
             upload.write(chunk).wait()
-        return _loaded(*upload.finish().wait())
+        return _loaded(upload.finish().wait())
     finally:
         upload.close()

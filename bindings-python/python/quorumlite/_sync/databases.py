@@ -27,14 +27,6 @@ class DatabaseMethods(Handle[NativeNode]):
         database._dir = self._dir
         return database
 
-    def databases(self) -> list[str]:
-        """List the databases: first ``main``, then the others by name. A device has only its own.
-
-        Raises:
-            UnavailableError: The node's consistency level cannot be met.
-        """
-        return _quorumlite.databases(self._native).wait()
-
     def database(self, name: str) -> Self:
         """Return a handle on the database ``name``.
 
@@ -67,15 +59,6 @@ class DatabaseMethods(Handle[NativeNode]):
         """
         native = _quorumlite.create_database(self._native, name, migrations).wait()
         return self._on_database(native)
-
-    def drop_database(self, name: str) -> None:
-        """Delete a database on all nodes and devices, with its feeds and keys.
-
-        Raises:
-            ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``), or it is ``main``
-                (``CONFIG_INVALID``).
-        """
-        self._native.admin("drop_database", {"node_id": name}, None).wait()
 
     def migrate_databases(
         self,

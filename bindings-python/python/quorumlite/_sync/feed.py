@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, final
 
 from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
-from .._generated import FeedInfo, make_feed_info
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
@@ -136,30 +135,6 @@ class FeedMethods(Handle[NativeNode]):
             found = type(webhook).__name__
             raise TypeError(f"webhook must be quorumlite.Webhook(url), not {found}")
         _quorumlite.create_feed(self._native, name, tables, snapshot, max_bytes, webhook).wait()
-
-    def drop_feed(self, name: str) -> None:
-        """Delete a feed and its unacknowledged changes.
-
-        Raises:
-            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``).
-        """
-        _quorumlite.drop_feed(self._native, name).wait()
-
-    def resume_feed(self, name: str) -> None:
-        """Let a restored cluster send a feed's webhook.
-
-        Raises:
-            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``).
-        """
-        _quorumlite.resume_feed(self._native, name).wait()
-
-    def feeds(self) -> list[FeedInfo]:
-        """List the feeds and their lag, at the node's consistency level.
-
-        Raises:
-            UnavailableError: The node's consistency level cannot be met.
-        """
-        return [*map(make_feed_info, _quorumlite.feeds(self._native).wait())]
 
     def feed(self, name: str) -> Feed:
         """Open a consumer.

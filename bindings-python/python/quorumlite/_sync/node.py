@@ -7,22 +7,14 @@ import warnings
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, TypeVar
 
+from .. import _generated as core
 from .. import _quorumlite
 from .._errors import ClosedError, ConflictError
 from .._fastapi import register_rows
-from .._generated import Consistency
+from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary, takes
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
-from .._results import LockHolder, ScriptSummary
-from .._types import (
-    BackupFormat,
-    BackupProgress,
-    BackupSummary,
-    Params,
-    Path,
-    Statement,
-    TransactionMode,
-)
+from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
 from .cluster import ClusterMethods
 from .databases import DatabaseMethods
@@ -32,16 +24,16 @@ from .outbox import Outbox
 from .queue import QueuedWrite
 from .session import Session
 from .streams import RowStream, Watch
-from .tokens import TokenMethods
 from .transaction import Transaction
+from .verbs import Verbs
 
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
-    from typing_extensions import Self
+    from typing_extensions import Self, Unpack
 _T = TypeVar("_T")
 
 
-class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
+class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.
@@ -68,13 +60,9 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         register_rows()
         return node
 
+    @takes(core.WriteOptions)
     def execute(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        timeout: float | None = None,
-        key: str | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> Result:
         """Run one write on the cluster and wait until it is committed.
 
@@ -83,10 +71,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         Args:
             sql: Exactly one SQL statement.
             params: A sequence for ``?``, or a mapping for ``:name``.
-            timeout: In seconds.
-            key: An idempotency key, unique to this write. If any process repeats an applied write
-                with the same key within a day, it gets the first result and nothing is written.
-                A failed write does not use up its key.
 
         Returns:
             ``rows_affected``, ``last_insert_rowid``, the log ``index`` and, for a RETURNING clause,
@@ -107,19 +91,15 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> result.rows_affected, result.last_insert_rowid
             (1, 2)
         """
-        return self._native.execute(sql, params, {"timeout": timeout, "key": key}).wait()
+        return self._native.execute(sql, params, options).wait()
 
+    @takes(core.WriteOptions)
     def execute_batch(
-        self,
-        statements: Iterable[Statement],
-        *,
-        timeout: float | None = None,
-        key: str | None = None,
+        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
     ) -> list[Result]:
         """Run several statements as one atomic write, and return one result for each.
 
-        Each statement is ``"sql"`` or ``("sql", params)``. ``timeout`` (seconds) and ``key`` are as
-        for ``execute``.
+        Each statement is ``"sql"`` or ``("sql", params)``.
 
         Raises:
             Error: As for ``execute``. The message names the statement that failed.
@@ -130,15 +110,11 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> [result.last_insert_rowid for result in results]
             [2, 3]
         """
-        return self._native.execute_batch(statements, {"timeout": timeout, "key": key}).wait()
+        return self._native.execute_batch(statements, options).wait()
 
+    @takes(core.WriteOptions)
     def enqueue(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        timeout: float | None = None,
-        key: str | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> QueuedWrite:
         """Queue a write and return without waiting for its commit.
 
@@ -148,7 +124,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
 
         The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
         for up to 5 seconds. When it is full, this call waits up to ``timeout`` seconds for space.
-        The other arguments are as for ``execute``.
 
         Raises:
             BusyError: The queue stayed full (16,384 writes or 16 MiB) until the timeout. The write
@@ -161,45 +136,20 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> write.done
             True
         """
-        options = {"timeout": timeout, "key": key}
         return QueuedWrite._wrap(self._native.enqueue(sql, params, options).wait())
-
-    def flush(self, *, timeout: float | None = None) -> None:
-        """Wait until every write queued so far has succeeded or failed.
-
-        ``timeout`` is in seconds.
-
-        Raises:
-            TimeoutError: Some writes are unfinished at the timeout. They stay queued.
-        """
-        _quorumlite.flush(self._native, timeout).wait()
 
     @property
     def outbox(self) -> Outbox:
         """The durable outbox of this node's directory, for writes that must work offline."""
         return Outbox._wrap(self._native, self)
 
-    def query(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        consistency: Consistency | None = None,
-        max_staleness: float | None = None,
-        timeout: float | None = None,
-    ) -> Rows:
+    @takes(core.QueryOptions)
+    def query(self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]) -> Rows:
         """Run a query and return all its rows.
 
         Args:
             sql: Exactly one SQL statement that does not write.
             params: A sequence for ``?``, or a mapping for ``:name``.
-            consistency: How fresh the result must be: ``"none"`` (the local state, however old),
-                ``"session"`` (includes what this handle has written or read), ``"weak"`` (the state
-                of the presumed leader), ``"acknowledged"`` (includes every write acknowledged
-                before the read began), ``"linearizable"`` (also every write that any earlier read
-                saw) or ``"strong"`` (the read goes through the log). Defaults to the node's level.
-            max_staleness: The maximum age of this node's data, in seconds.
-            timeout: In seconds.
 
         Returns:
             A sequence of rows. Index a row by position or by column name, or unpack it.
@@ -219,24 +169,13 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
-        options = {"consistency": consistency, "max_staleness": max_staleness, "timeout": timeout}
         return self._native.query_wait(sql, params, options)
 
+    @takes(core.ReadOptions)
     def query_stream(
-        self,
-        sql: str,
-        params: Params = None,
-        *,
-        consistency: Consistency | None = None,
-        max_staleness: float | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
+        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
     ) -> RowStream:
         """Stream a result of any size from one snapshot, in bounded memory.
-
-        ``timeout`` (seconds) applies to opening the stream and to each fetch. The stream ends after
-        ``idle_timeout`` seconds without a fetch, 300 by default. Other arguments are as for
-        ``query``.
 
         Avoid long pauses: SQLite's write-ahead log grows while a stream is open.
 
@@ -250,12 +189,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             ...         print(row["name"])
             ann
         """
-        options = {
-            "consistency": consistency,
-            "max_staleness": max_staleness,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-        }
         native = self._native.query_stream(sql, params, options).wait()
         return RowStream._wrap(native, self)
 
@@ -284,32 +217,12 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
 
         return start()
 
-    def transaction(
-        self,
-        *,
-        read_only: bool = False,
-        mode: TransactionMode = "optimistic",
-        consistency: Consistency | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
-        total_timeout: float | None = None,
-        key: str | None = None,
-    ) -> Transaction:
+    @takes(core.TransactionOptions)
+    def transaction(self, **options: Unpack[core.TransactionOptions]) -> Transaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
         The ``with`` block commits at its end, or rolls back on an exception. This method does
         not retry after a conflict; ``run_in_transaction`` does.
-
-        Args:
-            read_only: Allow only reads, all from one snapshot.
-            mode: ``"deferred"`` takes the cluster's write lock at the first write, and
-                ``"immediate"`` at the first statement. Other writers then wait for the commit.
-            consistency: How fresh the snapshot must be; see ``query``.
-            timeout: Seconds for each call.
-            idle_timeout: Seconds without a statement before the snapshot is released; 5 by default.
-            total_timeout: Seconds in total before the snapshot is released; 60 by default.
-            key: An idempotency key, as for ``execute``. If it has already committed, the first
-                statement or the commit raises ``ConfigError`` (``CONFIG_KEY_COMMITTED``).
 
         Raises:
             ConflictError: At the commit, another write had changed what the transaction read.
@@ -324,37 +237,22 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> result.rows_affected
             1
         """
-        options = {
-            "mode": mode,
-            "read_only": read_only,
-            "consistency": consistency,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-            "total_timeout": total_timeout,
-            "key": key,
-        }
-        attempts = self._native.attempts({"retries": 0, **options})
+        attempts = self._native.attempts(dict(retries=0, **options))
         return Transaction._wrap(attempts.begin())
 
+    @takes(core.TransactionOptions)
     def run_in_transaction(
         self,
         work: Callable[[Transaction], _T],
         *,
         retries: int = 10,
-        read_only: bool = False,
-        mode: TransactionMode = "optimistic",
-        consistency: Consistency | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
-        total_timeout: float | None = None,
-        key: str | None = None,
+        **options: Unpack[core.TransactionOptions],
     ) -> _T:
         """Run ``work(tx)`` in a transaction, commit, and return its result.
 
         **``work`` may run more than once**, so its other side effects must be safe to repeat. A
         conflict is retried up to ``retries`` times, with the write lock after two conflicts.
-        Any other exception rolls back. The other arguments are as for ``transaction``, with
-        timeouts in seconds.
+        Any other exception rolls back.
 
         Raises:
             ConflictError: The last attempt also conflicted. Nothing was applied.
@@ -371,17 +269,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> node.run_in_transaction(withdraw)
             70
         """
-        options = {
-            "retries": retries,
-            "mode": mode,
-            "read_only": read_only,
-            "consistency": consistency,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-            "total_timeout": total_timeout,
-            "key": key,
-        }
-        attempts = self._native.attempts(options)
+        attempts = self._native.attempts(dict(retries=retries, **options))
         while True:
             native = attempts.begin()
             try:
@@ -391,27 +279,9 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
                 if not attempts.prepare_retry(native).wait():
                     raise
 
-    def session(
-        self,
-        *,
-        consistency: Consistency | None = None,
-        timeout: float | None = None,
-        idle_timeout: float | None = None,
-        total_timeout: float | None = None,
-        after: int = 0,
-        transaction_mode: TransactionMode = "deferred",
-    ) -> Session:
+    @takes(core.SessionOptions)
+    def session(self, **options: Unpack[core.SessionOptions]) -> Session:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
-
-        Args:
-            consistency: How fresh reads and transaction snapshots must be; see ``query``.
-            timeout: Seconds for each statement. By default, writes and transactions that make
-                progress have no deadline.
-            idle_timeout: Seconds that a transaction may pause between statements; 60 by default.
-            total_timeout: Seconds that a transaction may last; unlimited by default.
-            after: A log index that every read must include, such as another session's ``index``.
-            transaction_mode: When a plain BEGIN takes the write lock: at the first write
-                (``"deferred"``) or at once (``"immediate"``). ``"optimistic"`` does without it.
 
         Examples:
             >>> with node.session() as session:
@@ -421,14 +291,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             ...     print(session.last_insert_rowid)
             2
         """
-        options = {
-            "consistency": consistency,
-            "timeout": timeout,
-            "idle_timeout": idle_timeout,
-            "total_timeout": total_timeout,
-            "after": after,
-            "transaction_mode": transaction_mode,
-        }
         return Session._wrap(self._native.session(options), self)
 
     def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
@@ -438,7 +300,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         60 by default.
 
         Raises:
-            ProgrammingError: The script is invalid, uses savepoints or ends inside a transaction.
+            ProgrammingError: The script is invalid or ends inside a transaction.
             Error: As for ``execute``. The message names the line.
 
         Examples:
@@ -447,7 +309,8 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> summary.statements, summary.rows_affected
             (2, 1)
         """
-        return ScriptSummary(*self._native.execute_script(script, {"timeout": timeout}).wait())
+        fields = self._native.execute_script(script, {"timeout": timeout}).wait()
+        return core.make_script_summary(fields)
 
     def execute_script_file(self, path: Path, *, timeout: float | None = None) -> ScriptSummary:
         """Run a script from a file of any size, as ``execute_script`` does.
@@ -458,18 +321,16 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             OSError: The file cannot be opened.
             Error: As for ``execute_script``.
         """
-        return ScriptSummary(*self._native.execute_script_file(path, {"timeout": timeout}).wait())
+        fields = self._native.execute_script_file(path, {"timeout": timeout}).wait()
+        return core.make_script_summary(fields)
 
+    @takes(core.BackupOptions)
     def backup(
         self,
         path: Path | SupportsWrite[bytes],
         *,
-        format: BackupFormat = "sqlite",
-        overwrite: bool = False,
-        vacuum: bool = False,
-        compress: bool = False,
-        after: int = 0,
         progress: Callable[[BackupProgress], object] | None = None,
+        **options: Unpack[core.BackupOptions],
     ) -> BackupSummary:
         """Write an online backup of this node's database.
 
@@ -481,12 +342,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
                 a file object, the backup is first staged and verified in the data directory; the
                 object is neither flushed nor closed. The ``aio`` API also accepts an awaitable
                 ``write``, and calls ``drain`` if there is one.
-            format: ``"sqlite"`` for a standard database file, or ``"sql"`` for a script that the
-                ``sqlite3`` shell and ``execute_script_file`` can run.
-            overwrite: Replace an existing file.
-            vacuum: Leave out free pages, at the cost of a second copy.
-            compress: Use gzip. ``load``, ``boot`` and ``execute_script_file`` read it directly.
-            after: A log index that the backup must include, such as that of another node's write.
             progress: Called periodically on this thread. An exception aborts the backup.
 
         Raises:
@@ -499,13 +354,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
             >>> summary.bytes > 0
             True
         """
-        options = {
-            "format": format,
-            "overwrite": overwrite,
-            "vacuum": vacuum,
-            "compress": compress,
-            "after": after,
-        }
         return write_backup(self._native, path, options, progress)
 
     def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
@@ -571,15 +419,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
         native = _quorumlite.take_lock(self._native, name, ttl, timeout, False).wait()
         return None if native is None else Lock._wrap(native, self)
 
-    def lock_holder(self, name: str) -> LockHolder | None:
-        """Return a lock's holder at the node's consistency level, or ``None`` if it is free.
-
-        Raises:
-            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_INVALID``).
-        """
-        fields = _quorumlite.lock_holder(self._native, name).wait()
-        return None if fields is None else LockHolder(*fields)
-
     def watch_lock(self, name: str) -> Iterator[LockHolder | None]:
         """Yield a lock's holder, then each change until the node closes.
 
@@ -596,7 +435,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, TokenMethods):
                 fields = _quorumlite.next_lock_holder(self._native, name, token).wait()
             except ClosedError:
                 return
-            holder = None if fields is None else LockHolder(*fields)
+            holder = None if fields is None else core.make_lock_holder(fields)
 
     def migrate(
         self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None

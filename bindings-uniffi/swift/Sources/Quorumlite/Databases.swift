@@ -1,13 +1,6 @@
 internal import QuorumliteFFI
 
 extension Node {
-    /// Lists the databases: first `main`, then the others by name. A device has only its own.
-    ///
-    /// - Throws: `unavailable` if the node's consistency level cannot be met.
-    public func databases() async throws -> [String] {
-        try await detachable { [native] in try await native.databases() }
-    }
-
     /// Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the database
     /// `name`. Its other methods act on the node. It is cheap, needs no `shutdown`, and works until
     /// the node is shut down. See docs/databases.md.
@@ -31,14 +24,6 @@ extension Node {
             try await native.createDatabase(name: name, folder: migrations)
         }
         return Node(handle, parent: parent ?? self)
-    }
-
-    /// Deletes a database on all nodes and devices, with its feeds and keys.
-    ///
-    /// - Throws: `config` if there is none (`CONFIG_DATABASE_UNKNOWN`), or for `main`
-    ///   (`CONFIG_INVALID`).
-    public func dropDatabase(_ name: String) async throws {
-        try await detachable { [native] in try await native.dropDatabase(name: name) }
     }
 
     /// Applies a folder of migrations to all databases that match `pattern`, and returns how many had

@@ -134,28 +134,6 @@ extension Node {
         }
     }
 
-    /// Deletes a feed and its records.
-    ///
-    /// - Throws: `config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
-    public func dropFeed(_ name: String) async throws {
-        try await detachable { [native] in try await native.dropFeed(name: name) }
-    }
-
-    /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
-    ///
-    /// - Throws: `config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
-    public func resumeFeed(_ name: String) async throws {
-        try await detachable { [native] in try await native.resumeFeed(name: name) }
-    }
-
-    /// Lists the feeds with their positions and lag.
-    ///
-    /// - Throws: `unavailable` if the node's consistency level cannot be met.
-    public func feeds() async throws -> [FeedInfo] {
-        let list = try await detachable { [native] in try await native.feeds() }
-        return list.map { FeedInfo($0) }
-    }
-
     /// Opens a consumer of the feed `name`, which starts after the last acknowledgement. If another
     /// consumer is active, this returns a standby.
     ///

@@ -90,6 +90,57 @@ public enum Rights: String, Sendable, Hashable, CaseIterable {
     }
 }
 
+/// How a transaction treats concurrent writers.
+public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
+    /// Blocks no other writer. The commit fails if a concurrent write changed what it read. A
+    /// transaction that grows beyond 16 MiB or 100,000 statements takes the write lock.
+    case optimistic
+    /// Like SQLite's BEGIN: the first write waits for the cluster's write lock. It fails with a
+    /// conflict if a concurrent write has changed what the transaction read until then.
+    case deferred
+    /// Like BEGIN IMMEDIATE: the first statement waits for the write lock, so that no other
+    /// write can conflict. Use it if conflicts are likely or costly.
+    case immediate
+
+    var native: QuorumliteFFI.TransactionMode {
+        switch self {
+        case .optimistic: .optimistic
+        case .deferred: .deferred
+        case .immediate: .immediate
+        }
+    }
+
+    init(_ native: QuorumliteFFI.TransactionMode) {
+        self = switch native {
+        case .optimistic: .optimistic
+        case .deferred: .deferred
+        case .immediate: .immediate
+        }
+    }
+}
+
+/// The file format of a backup.
+public enum BackupFormat: String, Sendable, Hashable, CaseIterable {
+    /// A plain SQLite file, which can also be opened without write access.
+    case sqlite
+    /// A SQL script, for the `sqlite3` shell or `Node.executeScriptFile`.
+    case sql
+
+    var native: QuorumliteFFI.BackupFormat {
+        switch self {
+        case .sqlite: .sqlite
+        case .sql: .sql
+        }
+    }
+
+    init(_ native: QuorumliteFFI.BackupFormat) {
+        self = switch native {
+        case .sqlite: .sqlite
+        case .sql: .sql
+        }
+    }
+}
+
 /// The options for opening a node. Only the data directory is required.
 public struct Config: Sendable, Hashable {
     /// The data directory. It is created if it does not exist.
@@ -980,5 +1031,80 @@ extension Recovery {
         clusterId = native.clusterId
         lastLogIndex = native.lastLogIndex
         removed = native.removed
+    }
+}
+
+/// The result of a script.
+public struct ScriptSummary: Sendable, Hashable {
+    /// The statements that were run, without transaction control and the PRAGMAs of the
+    /// connection.
+    public let statements: UInt64
+    /// The rows that they inserted, updated or deleted.
+    public let rowsAffected: UInt64
+    /// The log index of the last write.
+    public let index: UInt64
+    /// The number of transactions that wrote.
+    public let commands: UInt64
+}
+
+extension ScriptSummary {
+    init(_ native: QuorumliteFFI.ScriptSummary) {
+        statements = native.statements
+        rowsAffected = native.rowsAffected
+        index = native.index
+        commands = native.commands
+    }
+}
+
+/// The result of a backup or load.
+public struct BackupSummary: Sendable, Hashable {
+    /// The log index of the content: it includes every write up to this index and none after
+    /// it.
+    public let index: UInt64
+    /// The file size in bytes.
+    public let bytes: UInt64
+    /// After a load: how the schema behaves differently here than with the defaults of SQLite.
+    public let warnings: [String]
+}
+
+extension BackupSummary {
+    init(_ native: QuorumliteFFI.BackupSummary) {
+        index = native.index
+        bytes = native.bytes
+        warnings = native.warnings
+    }
+}
+
+/// The progress of a backup.
+public struct BackupProgress: Sendable, Hashable {
+    /// `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
+    /// order.
+    public let stage: String
+    /// Bytes processed in this stage. Only `copy` and `compress` report partial progress.
+    public let done: UInt64
+    /// Bytes that this stage reads.
+    public let total: UInt64
+}
+
+extension BackupProgress {
+    init(_ native: QuorumliteFFI.BackupProgress) {
+        stage = native.stage
+        done = native.done
+        total = native.total
+    }
+}
+
+/// The holder of a lock.
+public struct LockHolder: Sendable, Hashable {
+    /// The node on which the lock was acquired.
+    public let nodeId: String
+    /// The fencing token.
+    public let token: UInt64
+}
+
+extension LockHolder {
+    init(_ native: QuorumliteFFI.LockHolder) {
+        nodeId = native.nodeId
+        token = native.token
     }
 }

@@ -38,21 +38,6 @@ public final class Lock: Sendable {
     }
 }
 
-/// The holder of a lock.
-public struct LockHolder: Sendable, Hashable {
-    /// The node that acquired the lock.
-    public let nodeId: String
-    /// Its fencing token.
-    public let token: UInt64
-}
-
-extension LockHolder {
-    init?(_ state: LockState) {
-        guard let holder = state.holder else { return nil }
-        self.init(nodeId: holder.nodeId, token: holder.token)
-    }
-}
-
 /// From `Node.watchLock`: a lock's holder (nil if free), then each change until the node closes.
 public struct LockHolders: AsyncSequence, Sendable {
     public typealias Element = LockHolder?
@@ -73,11 +58,10 @@ public struct LockHolders: AsyncSequence, Sendable {
             let holder: LockHolder?
             if started {
                 do {
-                    holder = LockHolder(
-                        try await cancellable { [native = node.native, name, known] in
-                            try await native.nextLockHolder(
-                                name: name, known: known, cancellation: $0)
-                        })
+                    let state = try await cancellable { [native = node.native, name, known] in
+                        try await native.nextLockHolder(name: name, known: known, cancellation: $0)
+                    }
+                    holder = state.holder.map { LockHolder($0) }
                 } catch QuorumliteError.closed {
                     return .none
                 }
@@ -150,13 +134,6 @@ extension Node {
         }
         try await lock.release()
         return result
-    }
-
-    /// Returns a lock's holder at the node's consistency level, or `nil` if it is free.
-    ///
-    /// - Throws: `config` if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
-    public func lockHolder(_ name: String) async throws -> LockHolder? {
-        LockHolder(try await detachable { [native] in try await native.lockHolder(name: name) })
     }
 
     /// Streams a lock's holder and each change until the node closes. Brief holders may be missed.

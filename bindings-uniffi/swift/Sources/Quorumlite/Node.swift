@@ -83,9 +83,6 @@ public final class Node: Sendable {
     /// print(result.rowsAffected, result.lastInsertRowid)
     /// ```
     ///
-    /// - Parameter key: An idempotency key, unique to this write. If any process repeats an applied
-    ///   write with the same key within a day, it gets the first result. A failed write does not
-    ///   use up its key.
     /// - Throws: `QuorumliteError`:
     ///   - `sql` if the SQL or its parameters are invalid.
     ///   - `constraint` if the data violates a constraint.
@@ -96,18 +93,14 @@ public final class Node: Sendable {
     ///     applied. Retrying with the same `key` is safe.
     ///   - `config` if the key belongs to another write (`CONFIG_KEY_REUSED`).
     @discardableResult
-    public func execute(
-        _ sql: String, _ params: Params = [], timeout: TimeInterval? = nil, key: String? = nil
-    ) async throws -> ExecuteResult {
-        let statement = Statement(sql, params)
-        return ExecuteResult(
+    func execute(_ statement: Statement, options: WriteOptions) async throws -> ExecuteResult {
+        ExecuteResult(
             try await detachable { [native] in
-                try await native.execute(statement: statement.native, timeout: timeout, key: key)
+                try await native.execute(statement: statement.native, options: options)
             })
     }
 
-    /// Runs several statements as one atomic write, with a result for each. `key` works as for
-    /// `execute`.
+    /// Runs several statements as one atomic write, with a result for each.
     ///
     /// ```swift
     /// let insert = "INSERT INTO person(name) VALUES (?)"
@@ -116,12 +109,11 @@ public final class Node: Sendable {
     ///
     /// - Throws: `QuorumliteError` as for `execute`. The message names the statement that failed.
     @discardableResult
-    public func executeBatch(
-        _ statements: [Statement], timeout: TimeInterval? = nil, key: String? = nil
+    func executeBatch(
+        _ statements: [Statement], options: WriteOptions
     ) async throws -> [ExecuteResult] {
         let results = try await detachable { [native] in
-            try await native.executeBatch(
-                statements: statements.map(\.native), timeout: timeout, key: key)
+            try await native.executeBatch(statements: statements.map(\.native), options: options)
         }
         return results.map { ExecuteResult($0) }
     }
@@ -140,31 +132,17 @@ public final class Node: Sendable {
     /// try await node.flush()
     /// ```
     ///
-    /// - Parameters:
-    ///   - timeout: How many seconds to wait for space before throwing `busy`.
-    ///   - key: As for `execute`.
     /// - Throws: `busy` if the queue stayed full (16,384 writes or 16 MiB) until the timeout. The
     ///   write was not queued.
     @discardableResult
-    public func enqueue(
-        _ sql: String, _ params: Params = [], timeout: TimeInterval? = nil, key: String? = nil
-    ) async throws -> QueuedWrite {
-        let statement = Statement(sql, params)
-        return QueuedWrite(
+    func enqueue(_ statement: Statement, options: WriteOptions) async throws -> QueuedWrite {
+        QueuedWrite(
             native: try await detachable { [native] in
-                try await native.enqueue(statement: statement.native, timeout: timeout, key: key)
+                try await native.enqueue(statement: statement.native, options: options)
             })
     }
 
-    /// Waits until every write queued so far has succeeded or failed.
-    ///
-    /// - Throws: `timeout` if some writes are unfinished at the timeout. They stay queued.
-    public func flush(timeout: TimeInterval? = nil) async throws {
-        try await detachable { [native] in try await native.flush(timeout: timeout) }
-    }
-
-    /// Runs a query at the node's consistency level. The result is limited to 64 MiB. Cancellation
-    /// stops the read, here or on the leader.
+    /// Runs a query and returns all its rows. Cancellation stops the read, here or on the leader.
     ///
     /// ```swift
     /// for row in try await node.query("SELECT id FROM person WHERE name = ?", ["ann"]) {
@@ -172,41 +150,13 @@ public final class Node: Sendable {
     /// }
     /// ```
     ///
-    /// - Parameter maxStaleness: The maximum age of this node's data, in seconds. If the data is
-    ///   older, the call throws `unavailable`.
     /// - Throws: `QuorumliteError`:
     ///   - `sql` if the SQL or its parameters are invalid.
     ///   - `forbidden` if the statement writes.
     ///   - `busy` if the result exceeds 64 MiB. Use `queryStream` instead.
     ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
     ///   - `timeout` if the deadline passed.
-    public func query(
-        _ sql: String,
-        _ params: Params = [],
-        maxStaleness: TimeInterval? = nil,
-        timeout: TimeInterval? = nil
-    ) async throws -> Rows {
-        try await read(
-            Statement(sql, params),
-            ReadOptions(consistency: nil, maxStaleness: maxStaleness, timeout: timeout))
-    }
-
-    /// Runs a query at the given consistency level.
-    // A separate overload: with an optional level, `.none` would mean `Optional.none`.
-    public func query(
-        _ sql: String,
-        _ params: Params = [],
-        consistency: Consistency,
-        maxStaleness: TimeInterval? = nil,
-        timeout: TimeInterval? = nil
-    ) async throws -> Rows {
-        let level = consistency.native
-        return try await read(
-            Statement(sql, params),
-            ReadOptions(consistency: level, maxStaleness: maxStaleness, timeout: timeout))
-    }
-
-    private func read(_ statement: Statement, _ options: ReadOptions) async throws -> Rows {
+    func query(_ statement: Statement, options: ReadOptions) async throws -> Rows {
         try Task.checkCancellation()
         if let rows = native.tryQuery(statement: statement.native, options: options) {
             return Rows(rows)
@@ -218,8 +168,7 @@ public final class Node: Sendable {
             })
     }
 
-    /// Streams a result of any size at the node's consistency level, keeping a few hundred rows in
-    /// memory.
+    /// Streams a result of any size, keeping a few hundred rows in memory.
     ///
     /// Each iteration reads one snapshot. Avoid long pauses, because SQLite's write-ahead log grows
     /// meanwhile.
@@ -232,44 +181,7 @@ public final class Node: Sendable {
     ///     print(try row.get("name", as: String.self))
     /// }
     /// ```
-    ///
-    /// - Parameters:
-    ///   - sql: One read-only statement.
-    ///   - maxStaleness: As for `query`.
-    ///   - timeout: For the start, and for each wait for rows.
-    ///   - idleTimeout: How long the stream may go unread; 300 seconds by default.
-    public func queryStream(
-        _ sql: String,
-        _ params: Params = [],
-        maxStaleness: TimeInterval? = nil,
-        timeout: TimeInterval? = nil,
-        idleTimeout: TimeInterval? = nil
-    ) -> RowStream {
-        stream(
-            Statement(sql, params),
-            ReadOptions(
-                consistency: nil, maxStaleness: maxStaleness, timeout: timeout,
-                idleTimeout: idleTimeout))
-    }
-
-    /// Streams a result of any size at the given consistency level.
-    // A separate overload: see `query`.
-    public func queryStream(
-        _ sql: String,
-        _ params: Params = [],
-        consistency: Consistency,
-        maxStaleness: TimeInterval? = nil,
-        timeout: TimeInterval? = nil,
-        idleTimeout: TimeInterval? = nil
-    ) -> RowStream {
-        stream(
-            Statement(sql, params),
-            ReadOptions(
-                consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout,
-                idleTimeout: idleTimeout))
-    }
-
-    private func stream(_ statement: Statement, _ options: ReadOptions) -> RowStream {
+    func queryStream(_ statement: Statement, options: ReadOptions) -> RowStream {
         RowStream { [native] in
             try await native.queryStream(
                 statement: statement.native, options: options, cancellation: $0)
@@ -290,61 +202,18 @@ public final class Node: Sendable {
     /// }
     /// ```
     ///
-    /// - Parameters:
-    ///   - retries: The retry limit. After two conflicts it takes the write lock.
-    ///   - readOnly: Allows only reads, from one snapshot at the node's consistency level.
-    ///   - mode: How concurrent writes are handled.
-    ///   - timeout: For each call.
-    ///   - idleTimeout: How long a transaction may pause between statements; 5 seconds by default.
-    ///   - totalTimeout: How long it keeps its snapshot in total; 60 seconds by default.
-    ///   - key: An idempotency key, as for `execute`. If it has already committed, the call throws
-    ///     `config` (`CONFIG_KEY_COMMITTED`).
     /// - Throws: `QuorumliteError`:
     ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
     ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
     ///     applied.
     ///   - `config` if a transaction with this `key` has already committed
     ///     (`CONFIG_KEY_COMMITTED`).
-    public func transaction<T: Sendable>(
-        retries: UInt32 = 10,
-        readOnly: Bool = false,
-        mode: TransactionMode = .optimistic,
-        timeout: TimeInterval? = nil,
-        idleTimeout: TimeInterval? = nil,
-        totalTimeout: TimeInterval? = nil,
-        key: String? = nil,
+    func transaction<T: Sendable>(
+        options: TransactionOptions,
         isolation: isolated (any Actor)? = #isolation,
         _ body: (Transaction) async throws -> T
     ) async throws -> T {
-        let options = TransactionOptions(
-            retries: retries, mode: mode.native, readOnly: readOnly, consistency: nil,
-            timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, key: key)
-        return try await runTransaction(try attempts(options), body)
-    }
-
-    /// Runs `body` in a transaction whose snapshot has the given consistency level.
-    // A separate overload: see `query`.
-    public func transaction<T: Sendable>(
-        retries: UInt32 = 10,
-        readOnly: Bool = false,
-        consistency: Consistency,
-        mode: TransactionMode = .optimistic,
-        timeout: TimeInterval? = nil,
-        idleTimeout: TimeInterval? = nil,
-        totalTimeout: TimeInterval? = nil,
-        key: String? = nil,
-        isolation: isolated (any Actor)? = #isolation,
-        _ body: (Transaction) async throws -> T
-    ) async throws -> T {
-        let options = TransactionOptions(
-            retries: retries, mode: mode.native, readOnly: readOnly,
-            consistency: consistency.native, timeout: timeout, idleTimeout: idleTimeout,
-            totalTimeout: totalTimeout, key: key)
-        return try await runTransaction(try attempts(options), body)
-    }
-
-    private func attempts(_ options: TransactionOptions) throws -> NativeAttempts {
-        try mapErrors { try native.attempts(options: options) }
+        try await runTransaction(try mapErrors { try native.attempts(options: options) }, body)
     }
 
     /// Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers
@@ -357,43 +226,7 @@ public final class Node: Sendable {
     /// try await session.execute("COMMIT")
     /// try await session.close()
     /// ```
-    ///
-    /// - Parameters:
-    ///   - timeout: For each statement.
-    ///   - idleTimeout: How long a transaction may pause between statements; 60 seconds by default.
-    ///   - totalTimeout: How long a transaction may last; unlimited by default.
-    ///   - after: The lowest log index that it must see, such as another session's `index`.
-    ///   - transactionMode: The mode of a plain BEGIN.
-    public func session(
-        timeout: TimeInterval? = nil,
-        idleTimeout: TimeInterval? = nil,
-        totalTimeout: TimeInterval? = nil,
-        after: UInt64 = 0,
-        transactionMode: TransactionMode = .deferred
-    ) throws -> Session {
-        try session(
-            SessionOptions(
-                consistency: nil, timeout: timeout, idleTimeout: idleTimeout,
-                totalTimeout: totalTimeout, after: after, transactionMode: transactionMode.native))
-    }
-
-    /// Opens a session whose reads and transaction snapshots have the given consistency level.
-    // A separate overload: see `query`.
-    public func session(
-        consistency: Consistency,
-        timeout: TimeInterval? = nil,
-        idleTimeout: TimeInterval? = nil,
-        totalTimeout: TimeInterval? = nil,
-        after: UInt64 = 0,
-        transactionMode: TransactionMode = .deferred
-    ) throws -> Session {
-        try session(
-            SessionOptions(
-                consistency: consistency.native, timeout: timeout, idleTimeout: idleTimeout,
-                totalTimeout: totalTimeout, after: after, transactionMode: transactionMode.native))
-    }
-
-    private func session(_ options: SessionOptions) throws -> Session {
+    func session(options: SessionOptions) throws -> Session {
         try mapErrors { Session(try native.session(options: options)) }
     }
 
@@ -413,7 +246,7 @@ public final class Node: Sendable {
     ) async throws -> ScriptSummary {
         ScriptSummary(
             try await detachable { [native] in
-                try await native.executeScript(script: script, timeout: timeout)
+                try await native.executeScript(script: script, options: .init(timeout: timeout))
             })
     }
 
@@ -428,64 +261,44 @@ public final class Node: Sendable {
     ) async throws -> ScriptSummary {
         ScriptSummary(
             try await detachable { [native] in
-                try await native.executeScriptFile(path: path, timeout: timeout)
+                try await native.executeScriptFile(path: path, options: .init(timeout: timeout))
             })
     }
 
     /// Writes a consistent backup of this node's database while the node keeps serving. It includes
     /// everything that this handle has written or read. The file appears only once complete and
-    /// verified.
+    /// verified. `progress` is called periodically.
     ///
     /// ```swift
     /// let summary = try await node.backup("backup.db", overwrite: true)
     /// print(summary.bytes, summary.index)
     /// ```
     ///
-    /// - Parameters:
-    ///   - overwrite: Replaces an existing file instead of failing with `CONFIG_EXISTS`.
-    ///   - vacuum: Omits free pages, at the cost of a second pass.
-    ///   - compress: Uses gzip, which `load`, `boot` and `executeScriptFile` accept.
-    ///   - after: The lowest log index that the backup must include.
-    ///   - progress: Called periodically.
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the file exists without `overwrite`, or cannot be created.
     ///   - `unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
     ///   - `corruption` if the local database is damaged.
     @discardableResult
-    public func backup(
+    func backup(
         _ path: String,
-        format: BackupFormat = .sqlite,
-        overwrite: Bool = false,
-        vacuum: Bool = false,
-        compress: Bool = false,
-        after: UInt64 = 0,
+        options: BackupOptions,
         isolation: isolated (any Actor)? = #isolation,
         progress: (BackupProgress) -> Void = { _ in }
     ) async throws -> BackupSummary {
-        let options = BackupOptions(
-            format: format.native, overwrite: overwrite, vacuum: vacuum, compress: compress,
-            after: after)
-        let backup = native.beginBackup(path: path, options: options)
-        return try await runBackup(backup, progress) { _ in }
+        try await runBackup(native.beginBackup(path: path, options: options), progress) { _ in }
     }
 
     /// Passes a backup to `write` in chunks: `node.backup(to: { try file.write(contentsOf: $0) })`.
     /// The backup is first built and verified in the data directory. The output is complete only if
     /// this call returns.
     @discardableResult
-    public func backup(
+    func backup(
         to write: (Data) async throws -> Void,
-        format: BackupFormat = .sqlite,
-        vacuum: Bool = false,
-        compress: Bool = false,
-        after: UInt64 = 0,
+        options: BackupOptions,
         isolation: isolated (any Actor)? = #isolation,
         progress: (BackupProgress) -> Void = { _ in }
     ) async throws -> BackupSummary {
-        let options = BackupOptions(
-            format: format.native, overwrite: false, vacuum: vacuum, compress: compress,
-            after: after)
-        return try await runBackup(native.beginBackup(path: nil, options: options), progress, write)
+        try await runBackup(native.beginBackup(path: nil, options: options), progress, write)
     }
 
     /// Replaces the database on all nodes with the content of any SQLite file. This is one
@@ -546,93 +359,6 @@ public final class Node: Sendable {
         try mapErrors { try native.metricsText() }
     }
 
-    /// Lists the cluster's members and checks whether each is reachable.
-    public func members() async throws -> [Member] {
-        let members = try await detachable { [native] in try await native.members() }
-        return members.map { Member($0) }
-    }
-
-    /// Waits for a leader and returns its ID.
-    ///
-    /// - Throws: `unavailable` if there is still no leader at the timeout (`NO_LEADER`).
-    @discardableResult
-    public func waitForLeader(timeout: TimeInterval? = nil) async throws -> String {
-        try await detachable { [native] in try await native.waitForLeader(timeout: timeout) }
-    }
-
-    /// Transfers leadership to another voter and waits until it is the leader.
-    ///
-    /// - Throws: `QuorumliteError`:
-    ///   - `config` if the target is not a voter, is unreachable, or lags behind.
-    ///   - `unavailable` if the target did not take over (`NOT_READY`).
-    public func transferLeadership(to nodeId: String, timeout: TimeInterval? = nil) async throws {
-        try await detachable { [native] in
-            try await native.transferLeadership(nodeId: nodeId, timeout: timeout)
-        }
-    }
-
-    /// Disconnects from the cluster until `resume`. A leader first transfers leadership. Idempotent.
-    ///
-    /// Local reads and live queries keep working. Calls that need another node fail with
-    /// `SUSPENDED` by their timeout. This affects all handles of the node.
-    ///
-    /// - Throws: `unavailable` if the node has stopped after a failure.
-    public func suspend() async throws {
-        try await detachable { [native] in try await native.setSuspended(suspended: true) }
-    }
-
-    /// Ends a suspension. The node reconnects and catches up in the background. Idempotent.
-    ///
-    /// - Throws: `unavailable` if the node has stopped after a failure.
-    public func resume() async throws {
-        try await detachable { [native] in try await native.setSuspended(suspended: false) }
-    }
-
-    /// Promotes a learner to voter once it has caught up.
-    ///
-    /// - Throws: `config` if the target is not a reachable member, or the cluster already has the
-    ///   number of voters set by `keepVoters`.
-    public func promote(_ nodeId: String, timeout: TimeInterval? = nil) async throws {
-        try await detachable { [native] in
-            try await native.promote(nodeId: nodeId, timeout: timeout)
-        }
-    }
-
-    /// Makes a voter a learner, until it is promoted again. `force` works as for `removeMember`.
-    ///
-    /// - Throws: `config` if the node is not a member, is the last voter, or is needed for a
-    ///   quorum.
-    public func demote(
-        _ nodeId: String, force: Bool = false, timeout: TimeInterval? = nil
-    ) async throws {
-        try await detachable { [native] in
-            try await native.demote(nodeId: nodeId, force: force, timeout: timeout)
-        }
-    }
-
-    /// Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with
-    /// `join`. `force` removes it even if too few reachable voters remain; writes then wait for a
-    /// majority.
-    ///
-    /// - Throws: `config` if the node is not a member, is the last voter, or is needed for a
-    ///   quorum.
-    public func removeMember(
-        _ nodeId: String, force: Bool = false, timeout: TimeInterval? = nil
-    ) async throws {
-        try await detachable { [native] in
-            try await native.removeMember(nodeId: nodeId, force: force, timeout: timeout)
-        }
-    }
-
-    /// Removes this node from its cluster; then close it. `force` works as for `removeMember`.
-    ///
-    /// - Throws: `config` if this node is the last voter, or is needed for a quorum.
-    public func leave(force: Bool = false, timeout: TimeInterval? = nil) async throws {
-        try await detachable { [native] in
-            try await native.leave(force: force, timeout: timeout)
-        }
-    }
-
     /// Sets the number of `voters` that the cluster maintains (3, 5, 7 or 9); `nil` disables this.
     /// Other members are learners. A learner replaces a voter that is down for `replaceAfter` (30
     /// seconds by default), until that voter has been back for as long. A learner that is down for
@@ -648,19 +374,6 @@ public final class Node: Sendable {
                 voters: voters, replaceAfter: replaceAfter, removeAfter: removeAfter,
                 timeout: timeout)
         }
-    }
-
-    /// Resets the log's time, by which keys and tokens expire, to the leader's clock if ahead.
-    ///
-    /// - Throws: `config` if the cluster's time is not ahead of the leader's clock
-    ///   (`CONFIG_INVALID`).
-    public func resetClock(timeout: TimeInterval? = nil) async throws {
-        try await detachable { [native] in try await native.resetClock(timeout: timeout) }
-    }
-
-    /// Hashes the pages of the local databases: equal on nodes at the same index.
-    public func contentHash() async throws -> ContentHash {
-        ContentHash(try await detachable { [native] in try await native.contentHash() })
     }
 
     /// Stops the node and releases its directory. Idempotent. Other handles on the same directory

@@ -106,18 +106,6 @@ public struct ColumnInfo: Sendable, Hashable {
     public let database: String?
 }
 
-/// The result of a script.
-public struct ScriptSummary: Sendable, Hashable {
-    /// The statements that were run.
-    public let statements: Int
-    /// The rows that they inserted, updated or deleted.
-    public let rowsAffected: Int
-    /// The log index of the last write.
-    public let index: UInt64
-    /// The number of transactions that wrote.
-    public let commands: Int
-}
-
 extension StatementInfo {
     init(_ info: QuorumliteFFI.StatementInfo) {
         self.init(
@@ -130,15 +118,5 @@ extension StatementInfo {
             },
             readOnly: info.readOnly,
             tail: info.tail)
-    }
-}
-
-extension ScriptSummary {
-    init(_ summary: QuorumliteFFI.ScriptSummary) {
-        self.init(
-            statements: Int(clamping: summary.statements),
-            rowsAffected: Int(clamping: summary.rowsAffected),
-            index: summary.index,
-            commands: Int(clamping: summary.commands))
     }
 }

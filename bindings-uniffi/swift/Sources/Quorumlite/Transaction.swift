@@ -1,15 +1,5 @@
 internal import QuorumliteFFI
 
-/// How a transaction handles concurrent writes.
-public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
-    /// Blocks no one. The commit fails if a concurrent write changed what was read.
-    case optimistic
-    /// Takes the write lock before the first statement. Other writers wait until it ends.
-    case immediate
-    /// Takes the write lock at the first write, which fails if earlier reads have changed.
-    case deferred
-}
-
 /// An interactive transaction, passed to the callback of `Node.transaction`.
 ///
 /// It runs locally on a snapshot taken at its first statement. Its writes are
@@ -145,16 +135,6 @@ func runTransaction<T: Sendable>(
             guard case QuorumliteError.conflict(_) = error,
                 try await detachable({ try await attempts.prepareRetry(last: attempt) })
             else { throw error }
-        }
-    }
-}
-
-extension TransactionMode {
-    var native: QuorumliteFFI.TransactionMode {
-        switch self {
-        case .optimistic: .optimistic
-        case .immediate: .immediate
-        case .deferred: .deferred
         }
     }
 }

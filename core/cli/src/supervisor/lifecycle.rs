@@ -61,7 +61,7 @@ impl Supervisor<'_> {
         self.become_standby().await;
         loop {
             let lock = (instances == Instances::One).then_some(ACTIVE_LOCK);
-            let Some(turn) = self.wait_for_turn(lock, backoff.until).await? else {
+            let Some(acquired) = self.wait_for_lock(lock, backoff.until).await? else {
                 return Ok(None);
             };
             let began = Instant::now();
@@ -70,7 +70,7 @@ impl Supervisor<'_> {
                 self.held.stop_supervising();
             }
             self.become_standby().await;
-            self.release(turn).await;
+            self.release(acquired).await;
             let reason = match end? {
                 End::Stopped(status) => return Ok(status),
                 End::Yielded(_) => continue,
@@ -106,13 +106,13 @@ impl Supervisor<'_> {
         if let Some(line) = &self.args.before {
             // The active instance's lock already keeps the other machines out.
             let needs_lock = self.monitor.intent.borrow().fence.is_none();
-            let turn = match needs_lock {
-                true => self.wait_for_turn(Some(BEFORE_LOCK), Instant::now()).await?,
+            let acquired = match needs_lock {
+                true => self.wait_for_lock(Some(BEFORE_LOCK), Instant::now()).await?,
                 false => Some(None),
             };
-            let Some(turn) = turn else { return Ok(End::Stopped(None)) };
+            let Some(acquired) = acquired else { return Ok(End::Stopped(None)) };
             let end = self.run_command(shell(line), Kind::Before).await;
-            self.release(turn).await;
+            self.release(acquired).await;
             match end {
                 End::Exited(status) if status.success() => {}
                 End::Exited(status) => {
@@ -133,7 +133,7 @@ impl Supervisor<'_> {
 
     /// Waits until `not_before`, and acquires `lock` if there is one and this is a cluster. Returns
     /// `None` if `run` is told to stop meanwhile.
-    async fn wait_for_turn(
+    async fn wait_for_lock(
         &mut self,
         lock: Option<&str>,
         not_before: Instant,

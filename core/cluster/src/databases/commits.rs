@@ -3,7 +3,7 @@
 //! One group is on its way at a time, and the commits that arrive meanwhile form the next. If a group
 //! fails, so do all later commits, because they have built on it.
 //!
-//! While another node waits for the write lock, a node's turn should take one round trip. So the commits of
+//! While another node waits for the write lock, a node's time slice should take one round trip. So the commits of
 //! that turn wait for each other and form one group, which also returns the lease to the leader.
 
 use std::convert::Infallible;
@@ -100,7 +100,7 @@ impl Databases {
                 timeout,
                 outcome: outcome.clone(),
             });
-            match self.locks.rest_of_turn(lock) {
+            match self.locks.rest_of_time_slice(lock) {
                 None => self.send_next(&ticket.name, lock, true),
                 // The next holder may not commit.
                 Some(time) if lock.pending.len() == 1 => {
@@ -119,7 +119,7 @@ impl Databases {
         })
     }
 
-    /// Sends the commits that wait for the end of this node's turn.
+    /// Sends the commits that wait for the end of this node's time slice.
     pub(super) fn send_pending(self: &Arc<Self>, name: &str) {
         self.locks.change(name, |lock| self.send_next(name, lock, false));
     }

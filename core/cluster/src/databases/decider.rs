@@ -69,11 +69,11 @@ impl Decider {
         let (skips_read_leases, ends_lease) = (request.skips_read_leases, request.ends_lease);
         within(request.timeout_ms, async {
             consensus.leadership.check_leader()?;
-            let turn =
+            let entered =
                 self.gates.enter([(Subject::Database(request.database.clone()), true)]).await;
             let (term, is_chunk) = (self.current_term().await?, request.id == 0);
 
-            let decided = self.detach(self.clone().decide(request, term, turn)).await?;
+            let decided = self.detach(self.clone().decide(request, term, entered)).await?;
             // The lease still exists after a refusal, or if the commits were too large to pass on.
             ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease, None));
             match decided {
@@ -152,7 +152,7 @@ impl Decider {
         self: Arc<Self>,
         request: CommitRequest,
         term: u64,
-        _turn: Entered,
+        _entered: Entered,
     ) -> Result<Result<Commit>> {
         let CommitRequest {
             database,

@@ -29,7 +29,7 @@ const MAX_GRACE_TIME: Duration = Duration::from_secs(1);
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// Commits of at most so many databases are passed on at a time, which limits the size of a response.
 const MAX_APPENDED: usize = 16;
-/// A database counts as contended for this long after a node has had to end its turn.
+/// A database counts as contended for this long after a node has had to end its time slice.
 const CONTENTION_TIME: Duration = Duration::from_secs(1);
 /// How often a new leader looks whether it may grant leases.
 const OPENING_INTERVAL: Duration = Duration::from_millis(10);
@@ -64,7 +64,7 @@ struct State {
     /// By database, the commits that have ended a lease and are not yet applied here. A grant includes them.
     appended: BTreeMap<String, AppendedCommits>,
     /// By database, the instance whose commits have last ended a lease, and when.
-    last_turns: BTreeMap<String, (u64, Instant)>,
+    last_holders: BTreeMap<String, (u64, Instant)>,
 }
 
 struct Node {
@@ -279,8 +279,8 @@ impl State {
             && node.ended.insert(id)
         {
             self.dequeue(&database, instance, id);
-            self.last_turns.retain(|_, (_, at)| env::since(*at) < CONTENTION_TIME);
-            self.last_turns.insert(database, (instance, env::now()));
+            self.last_holders.retain(|_, (_, at)| env::since(*at) < CONTENTION_TIME);
+            self.last_holders.insert(database, (instance, env::now()));
         }
     }
 
@@ -288,7 +288,7 @@ impl State {
         self.nodes.get(&instance).is_some_and(|node| node.ended.contains(&id))
     }
 
-    /// Makes `instance` the next holder. The leader writes for all nodes, so it gets every second turn.
+    /// Makes `instance` the next holder. The leader writes for all nodes, so it gets every second time slice.
     fn promote(&mut self, database: &str, instance: u64) {
         if let Some(queue) = self.queues.get_mut(database)
             && let Some(at @ 2..) = queue.iter().position(|it| it.instance == instance)
@@ -305,10 +305,10 @@ impl State {
             self.has_caught_up && (self.grace.is_none() || self.reported.contains(&lease.database));
         let Some(queue) = self.queues.get_mut(&lease.database) else { return LeaseStatus::Waiting };
         // The last holder asks again only when its commits are acknowledged. A recall at that time would split
-        // this turn into two groups, and cost two more round trips.
-        let last_turn = self.last_turns.get(&lease.database);
+        // this time slice into two groups, and cost two more round trips.
+        let last_holder = self.last_holders.get(&lease.database);
         let is_contended = queue.len() > 1
-            || last_turn
+            || last_holder
                 .is_some_and(|(other, at)| *other != instance && env::since(*at) < CONTENTION_TIME);
         match queue.front_mut() {
             Some(first)
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_gets_every_second_turn_and_the_others_keep_their_order() {
+    fn the_leader_gets_every_second_time_slice_and_the_others_keep_their_order() {
         let (mut state, mut holders) = (State::default(), Vec::new());
         for instance in [1, 2, 3, LEADER] {
             ask(&mut state, instance, 1);

@@ -73,7 +73,7 @@ pub(super) struct Lock {
     pub(super) in_flight: usize,
     /// The leader has committed or refused those, and only this node has yet to catch up.
     pub(super) is_decided: bool,
-    pub(super) lease: Option<Lease>,
+    pub(super) lease: Option<WriteLease>,
     /// The log index that must be applied before a holder begins.
     pub(super) index: u64,
 }
@@ -113,7 +113,7 @@ pub(super) struct Inherited {
     pub(super) outcome: Outcome,
 }
 
-pub(super) struct Lease {
+pub(super) struct WriteLease {
     pub(super) id: u64,
     pub(super) status: LeaseStatus,
     pub(super) granted: Instant,
@@ -282,7 +282,7 @@ impl Locks {
         if lock.holder.is_some() {
             return;
         }
-        if lock.is_turn_over() {
+        if lock.is_time_slice_over() {
             if lock.pending.len() > if lock.is_decided { lock.in_flight } else { 0 } {
                 return;
             }
@@ -301,7 +301,7 @@ impl Locks {
             && delays.pause(env::now()).is_zero()
         {
             let (id, now) = (self.next_number(), env::now());
-            lock.lease = Some(Lease {
+            lock.lease = Some(WriteLease {
                 id,
                 status: LeaseStatus::Waiting,
                 granted: now,
@@ -327,9 +327,10 @@ impl Locks {
 
     /// How much longer the lock may pass between this node's waiters, if another node waits and it will pass
     /// on now. The pending commits are worth keeping back for that long.
-    pub(super) fn rest_of_turn(&self, lock: &Lock) -> Option<Duration> {
-        let continues =
-            lock.is_recalled() && !lock.is_turn_over() && !lock.is_blocked(&self.delays.lock());
+    pub(super) fn rest_of_time_slice(&self, lock: &Lock) -> Option<Duration> {
+        let continues = lock.is_recalled()
+            && !lock.is_time_slice_over()
+            && !lock.is_blocked(&self.delays.lock());
         Some(
             TIME_SLICE
                 .saturating_sub(env::since(lock.lease.as_ref().filter(|_| continues)?.granted)),
@@ -352,8 +353,9 @@ impl Lock {
     }
 
     fn has_lease(&self) -> bool {
-        let is_valid =
-            |it: &Lease| it.status != LeaseStatus::Waiting && env::since(it.renewed) < LEASE_TIME;
+        let is_valid = |it: &WriteLease| {
+            it.status != LeaseStatus::Waiting && env::since(it.renewed) < LEASE_TIME
+        };
         self.lease.as_ref().is_some_and(is_valid)
     }
 
@@ -363,9 +365,9 @@ impl Lock {
     }
 
     /// Whether the lease must go to another node before the next transaction begins.
-    fn is_turn_over(&self) -> bool {
+    fn is_time_slice_over(&self) -> bool {
         let is_used =
-            |lease: &Lease| self.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE;
+            |lease: &WriteLease| self.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE;
         self.lease
             .as_ref()
             .is_some_and(|lease| lease.is_ending || self.is_recalled() && is_used(lease))
@@ -385,7 +387,7 @@ impl Lock {
         let is_last = (has_committed || self.holder.is_none())
             && self.in_flight == self.pending.len()
             && !self.pending.iter().any(|it| it.keeps_lock)
-            && self.is_turn_over();
+            && self.is_time_slice_over();
         let lease = self.lease.as_mut().filter(|_| is_last)?;
         lease.is_ending = true;
         Some(lease.id)

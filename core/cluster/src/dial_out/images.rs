@@ -83,7 +83,7 @@ impl Images {
     }
 
     pub(super) async fn fetch(&self, request: FetchPagesRequest) -> Result<Bytes> {
-        let _turn = self.readers.acquire().await;
+        let _permit = self.readers.acquire().await;
         let image = match &mut *self.current.lock() {
             Some(pinned) if pinned.response.image == request.image && self.may_keep(pinned) => {
                 pinned.used = env::now();

@@ -29,7 +29,7 @@ pub(super) struct Refusals {
     replica: Arc<Replica>,
     decider: Arc<Decider>,
     waiting: Mutex<Vec<Refusal>>,
-    turn: tokio::sync::Mutex<()>,
+    serial: tokio::sync::Mutex<()>,
 }
 
 struct Refusal {
@@ -41,8 +41,8 @@ struct Refusal {
 
 impl Refusals {
     pub(super) fn new(replica: &Arc<Replica>, decider: &Arc<Decider>) -> Arc<Refusals> {
-        let (waiting, turn) = Default::default();
-        Arc::new(Refusals { replica: replica.clone(), decider: decider.clone(), waiting, turn })
+        let (waiting, serial) = Default::default();
+        Arc::new(Refusals { replica: replica.clone(), decider: decider.clone(), waiting, serial })
     }
 
     /// Makes `error` the outcome of the writes with `receipts`, unless they have one. Returns the results
@@ -62,7 +62,7 @@ impl Refusals {
     }
 
     async fn commit(&self, database: String) -> Option<()> {
-        let (_turn, mut writes) = (self.turn.lock().await, 0);
+        let (_guard, mut writes) = (self.serial.lock().await, 0);
         let joins = |it: &mut Refusal| {
             let joins = it.database == database && writes < MAX_WRITES;
             writes += if joins { it.receipts.len() } else { 0 };

@@ -40,7 +40,7 @@ pub enum Verdict {
 struct Limit {
     /// The time by which all wrong passwords so far will be forgotten.
     clear_at: AtomicU64,
-    turn: Mutex<()>,
+    serial: Mutex<()>,
 }
 
 impl Limit {
@@ -92,18 +92,18 @@ impl Guesses {
         let limit = &self.limits[key as usize % LIMITS];
         let is_limited = limit.delay(self.now()) > 0;
         // Hashes take turns too, so that one client cannot fill the queue for them.
-        let mut _turn = None;
+        let mut _guard = None;
         if is_limited || user.is_some_and(|user| user.password.needs_hash()) {
             let wait = async {
-                let turn = limit.turn.lock().await;
+                let serial = limit.serial.lock().await;
                 let delay = limit.delay(self.now());
                 if delay > 0 {
                     tokio::time::sleep(Duration::from_millis(delay)).await;
                 }
-                turn
+                serial
             };
             match Box::pin(tokio::time::timeout(MAX_WAIT, wait)).await {
-                Ok(turn) => _turn = Some(turn),
+                Ok(serial) => _guard = Some(serial),
                 Err(_) => return Ok(self.refuse(client, user, true)),
             }
         }

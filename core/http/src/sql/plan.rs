@@ -30,7 +30,7 @@ pub(super) enum Kind {
 
 /// What remains known about a statement after it is sent.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Step {
+pub(super) struct SentStatement {
     pub kind: Kind,
     /// Its index among all statements of the request.
     pub position: usize,
@@ -38,7 +38,7 @@ pub(super) struct Step {
     pub is_last: bool,
 }
 
-pub(super) type Steps = Vec<(Step, Statement)>;
+pub(super) type Steps = Vec<(SentStatement, Statement)>;
 
 pub(super) struct Plan {
     pub steps: Steps,
@@ -67,7 +67,7 @@ impl Plan {
                 if position == MAX_STATEMENTS || bytes > MAX_BYTES {
                     return Err(too_large());
                 }
-                plan.steps.push((Step { kind, position, is_last }, statement));
+                plan.steps.push((SentStatement { kind, position, is_last }, statement));
             }
         }
         Ok(plan)
@@ -90,9 +90,10 @@ impl Plan {
     }
 }
 
-impl Step {
+impl SentStatement {
     /// Stands for several writes in the report of an error that they share.
-    pub const WRITES: Step = Step { kind: Kind::Write, position: 0, is_last: true };
+    pub const WRITES: SentStatement =
+        SentStatement { kind: Kind::Write, position: 0, is_last: true };
 
     pub fn may_write(self) -> bool {
         !matches!(self.kind, Kind::Blank | Kind::Read)

@@ -159,6 +159,10 @@ impl Store {
         }
         let (used, last) =
             (file.used, database.history.lock().unsynced.last().map(|it| it.state.index));
+        // The synced commits of a WAL that has been removed exist only behind the writer's descriptor.
+        if closes && file.writer.as_ref().is_some_and(|it| it.is_in_place() == (true, false)) {
+            self.notice_changes(&database.name, &mut file);
+        }
         if self.update(database, &mut file, &[]).is_err() {
             return;
         }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorumlite_pages::{Error, Pages, Position, Reader, Writer};
+use quorumlite_pages::{Error, MAIN, Pages, Position, Reader, Writer};
 use rusqlite::ErrorCode;
 
 use crate::history::Replay;
@@ -218,4 +218,17 @@ fn new_files_get_the_permissions_of_the_database() {
     let mode = |entry: fs::DirEntry| entry.metadata().unwrap().permissions().mode() & 0o777;
     let modes: Vec<_> = fs::read_dir(dir.path()).unwrap().flatten().map(mode).collect();
     assert_eq!(modes, [0o660; 4]);
+}
+
+#[test]
+#[cfg(unix)]
+fn closing_a_store_keeps_the_synced_commits_of_a_wal_that_was_removed() {
+    let (store, _dir) = crate::transfers::open();
+    let paths = store.places().paths(MAIN);
+    crate::transfers::write(&store, 1);
+    assert_eq!(store.sync(), store.applied(), "the log may now be purged");
+    fs::remove_file(paths.database.with_extension("db-wal")).unwrap();
+    crate::transfers::write(&store, 2);
+    store.close();
+    assert_eq!(Writer::open(&paths, None).unwrap().checksum(), store.state(MAIN).checksum);
 }

@@ -6,7 +6,7 @@ use quorumlite_pages::{ChangeEncoder, MAIN, Places};
 use tempfile::TempDir;
 
 /// A store whose database needs several requests.
-fn open() -> (Store, TempDir) {
+pub fn open() -> (Store, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let places = Places::load(dir.path()).unwrap();
     let sql = "PRAGMA journal_mode = WAL; CREATE TABLE t AS SELECT zeroblob(4 << 20)";
@@ -24,6 +24,23 @@ fn open() -> (Store, TempDir) {
         )
         .unwrap();
     (store, dir)
+}
+
+/// Commits this many changes of 1 MiB.
+pub fn write(store: &Store, mebibytes: u8) {
+    for byte in 1..=mebibytes {
+        let (mut reader, base) = store.snapshot(MAIN).unwrap().unwrap();
+        let encoder = ChangeEncoder { database: MAIN, base, shape: base.shape() };
+        let read = |_, page: &mut [u8]| {
+            page.fill(byte);
+            Ok(())
+        };
+        let change =
+            encoder.encode(Some(&mut reader), 3..259, read, |_| unreachable!("it is small"));
+        drop(reader);
+        store.apply(&[(base.index + 1, vec![change.unwrap()])], base.index + 1);
+        store.limit_wal(MAIN);
+    }
 }
 
 fn begin(store: &Store, device: Option<u64>) -> FetchResponse {
@@ -55,25 +72,10 @@ fn a_device_can_neither_repeat_pages_nor_end_the_snapshots_of_others() {
 #[test]
 fn a_device_holds_back_the_wal_only_up_to_a_limit() {
     let (store, _dir) = open();
-    let write = |mebibytes: u8| {
-        for byte in 1..=mebibytes {
-            let (mut reader, base) = store.snapshot(MAIN).unwrap().unwrap();
-            let encoder = ChangeEncoder { database: MAIN, base, shape: base.shape() };
-            let read = |_, page: &mut [u8]| {
-                page.fill(byte);
-                Ok(())
-            };
-            let change =
-                encoder.encode(Some(&mut reader), 3..259, read, |_| unreachable!("it is small"));
-            drop(reader);
-            store.apply(&[(base.index + 1, vec![change.unwrap()])], base.index + 1);
-            store.limit_wal(MAIN);
-        }
-    };
     let [early, late] = [(); 2].map(|()| begin(&store, Some(1)));
-    write(20);
+    write(&store, 20);
     assert!(continues(&store, &early, Some(1)));
-    write(120);
+    write(&store, 120);
     assert!(!continues(&store, &late, Some(1)));
     assert!(store.checkpoint(MAIN, true).unwrap());
 }

@@ -9,7 +9,7 @@ use rusqlite::ffi::{self, sqlite3_context, sqlite3_value};
 use rusqlite::functions::{Aggregate, Context};
 use rusqlite::{Connection, Result};
 
-use super::calls::{Call, DETERMINISTIC};
+use super::calls::{Arguments, DETERMINISTIC};
 use crate::error;
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
@@ -49,7 +49,7 @@ impl Aggregate<Option<i64>, Option<i64>> for Bitwise {
     }
 
     fn step(&self, context: &mut Context<'_>, bits: &mut Option<i64>) -> Result<()> {
-        *bits = bits.iter().copied().chain(Call(context).integer(0)).reduce(self.0);
+        *bits = bits.iter().copied().chain(Arguments(context).integer(0)).reduce(self.0);
         Ok(())
     }
 

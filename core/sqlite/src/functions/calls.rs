@@ -15,17 +15,17 @@ pub(super) const VOLATILE: FunctionFlags =
 pub(super) const DETERMINISTIC: FunctionFlags = VOLATILE.union(FunctionFlags::SQLITE_DETERMINISTIC);
 
 /// The arguments of a call.
-pub(super) struct Call<'a>(pub(super) &'a Context<'a>);
+pub(super) struct Arguments<'a>(pub(super) &'a Context<'a>);
 
 /// Registers a deterministic function.
 pub(super) fn define(
     conn: &Connection,
     name: &str,
     arguments: i32,
-    function: fn(&Call<'_>) -> Result<Value>,
+    function: fn(&Arguments<'_>) -> Result<Value>,
 ) -> quorumlite_base::error::Result<()> {
     conn.create_scalar_function(name, arguments, DETERMINISTIC, move |context| {
-        function(&Call(context))
+        function(&Arguments(context))
     })
     .map_err(error::convert)
 }
@@ -54,7 +54,7 @@ pub(super) fn argument<'a>(context: &'a Context<'_>, i: usize) -> ValueRef<'a> {
     context.get_raw(i)
 }
 
-impl Call<'_> {
+impl Arguments<'_> {
     pub(super) fn value(&self, i: usize) -> ValueRef<'_> {
         argument(self.0, i)
     }
@@ -69,7 +69,7 @@ impl Call<'_> {
         })
     }
 
-    /// Like [`Call::bytes`], with invalid UTF-8 replaced.
+    /// Like [`Arguments::bytes`], with invalid UTF-8 replaced.
     pub(super) fn text(&self, i: usize) -> Option<Cow<'_, str>> {
         Some(match self.bytes(i)? {
             Cow::Borrowed(bytes) => String::from_utf8_lossy(bytes),

@@ -16,7 +16,7 @@ use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::{Connection, ffi};
 use sqlite_vec as _;
 
-use self::calls::{Call, VOLATILE, failure, reserve};
+use self::calls::{Arguments, VOLATILE, failure, reserve};
 use crate::error::{convert, from_code};
 
 // The crate declares this entry point without its parameters.
@@ -70,7 +70,7 @@ fn random() -> rusqlite::Result<i64> {
 }
 
 fn random_blob(context: &Context<'_>) -> rusqlite::Result<Vec<u8>> {
-    let length = Call(context).integer(0).unwrap_or(0).max(1) as usize;
+    let length = Arguments(context).integer(0).unwrap_or(0).max(1) as usize;
     reserve(length).and_then(|()| fill(vec![0; length]))
 }
 

@@ -6,7 +6,7 @@ use rusqlite::{Connection, Result};
 use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-use super::calls::{Call, define, reserve};
+use super::calls::{Arguments, define, reserve};
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define(conn, "lpad", 3, |call| pad(call, true))?;
@@ -22,14 +22,14 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
 }
 
 /// Returns lowercase hexadecimal digits.
-fn hash<D: Digest>(call: &Call<'_>) -> Result<Value> {
+fn hash<D: Digest>(call: &Arguments<'_>) -> Result<Value> {
     let Some(bytes) = call.bytes(0) else { return Ok(Value::Null) };
     let digest = D::digest(&bytes);
     Ok(digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into())
 }
 
 /// Pads or truncates to `length` characters. A negative length removes that many from the end.
-fn pad(call: &Call<'_>, before: bool) -> Result<Value> {
+fn pad(call: &Arguments<'_>, before: bool) -> Result<Value> {
     let (Some(text), Some(length), Some(fill)) = (call.text(0), call.integer(1), call.text(2))
     else {
         return Ok(Value::Null);
@@ -55,14 +55,14 @@ fn pad(call: &Call<'_>, before: bool) -> Result<Value> {
     })
 }
 
-fn repeat(call: &Call<'_>) -> Result<Value> {
+fn repeat(call: &Arguments<'_>) -> Result<Value> {
     let (Some(text), Some(count)) = (call.text(0), call.integer(1)) else { return Ok(Value::Null) };
     let count = usize::try_from(count).unwrap_or(0);
     reserve(text.len().saturating_mul(count))?;
     Ok(if text.is_empty() { String::new() } else { text.repeat(count) }.into())
 }
 
-fn reverse(call: &Call<'_>) -> Result<Value> {
+fn reverse(call: &Arguments<'_>) -> Result<Value> {
     let Some(text) = call.text(0) else { return Ok(Value::Null) };
     reserve(text.len())?;
     Ok(text.chars().rev().collect::<String>().into())

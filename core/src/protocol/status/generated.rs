@@ -4,6 +4,7 @@ use quorumlite_base::role::Role;
 use quorumlite_base::token::Rights;
 
 use super::intern;
+use crate::protocol::{from_micros, to_micros};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Status {
@@ -373,6 +374,10 @@ impl From<Status> for quorumlite_base::status::Status {
     }
 }
 
+impl super::Record for quorumlite_base::status::Status {
+    type Wire = Status;
+}
+
 impl From<Member> for quorumlite_base::status::Member {
     fn from(from: Member) -> Self {
         Self {
@@ -394,6 +399,10 @@ impl From<Member> for quorumlite_base::status::Member {
     }
 }
 
+impl super::Record for quorumlite_base::status::Member {
+    type Wire = Member;
+}
+
 impl From<SnapshotProgress> for quorumlite_base::status::SnapshotProgress {
     fn from(from: SnapshotProgress) -> Self {
         Self {
@@ -402,6 +411,10 @@ impl From<SnapshotProgress> for quorumlite_base::status::SnapshotProgress {
             received_bytes: from.received_bytes,
         }
     }
+}
+
+impl super::Record for quorumlite_base::status::SnapshotProgress {
+    type Wire = SnapshotProgress;
 }
 
 impl From<FeedInfo> for quorumlite_base::status::FeedInfo {
@@ -423,6 +436,10 @@ impl From<FeedInfo> for quorumlite_base::status::FeedInfo {
     }
 }
 
+impl super::Record for quorumlite_base::status::FeedInfo {
+    type Wire = FeedInfo;
+}
+
 impl From<TokenInfo> for quorumlite_base::status::TokenInfo {
     fn from(from: TokenInfo) -> Self {
         Self {
@@ -431,6 +448,54 @@ impl From<TokenInfo> for quorumlite_base::status::TokenInfo {
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
+        }
+    }
+}
+
+impl super::Record for quorumlite_base::status::TokenInfo {
+    type Wire = TokenInfo;
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ReadOptions {
+    #[prost(string, optional, tag = "86428668")]
+    pub consistency: Option<String>,
+    #[prost(uint64, optional, tag = "28820713")]
+    pub max_staleness: Option<u64>,
+    #[prost(uint64, optional, tag = "68570802")]
+    pub timeout: Option<u64>,
+    #[prost(uint64, optional, tag = "63528191")]
+    pub idle_timeout: Option<u64>,
+}
+
+impl TryFrom<ReadOptions> for crate::ReadOptions {
+    type Error = crate::Error;
+
+    fn try_from(from: ReadOptions) -> crate::Result<Self> {
+        let mut out = crate::ReadOptions::default();
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.parse()?);
+        }
+        if let Some(v) = from.max_staleness {
+            out.max_staleness = Some(from_micros(v));
+        }
+        if let Some(v) = from.timeout {
+            out.timeout = Some(from_micros(v));
+        }
+        if let Some(v) = from.idle_timeout {
+            out.idle_timeout = Some(from_micros(v));
+        }
+        Ok(out)
+    }
+}
+
+impl From<crate::ReadOptions> for ReadOptions {
+    fn from(from: crate::ReadOptions) -> Self {
+        Self {
+            consistency: from.consistency.map(|v| v.as_str().to_owned()),
+            max_staleness: from.max_staleness.map(to_micros),
+            timeout: from.timeout.map(to_micros),
+            idle_timeout: from.idle_timeout.map(to_micros),
         }
     }
 }

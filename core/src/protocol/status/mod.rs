@@ -1,38 +1,41 @@
-//! Converts statuses, events and backup listings to and from their messages.
+//! Converts statuses, the options of reads, events and backup listings to and from their messages.
 
 mod generated;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prost::Message;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Result;
 use quorumlite_base::events::{Event, EventKind};
-use quorumlite_base::status::{FeedInfo, Member, Status};
 use quorumlite_base::sync::Mutex;
-use quorumlite_base::token::TokenInfo;
+
 use quorumlite_cluster::archive::StoredBackup;
 
-use super::{Records, to_micros, unexpected};
+use super::{Read, Records, to_micros, unexpected};
+use crate::ReadOptions;
 
 /// A type that [`Records`] can contain.
 pub(crate) trait Record: Sized {
     type Wire: Message + Default + From<Self> + Into<Self>;
 }
 
-impl Record for Status {
-    type Wire = generated::Status;
-}
+impl Read {
+    /// A read with these options, at the level `consistency`.
+    pub(crate) fn new(options: &ReadOptions, consistency: Consistency) -> Read {
+        let max_bytes = options.max_bytes.map(|bytes| bytes as u64);
+        let options = ReadOptions { consistency: Some(consistency), ..options.clone() };
+        let options = generated::ReadOptions::from(options).encode_to_vec();
+        Read { options, max_bytes, ..Read::default() }
+    }
 
-impl Record for Member {
-    type Wire = generated::Member;
-}
-
-impl Record for FeedInfo {
-    type Wire = generated::FeedInfo;
-}
-
-impl Record for TokenInfo {
-    type Wire = generated::TokenInfo;
+    pub(crate) fn options(&self) -> Result<ReadOptions> {
+        let sent = generated::ReadOptions::decode(&self.options[..]).map_err(|_| unexpected())?;
+        Ok(ReadOptions {
+            max_bytes: self.max_bytes.map(|bytes| bytes as usize),
+            ..sent.try_into()?
+        })
+    }
 }
 
 impl Records {

@@ -57,8 +57,8 @@ async fn link_to(dir: &Path) -> Link {
 
 fn read(statement: impl Into<Statement>) -> request::Body {
     let statement = Some(statement_to_proto(&statement.into()));
-    let (consistency, database) = ("weak".to_owned(), "main".to_owned());
-    request::Body::Read(Read { statement, consistency, database, ..Read::default() })
+    let weak = Read::new(&crate::ReadOptions::default(), crate::Consistency::Weak);
+    request::Body::Read(Read { statement, database: "main".to_owned(), ..weak })
 }
 
 fn first_value(reply: Reply) -> Value {

@@ -9,9 +9,9 @@ pub const PLAN: [&str; 4] = ["id", "parent", "notused", "detail"];
 
 /// The steps collected so far.
 #[derive(Default)]
-pub struct Plan(Vec<Step>);
+pub struct Plan(Vec<PlanRow>);
 
-struct Step {
+struct PlanRow {
     id: i64,
     parent: i64,
     detail: String,
@@ -20,7 +20,7 @@ struct Step {
 impl Plan {
     pub fn row(&mut self, row: &[Value]) {
         if let [Value::Integer(id), Value::Integer(parent), _, Value::Text(detail)] = row {
-            self.0.push(Step { id: *id, parent: *parent, detail: detail.clone() });
+            self.0.push(PlanRow { id: *id, parent: *parent, detail: detail.clone() });
         }
     }
 

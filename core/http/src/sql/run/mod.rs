@@ -16,7 +16,7 @@ use quorumlite::{Consistency, Error, ErrorCode, ErrorKind, Node, Result, Stateme
 
 use super::options::Options;
 use super::output::{Outcome, Output};
-use super::plan::{Kind, Plan, Step, Steps};
+use super::plan::{Kind, Plan, SentStatement, Steps};
 use super::response::Chunks;
 use crate::error::ApiError;
 
@@ -99,7 +99,7 @@ impl Run {
         Ok(())
     }
 
-    async fn run_list(&mut self, mut steps: VecDeque<(Step, Statement)>) {
+    async fn run_list(&mut self, mut steps: VecDeque<(SentStatement, Statement)>) {
         while self.fatal.is_none() {
             let Some(last) = steps.iter().position(|(step, _)| step.is_last) else { return };
             let writes = steps.iter().take_while(|(step, _)| step.is_independent_write()).count();
@@ -134,7 +134,7 @@ impl Run {
     }
 
     /// Adds a statement's outcome to the response if the client is to see it, and returns its error.
-    async fn report(&mut self, step: Step, outcome: Result<Outcome>) -> Result<()> {
+    async fn report(&mut self, step: SentStatement, outcome: Result<Outcome>) -> Result<()> {
         // A list of inline reads would never yield.
         tokio::task::coop::consume_budget().await;
         let (may_be_applied, index) = match &outcome {
@@ -160,12 +160,12 @@ impl Run {
     /// Ends the request with an error that belongs to no single statement. Some clients look for
     /// errors only among the results, so it is added there too.
     async fn abort(&mut self, error: Error) {
-        self.fatal = self.report(Step::WRITES, Err(error)).await.err();
+        self.fatal = self.report(SentStatement::WRITES, Err(error)).await.err();
     }
 }
 
 /// Whether `error` concerns the node or the cluster, so that later statements must not run.
-fn is_fatal(step: Step, error: &Error) -> bool {
+fn is_fatal(step: SentStatement, error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Sql | ErrorKind::Constraint | ErrorKind::Forbidden | ErrorKind::Config => false,
         ErrorKind::Busy => error.retryable(),

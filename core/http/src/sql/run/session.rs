@@ -5,7 +5,7 @@ use quorumlite::{Error, ErrorCode, Result, Session, SessionOptions, Statement, T
 use super::Run;
 use super::reads::qualified_names;
 use crate::sql::output::Outcome;
-use crate::sql::plan::{Kind, Step, Steps};
+use crate::sql::plan::{Kind, SentStatement, Steps};
 
 impl Run {
     /// Fails only before the first statement.
@@ -72,7 +72,7 @@ impl Run {
     async fn run_step(
         &self,
         session: &Session,
-        step: Step,
+        step: SentStatement,
         statement: Statement,
     ) -> Result<Outcome> {
         let names = match step.kind {

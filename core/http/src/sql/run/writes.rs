@@ -7,11 +7,11 @@ use quorumlite::{
 
 use super::{Run, is_fatal};
 use crate::sql::output::Outcome;
-use crate::sql::plan::{Step, Steps};
+use crate::sql::plan::{SentStatement, Steps};
 
 impl Run {
     /// The options of a command that begins with `first`.
-    pub(super) fn write_options(&self, first: Step) -> WriteOptions {
+    pub(super) fn write_options(&self, first: SentStatement) -> WriteOptions {
         WriteOptions { timeout: self.options.timeout, key: self.options.key_at(first.position) }
     }
 
@@ -45,7 +45,10 @@ impl Run {
             _ = self.report(*step, Ok(outcome)).await;
         }
         _ = self
-            .report(Step::WRITES, Err(error.clone().with_message(error.reason().to_owned())))
+            .report(
+                SentStatement::WRITES,
+                Err(error.clone().with_message(error.reason().to_owned())),
+            )
             .await;
     }
 
@@ -54,17 +57,17 @@ impl Run {
     ///
     /// The command and its first statement have the same idempotency key, so a repeated request
     /// cannot apply both.
-    pub(super) async fn try_script(&mut self, steps: &[(Step, Statement)]) -> bool {
+    pub(super) async fn try_script(&mut self, steps: &[(SentStatement, Statement)]) -> bool {
         let Err(error) = self.write_batch(steps).await else { return true };
         if is_rejection(&error) {
             return false;
         }
-        _ = self.report(Step::WRITES, Err(error)).await;
+        _ = self.report(SentStatement::WRITES, Err(error)).await;
         true
     }
 
     /// Sends `steps` as one command, and reports their results. It does not report its error.
-    async fn write_batch(&mut self, steps: &[(Step, Statement)]) -> Result<()> {
+    async fn write_batch(&mut self, steps: &[(SentStatement, Statement)]) -> Result<()> {
         let options = self.write_options(steps[0].0);
         let results = self.node.execute_batch_with(statements(steps), options).await?;
         for ((step, _), result) in steps.iter().zip(results) {
@@ -74,7 +77,10 @@ impl Run {
     }
 
     /// The results that `steps` would have now. The transaction is never committed.
-    async fn dry_run(&self, steps: &[(Step, Statement)]) -> Result<Vec<TransactionResult>> {
+    async fn dry_run(
+        &self,
+        steps: &[(SentStatement, Statement)],
+    ) -> Result<Vec<TransactionResult>> {
         let transaction = self.node.begin(TransactionOptions {
             consistency: Some(Consistency::Session),
             timeout: self.options.timeout,
@@ -84,12 +90,12 @@ impl Run {
     }
 }
 
-fn statements(steps: &[(Step, Statement)]) -> Vec<Statement> {
+fn statements(steps: &[(SentStatement, Statement)]) -> Vec<Statement> {
     steps.iter().map(|(_, statement)| statement.clone()).collect()
 }
 
 /// Whether a command was certainly not applied, because of its own content.
 fn is_rejection(error: &Error) -> bool {
     let was_applied = error.code() == ErrorCode::ConfigKeyCommitted;
-    !(was_applied || error.maybe_applied() || is_fatal(Step::WRITES, error))
+    !(was_applied || error.maybe_applied() || is_fatal(SentStatement::WRITES, error))
 }

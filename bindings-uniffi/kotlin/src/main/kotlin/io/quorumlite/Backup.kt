@@ -8,51 +8,19 @@ import java.io.OutputStream
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.runInterruptible
 
-/** The format of a backup. */
-public enum class BackupFormat {
-    /** An SQLite database file. */
-    SQLITE,
-
-    /** An SQL script, for the `sqlite3` shell or [Node.executeScriptFile]. */
-    SQL,
-}
-
-/**
- * The result of a backup or load.
- *
- * @property index the log index that the content corresponds to exactly.
- * @property bytes the file size.
- * @property warnings after a load: how the schema behaves differently here than with the defaults of SQLite.
- */
-public data class BackupSummary(val index: Long, val bytes: Long, val warnings: List<String> = emptyList())
-
-/**
- * The progress of a backup.
- *
- * @property stage `copy`, `vacuum`, `check`, `dump` or `compress`, in this order, as needed.
- * @property done the bytes processed in this stage.
- * @property total the bytes to process in this stage.
- */
-public data class BackupProgress(val stage: String, val done: Long, val total: Long)
-
 /** The read buffer size, in bytes. */
 private const val CHUNK_BYTES = 1 shl 20
-
-internal fun summary(s: io.quorumlite.ffi.BackupSummary): BackupSummary =
-    BackupSummary(s.index.toLong(), s.bytes.toLong(), s.warnings)
-
-internal fun BackupFormat.toNative() = io.quorumlite.ffi.BackupFormat.valueOf(name)
 
 /** Runs [backup] to completion and closes it. */
 internal suspend fun runBackup(backup: NativeBackup, to: OutputStream?, progress: (BackupProgress) -> Unit): BackupSummary {
     try {
         while (true) {
             when (val step = detachable { backup.nextStep() }) {
-                is BackupStep.Progress -> progress(BackupProgress(step.stage, step.done.toLong(), step.total.toLong()))
+                is BackupStep.Progress -> progress(step.progress.toPublic())
                 is BackupStep.Chunk -> runInterruptible(Dispatchers.IO) { to?.write(step.bytes) }
                 is BackupStep.Done -> {
                     if (to != null) runInterruptible(Dispatchers.IO) { to.flush() }
-                    return summary(step.summary)
+                    return step.summary.toPublic()
                 }
             }
         }
@@ -68,7 +36,7 @@ internal suspend fun runUpload(upload: NativeUpload, from: InputStream): BackupS
         val buffer = ByteArray(CHUNK_BYTES)
         while (true) {
             val count = runInterruptible(Dispatchers.IO) { from.read(buffer) }
-            if (count < 0) return summary(cancellable { upload.finish(it) })
+            if (count < 0) return cancellable { upload.finish(it) }.toPublic()
             val chunk = buffer.copyOf(count)
             detachable { upload.add(chunk) }
         }

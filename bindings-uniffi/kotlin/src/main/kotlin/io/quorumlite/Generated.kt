@@ -56,6 +56,41 @@ internal fun Rights.toNative() = io.quorumlite.ffi.Rights.entries[ordinal]
 
 internal fun io.quorumlite.ffi.Rights.toPublic() = Rights.entries[ordinal]
 
+/** How a transaction treats concurrent writers. */
+public enum class TransactionMode {
+    /**
+     * Blocks no other writer. The commit fails if a concurrent write changed what it read. A
+     * transaction that grows beyond 16 MiB or 100,000 statements takes the write lock.
+     */
+    OPTIMISTIC,
+    /**
+     * Like SQLite's BEGIN: the first write waits for the cluster's write lock. It fails with a
+     * conflict if a concurrent write has changed what the transaction read until then.
+     */
+    DEFERRED,
+    /**
+     * Like BEGIN IMMEDIATE: the first statement waits for the write lock, so that no other
+     * write can conflict. Use it if conflicts are likely or costly.
+     */
+    IMMEDIATE,
+}
+
+internal fun TransactionMode.toNative() = io.quorumlite.ffi.TransactionMode.entries[ordinal]
+
+internal fun io.quorumlite.ffi.TransactionMode.toPublic() = TransactionMode.entries[ordinal]
+
+/** The file format of a backup. */
+public enum class BackupFormat {
+    /** A plain SQLite file, which can also be opened without write access. */
+    SQLITE,
+    /** A SQL script, for the `sqlite3` shell or `Node.executeScriptFile`. */
+    SQL,
+}
+
+internal fun BackupFormat.toNative() = io.quorumlite.ffi.BackupFormat.entries[ordinal]
+
+internal fun io.quorumlite.ffi.BackupFormat.toPublic() = BackupFormat.entries[ordinal]
+
 /** The options for opening a node. Only the data directory is required. */
 public data class Config(
     /** The data directory. It is created if it does not exist. */
@@ -427,20 +462,28 @@ internal fun readOptions(
     idleTimeout = idleTimeout?.let { seconds(it, "idleTimeout") },
 )
 
+internal fun writeOptions(
+    timeout: Duration? = null,
+    key: String? = null,
+) = io.quorumlite.ffi.WriteOptions(
+    timeout = timeout?.let { seconds(it, "timeout") },
+    key = key?.let { text(it, "key") },
+)
+
 internal fun transactionOptions(
     retries: Int? = null,
-    mode: TransactionMode? = null,
     readOnly: Boolean? = null,
     consistency: Consistency? = null,
+    mode: TransactionMode? = null,
     timeout: Duration? = null,
     idleTimeout: Duration? = null,
     totalTimeout: Duration? = null,
     key: String? = null,
 ) = io.quorumlite.ffi.TransactionOptions(
     retries = retries?.let { count(it, "retries") },
-    mode = mode?.toNative(),
     readOnly = readOnly,
     consistency = consistency?.toNative(),
+    mode = mode?.toNative(),
     timeout = timeout?.let { seconds(it, "timeout") },
     idleTimeout = idleTimeout?.let { seconds(it, "idleTimeout") },
     totalTimeout = totalTimeout?.let { seconds(it, "totalTimeout") },
@@ -453,16 +496,16 @@ internal fun sessionOptions(
     idleTimeout: Duration? = null,
     totalTimeout: Duration? = null,
     after: Long? = null,
-    lossyText: Boolean? = null,
     transactionMode: TransactionMode? = null,
+    lossyText: Boolean? = null,
 ) = io.quorumlite.ffi.SessionOptions(
     consistency = consistency?.toNative(),
     timeout = timeout?.let { seconds(it, "timeout") },
     idleTimeout = idleTimeout?.let { seconds(it, "idleTimeout") },
     totalTimeout = totalTimeout?.let { seconds(it, "totalTimeout") },
     after = after?.let { logIndex(it, "after") },
-    lossyText = lossyText,
     transactionMode = transactionMode?.toNative(),
+    lossyText = lossyText,
 )
 
 internal fun backupOptions(
@@ -1005,4 +1048,76 @@ internal fun io.quorumlite.ffi.Recovery.toPublic() = Recovery(
     clusterId = clusterId,
     lastLogIndex = lastLogIndex.toLong(),
     removed = removed,
+)
+
+/** The result of a script. */
+public data class ScriptSummary(
+    /**
+     * The statements that were run, without transaction control and the PRAGMAs of the
+     * connection.
+     */
+    val statements: Long,
+    /** The rows that they inserted, updated or deleted. */
+    val rowsAffected: Long,
+    /** The log index of the last write. */
+    val index: Long,
+    /** The number of transactions that wrote. */
+    val commands: Long,
+)
+
+internal fun io.quorumlite.ffi.ScriptSummary.toPublic() = ScriptSummary(
+    statements = statements.toLong(),
+    rowsAffected = rowsAffected.toLong(),
+    index = index.toLong(),
+    commands = commands.toLong(),
+)
+
+/** The result of a backup or load. */
+public data class BackupSummary(
+    /**
+     * The log index of the content: it includes every write up to this index and none after it.
+     */
+    val index: Long,
+    /** The file size in bytes. */
+    val bytes: Long,
+    /** After a load: how the schema behaves differently here than with the defaults of SQLite. */
+    val warnings: List<String>,
+)
+
+internal fun io.quorumlite.ffi.BackupSummary.toPublic() = BackupSummary(
+    index = index.toLong(),
+    bytes = bytes.toLong(),
+    warnings = warnings,
+)
+
+/** The progress of a backup. */
+public data class BackupProgress(
+    /**
+     * `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
+     * order.
+     */
+    val stage: String,
+    /** Bytes processed in this stage. Only `copy` and `compress` report partial progress. */
+    val done: Long,
+    /** Bytes that this stage reads. */
+    val total: Long,
+)
+
+internal fun io.quorumlite.ffi.BackupProgress.toPublic() = BackupProgress(
+    stage = stage,
+    done = done.toLong(),
+    total = total.toLong(),
+)
+
+/** The holder of a lock. */
+public data class LockHolder(
+    /** The node on which the lock was acquired. */
+    val nodeId: String,
+    /** The fencing token. */
+    val token: Long,
+)
+
+internal fun io.quorumlite.ffi.LockHolder.toPublic() = LockHolder(
+    nodeId = nodeId,
+    token = token.toLong(),
 )

@@ -1,6 +1,5 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.LockState
 import io.quorumlite.ffi.NativeLock
 import io.quorumlite.ffi.NativeNode
 import kotlin.time.Duration
@@ -46,14 +45,6 @@ public class Lock internal constructor(public val name: String, private val nati
     override fun toString(): String = "Lock($name, token=$token)"
 }
 
-/**
- * The holder of a lock.
- *
- * @property nodeId the node that acquired the lock.
- * @property token the fencing token.
- */
-public data class LockHolder(val nodeId: String, val token: Long)
-
 /** Acquires a lock. Returns null if it is held and [wait] is false. */
 internal suspend fun takeLock(node: NativeNode, name: String, ttl: Duration?, timeout: Duration?, wait: Boolean): Lock? {
     val (checked, ttlSeconds, timeoutSeconds) = Triple(text(name, "name"), seconds(ttl, "ttl"), seconds(timeout, "timeout"))
@@ -78,22 +69,15 @@ internal suspend fun <T> whileHeld(lock: Lock, work: suspend (Lock) -> T): T {
     return result
 }
 
-private fun holder(state: LockState): LockHolder? = state.holder?.let { LockHolder(it.nodeId, it.token.toLong()) }
-
-internal suspend fun holderOf(node: NativeNode, name: String): LockHolder? {
-    val checked = text(name, "name")
-    return detachable { holder(node.lockHolder(checked)) }
-}
-
 internal fun holderFlow(open: () -> NativeNode, name: String): Flow<LockHolder?> = flow {
     val node = open()
-    var now = holderOf(node, name)
+    var now = detachable { node.lockHolder(text(name, "name")) }?.toPublic()
     while (true) {
         emit(now)
         val known = now?.token?.toULong()
         now =
             try {
-                holder(cancellable { node.nextLockHolder(name, known, it) })
+                cancellable { node.nextLockHolder(name, known, it) }.holder?.toPublic()
             } catch (_: QuorumliteException.Closed) {
                 break
             }

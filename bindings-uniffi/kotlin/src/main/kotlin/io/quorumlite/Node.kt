@@ -1,13 +1,17 @@
 package io.quorumlite
 
 import io.quorumlite.ffi.AsyncCall
+import io.quorumlite.ffi.BackupOptions
 import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.NativeNode
+import io.quorumlite.ffi.ReadOptions
+import io.quorumlite.ffi.SessionOptions
+import io.quorumlite.ffi.TransactionOptions
+import io.quorumlite.ffi.WriteOptions
 import java.io.InputStream
 import java.io.OutputStream
 import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.time.Duration
-import kotlin.time.DurationUnit
 import kotlinx.coroutines.flow.Flow
 
 /**
@@ -27,7 +31,7 @@ public class Node internal constructor(
     private val native: NativeNode,
     /** The handle that [database] was called on. Garbage collection of that would close the node. */
     private val parent: Node? = null,
-) : AutoCloseable {
+) : Verbs(), AutoCloseable {
     private val closing = AtomicBoolean()
     private val direct = Direct(native.directKey(), native)
 
@@ -36,8 +40,8 @@ public class Node internal constructor(
         return native
     }
 
-    /** [work] runs later, on another thread, so it must not read arguments that the caller can change. */
-    private suspend fun <T> call(work: suspend (NativeNode) -> T): T = open().let { detachable { work(it) } }
+    // The work runs later, on another thread, so it must not read arguments that the caller can change.
+    override suspend fun <T> call(work: suspend (NativeNode) -> T): T = open().let { detachable { work(it) } }
 
     /**
      * Runs one write on the cluster and returns when it is committed. Any node accepts writes. A write is
@@ -47,9 +51,6 @@ public class Node internal constructor(
      * val id = node.execute("INSERT INTO person(name) VALUES (?)", "ann").lastInsertRowid
      * ```
      *
-     * @param timeout the deadline; by default the node's.
-     * @param key an idempotency key, unique to this write. If any process repeats an applied write with the
-     *   same key within a day, it gets the first result. A failed write does not use up its key.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Constraint if the data violates a constraint.
      * @throws QuorumliteException.Forbidden if the statement needs a [session], as BEGIN and ATTACH do.
@@ -60,38 +61,14 @@ public class Node internal constructor(
      *   be applied. Retrying with the same `key` is safe.
      * @throws QuorumliteException.Config if the key belongs to another write (`CONFIG_KEY_REUSED`).
      */
-    public suspend fun execute(
-        sql: String,
-        vararg params: Any?,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): ExecuteResult = execute(Statement(sql, params.asList()), timeout, key)
-
-    /** Runs one write, with positional parameters. */
-    public suspend fun execute(
-        sql: String,
-        params: List<Any?>,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): ExecuteResult = execute(Statement(sql, params), timeout, key)
-
-    /** Runs one write, with named parameters. */
-    public suspend fun execute(
-        sql: String,
-        params: Map<String, Any?>,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): ExecuteResult = execute(Statement(sql, params), timeout, key)
-
-    internal suspend fun execute(s: Statement, timeout: Duration?, key: String?): ExecuteResult {
-        val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
-        val checked = key?.let { text(it, "key") }
+    internal override suspend fun execute(s: Statement, options: WriteOptions): ExecuteResult {
+        val statement = statement(s)
         open()
-        return direct.await(AsyncCall.Write(statement, seconds, checked)) { result((it as DirectReply.Written).result) }
+        return direct.await(AsyncCall.Write(statement, options)) { result((it as DirectReply.Written).result) }
     }
 
     /**
-     * Runs several statements as one write, all or nothing, with a result for each. [key] works as for [execute].
+     * Runs several statements as one write, all or nothing, with a result for each.
      *
      * ```kotlin
      * val insert = "INSERT INTO person(name) VALUES (?)"
@@ -100,14 +77,9 @@ public class Node internal constructor(
      *
      * @throws QuorumliteException as for [execute]. The message names the statement that failed.
      */
-    public suspend fun executeBatch(
-        statements: List<Statement>,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): List<ExecuteResult> {
-        val (checked, seconds) = statements(statements) to seconds(timeout, "timeout")
-        val name = key?.let { text(it, "key") }
-        return call { it.executeBatch(checked, seconds, name).map(::result) }
+    internal override suspend fun executeBatch(statements: List<Statement>, options: WriteOptions): List<ExecuteResult> {
+        val checked = statements(statements)
+        return call { it.executeBatch(checked, options).map(::result) }
     }
 
     /**
@@ -123,48 +95,16 @@ public class Node internal constructor(
      * node.flush()
      * ```
      *
-     * @param key as for [execute].
      * @throws QuorumliteException.Busy if the queue stayed full (16,384 writes or 16 MiB) until the timeout. The
      *   write was not queued.
      */
-    public suspend fun enqueue(
-        sql: String,
-        vararg params: Any?,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): QueuedWrite = enqueue(Statement(sql, params.asList()), timeout, key)
-
-    /** Queues a write, with positional parameters. */
-    public suspend fun enqueue(
-        sql: String,
-        params: List<Any?>,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): QueuedWrite = enqueue(Statement(sql, params), timeout, key)
-
-    /** Queues a write, with named parameters. */
-    public suspend fun enqueue(
-        sql: String,
-        params: Map<String, Any?>,
-        timeout: Duration? = null,
-        key: String? = null,
-    ): QueuedWrite = enqueue(Statement(sql, params), timeout, key)
-
-    internal suspend fun enqueue(s: Statement, timeout: Duration?, key: String?): QueuedWrite {
-        val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
-        val checked = key?.let { text(it, "key") }
-        return call { QueuedWrite(it.enqueue(statement, seconds, checked)) }
+    internal override suspend fun enqueue(s: Statement, options: WriteOptions): QueuedWrite {
+        val statement = statement(s)
+        return call { QueuedWrite(it.enqueue(statement, options)) }
     }
 
     /** The durable outbox of this node's directory. */
     public val outbox: Outbox get() = Outbox { open() }
-
-    /**
-     * Waits until every write queued so far has succeeded or failed.
-     *
-     * @throws QuorumliteException.Timeout if some writes are unfinished at the timeout. They stay queued.
-     */
-    public suspend fun flush(timeout: Duration? = null): Unit = call { it.flush(seconds(timeout, "timeout")) }
 
     /**
      * Runs a query and returns all its rows.
@@ -175,50 +115,14 @@ public class Node internal constructor(
      * }
      * ```
      *
-     * @param consistency how fresh the result must be; by default the node's level.
-     * @param maxStaleness the maximum age of this node's data, for [Consistency.NONE] and
-     *   [Consistency.SESSION].
-     * @param timeout the deadline; by default the node's.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Forbidden if the statement writes.
      * @throws QuorumliteException.Busy if the result exceeds 64 MiB. Use [queryStream] instead.
      * @throws QuorumliteException.Unavailable if the consistency level or the staleness limit cannot be met.
      * @throws QuorumliteException.Timeout if the deadline passed.
      */
-    public suspend fun query(
-        sql: String,
-        vararg params: Any?,
-        consistency: Consistency? = null,
-        maxStaleness: Duration? = null,
-        timeout: Duration? = null,
-    ): Rows = query(Statement(sql, params.asList()), consistency, maxStaleness, timeout)
-
-    /** Runs a query, with positional parameters. */
-    public suspend fun query(
-        sql: String,
-        params: List<Any?>,
-        consistency: Consistency? = null,
-        maxStaleness: Duration? = null,
-        timeout: Duration? = null,
-    ): Rows = query(Statement(sql, params), consistency, maxStaleness, timeout)
-
-    /** Runs a query, with named parameters. */
-    public suspend fun query(
-        sql: String,
-        params: Map<String, Any?>,
-        consistency: Consistency? = null,
-        maxStaleness: Duration? = null,
-        timeout: Duration? = null,
-    ): Rows = query(Statement(sql, params), consistency, maxStaleness, timeout)
-
-    internal suspend fun query(
-        s: Statement,
-        consistency: Consistency?,
-        maxStaleness: Duration?,
-        timeout: Duration?,
-    ): Rows {
+    internal override suspend fun query(s: Statement, options: ReadOptions): Rows {
         val statement = statement(s)
-        val options = readOptions(consistency, maxStaleness, timeout)
         open()
         direct.cooperate()
         return direct.tryQuery(statement, options) ?: direct.await(AsyncCall.Query(statement, options), ::queried)
@@ -235,55 +139,12 @@ public class Node internal constructor(
      * ```
      *
      * @param sql one read-only statement.
-     * @param consistency as for [query].
-     * @param maxStaleness as for [query].
-     * @param timeout for the start, and for each wait for rows.
-     * @param idleTimeout how long the stream may go unread; 5 minutes by default.
      * @throws QuorumliteException.Busy while collecting, if too many streams are open, or this one was idle for too long.
      * @throws QuorumliteException while collecting, as for [query].
      */
-    public fun queryStream(
-        sql: String,
-        vararg params: Any?,
-        consistency: Consistency? = null,
-        maxStaleness: Duration? = null,
-        timeout: Duration? = null,
-        idleTimeout: Duration? = null,
-    ): Flow<Row> =
-        queryStream(Statement(sql, params.asList()), consistency, maxStaleness, timeout, idleTimeout)
-
-    /** Streams a result of any size, with positional parameters. */
-    public fun queryStream(
-        sql: String,
-        params: List<Any?>,
-        consistency: Consistency? = null,
-        maxStaleness: Duration? = null,
-        timeout: Duration? = null,
-        idleTimeout: Duration? = null,
-    ): Flow<Row> =
-        queryStream(Statement(sql, params), consistency, maxStaleness, timeout, idleTimeout)
-
-    /** Streams a result of any size, with named parameters. */
-    public fun queryStream(
-        sql: String,
-        params: Map<String, Any?>,
-        consistency: Consistency? = null,
-        maxStaleness: Duration? = null,
-        timeout: Duration? = null,
-        idleTimeout: Duration? = null,
-    ): Flow<Row> =
-        queryStream(Statement(sql, params), consistency, maxStaleness, timeout, idleTimeout)
-
-    internal fun queryStream(
-        s: Statement,
-        consistency: Consistency?,
-        maxStaleness: Duration?,
-        timeout: Duration?,
-        idleTimeout: Duration?,
-    ): Flow<Row> {
+    internal override fun queryStream(s: Statement, options: ReadOptions): Flow<Row> {
         // Convert now: the caller may change its list or map before collecting.
         val statement = statement(s)
-        val options = readOptions(consistency, maxStaleness, timeout, idleTimeout)
         return rowFlow { open().queryStream(statement, options, it) }
     }
 
@@ -303,15 +164,7 @@ public class Node internal constructor(
      * @throws QuorumliteException.Forbidden while collecting, if the statement writes.
      * @throws QuorumliteException.Closed while collecting, if the node closes.
      */
-    public fun watch(sql: String, vararg params: Any?): Flow<Rows> = watch(Statement(sql, params.asList()))
-
-    /** A live query, with positional parameters. */
-    public fun watch(sql: String, params: List<Any?>): Flow<Rows> = watch(Statement(sql, params))
-
-    /** A live query, with named parameters. */
-    public fun watch(sql: String, params: Map<String, Any?>): Flow<Rows> = watch(Statement(sql, params))
-
-    internal fun watch(s: Statement): Flow<Rows> {
+    internal override fun watch(s: Statement): Flow<Rows> {
         val statement = statement(s)
         return batchFlow { open().watch(statement, it) }
     }
@@ -330,34 +183,14 @@ public class Node internal constructor(
      * }
      * ```
      *
-     * @param retries the maximum number of retries; 10 by default. After two conflicts it takes the write lock.
-     * @param readOnly only reads, from one snapshot.
-     * @param consistency how fresh the snapshot is; by default the node's level.
-     * @param mode how concurrent writes are handled.
-     * @param timeout for each call.
-     * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 5 seconds by default.
-     * @param totalTimeout how long it keeps its snapshot in total; 60 seconds by default.
-     * @param key an idempotency key, as for [execute].
      * @throws QuorumliteException.Conflict if the last attempt also conflicted. Nothing was applied.
      * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the commit may still
      *   be applied.
      * @throws QuorumliteException.Config if a transaction with this `key` has already committed
      *   (`CONFIG_KEY_COMMITTED`).
      */
-    public suspend fun <T> transaction(
-        retries: Int = 10,
-        readOnly: Boolean = false,
-        consistency: Consistency? = null,
-        mode: TransactionMode = TransactionMode.OPTIMISTIC,
-        timeout: Duration? = null,
-        idleTimeout: Duration? = null,
-        totalTimeout: Duration? = null,
-        key: String? = null,
-        work: suspend (Transaction) -> T,
-    ): T {
-        val options = transactionOptions(retries, mode, readOnly, consistency, timeout, idleTimeout, totalTimeout, key)
-        return runTransaction(mapErrors { open().attempts(options) }, work)
-    }
+    internal override suspend fun <T> transaction(options: TransactionOptions, work: suspend (Transaction) -> T): T =
+        runTransaction(mapErrors { open().attempts(options) }, work)
 
     /**
      * Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers and tools; in
@@ -370,25 +203,8 @@ public class Node internal constructor(
      *     session.execute("COMMIT")
      * }
      * ```
-     *
-     * @param consistency how fresh its reads and transaction snapshots are; by default the node's level.
-     * @param timeout for each statement.
-     * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 60 seconds by default.
-     * @param totalTimeout how long a transaction may last; unlimited by default.
-     * @param after the lowest log index that it must see, such as another session's [Session.index].
-     * @param transactionMode the mode of a plain BEGIN; deferred by default.
      */
-    public fun session(
-        consistency: Consistency? = null,
-        timeout: Duration? = null,
-        idleTimeout: Duration? = null,
-        totalTimeout: Duration? = null,
-        after: Long = 0,
-        transactionMode: TransactionMode = TransactionMode.DEFERRED,
-    ): Session {
-        val options = sessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode = transactionMode)
-        return Session(mapErrors { open().session(options) })
-    }
+    internal override fun session(options: SessionOptions): Session = Session(mapErrors { open().session(options) })
 
     /**
      * Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one transaction, whatever
@@ -402,7 +218,7 @@ public class Node internal constructor(
      * @throws QuorumliteException as for [execute]. The message names the line.
      */
     public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary =
-        call { summary(it.executeScript(text(script, "script"), seconds(timeout, "timeout"))) }
+        call { it.executeScript(text(script, "script"), writeOptions(timeout)).toPublic() }
 
     /**
      * Runs a script file of any size.
@@ -411,7 +227,7 @@ public class Node internal constructor(
      * @throws QuorumliteException as for [executeScript].
      */
     public suspend fun executeScriptFile(path: String, timeout: Duration? = null): ScriptSummary =
-        call { summary(it.executeScriptFile(path(path, "path"), seconds(timeout, "timeout"))) }
+        call { it.executeScriptFile(path(path, "path"), writeOptions(timeout)).toPublic() }
 
     /**
      * Writes a consistent backup of this node's database while the node keeps serving. It includes everything that
@@ -421,44 +237,20 @@ public class Node internal constructor(
      * val bytes = node.backup("backup.db", overwrite = true).bytes
      * ```
      *
-     * @param format an SQLite file, which is the default, or SQL text.
-     * @param overwrite replaces an existing file.
-     * @param vacuum omits free pages, at the cost of a second pass.
-     * @param compress uses gzip, which [load], [Config.boot] and [executeScriptFile] accept.
-     * @param after the lowest log index that the backup must include.
      * @param progress is called periodically, and must not block. An exception from it aborts the backup.
      * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
      * @throws QuorumliteException.Corruption if the local database is damaged.
      */
-    public suspend fun backup(
-        path: String,
-        format: BackupFormat = BackupFormat.SQLITE,
-        overwrite: Boolean = false,
-        vacuum: Boolean = false,
-        compress: Boolean = false,
-        after: Long = 0,
-        progress: (BackupProgress) -> Unit = {},
-    ): BackupSummary {
-        val (checked, options) = path(path, "path") to backupOptions(format, overwrite, vacuum, compress, after)
-        return runBackup(open().beginBackup(checked, options), null, progress)
-    }
+    internal override suspend fun backup(path: String, options: BackupOptions, progress: (BackupProgress) -> Unit): BackupSummary =
+        runBackup(open().beginBackup(path(path, "path"), options), null, progress)
 
     /**
      * Writes a backup to a stream, which may block, and is flushed and left open. The backup is first built and
      * verified in the data directory. The output is complete only if this call returns.
      */
-    public suspend fun backup(
-        to: OutputStream,
-        format: BackupFormat = BackupFormat.SQLITE,
-        vacuum: Boolean = false,
-        compress: Boolean = false,
-        after: Long = 0,
-        progress: (BackupProgress) -> Unit = {},
-    ): BackupSummary {
-        val options = backupOptions(format, false, vacuum, compress, after)
-        return runBackup(open().beginBackup(null, options), to, progress)
-    }
+    internal override suspend fun backup(to: OutputStream, options: BackupOptions, progress: (BackupProgress) -> Unit): BackupSummary =
+        runBackup(open().beginBackup(null, options), to, progress)
 
     /**
      * Replaces the database on all nodes with the content of an SQLite file. This is one transaction, and
@@ -471,7 +263,7 @@ public class Node internal constructor(
      * @throws QuorumliteException.Config if the file is unreadable or damaged (`CONFIG_LOAD`).
      * @throws QuorumliteException as for [execute].
      */
-    public suspend fun load(path: String): BackupSummary = summary(cancellable { open().load(path(path, "path"), it) })
+    public suspend fun load(path: String): BackupSummary = cancellable { open().load(path(path, "path"), it) }.toPublic()
 
     /**
      * Loads an SQLite file from a stream, which may block and is left open. The stream is first
@@ -527,27 +319,6 @@ public class Node internal constructor(
     }
 
     /**
-     * Deletes a feed and its records.
-     *
-     * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`).
-     */
-    public suspend fun dropFeed(name: String): Unit = call { it.dropFeed(text(name, "name")) }
-
-    /**
-     * Lets a cluster that was restored from a backup send the webhook of the feed [name].
-     *
-     * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`).
-     */
-    public suspend fun resumeFeed(name: String): Unit = call { it.resumeFeed(text(name, "name")) }
-
-    /**
-     * Lists the feeds with their positions and lag.
-     *
-     * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
-     */
-    public suspend fun feeds(): List<FeedInfo> = call { it.feeds() }.map { it.toPublic() }
-
-    /**
      * Opens a consumer of the feed [name], which starts after the last acknowledgement. If another consumer is
      * active, this returns a standby.
      *
@@ -563,41 +334,6 @@ public class Node internal constructor(
      * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`), or it has a webhook.
      */
     public suspend fun feed(name: String): Feed = Feed(name, openHandle { open().feed(text(name, "name"), it) })
-
-    /**
-     * Returns a [Config.token], with which one device replicates some databases. The cluster keeps only its
-     * hash, so it cannot be shown again. See docs/devices.md.
-     *
-     * @param name the device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
-     *   replaced and the device keeps its outbox.
-     * @param expires the lifetime from now. By default there is no limit.
-     * @param databases names, or patterns in which `*` stands for any text. The device learns nothing about others.
-     *   The default is this handle's database.
-     * @throws QuorumliteException.Config if an argument is invalid, or the node has no secret or certificates.
-     */
-    public suspend fun issueToken(
-        name: String,
-        rights: Rights = Rights.READ,
-        expires: Duration? = null,
-        databases: List<String>? = null,
-    ): String {
-        val names = databases?.map { text(it, "databases") }
-        return call { it.issueToken(text(name, "name"), rights.toNative(), expires?.toDouble(DurationUnit.SECONDS), names) }
-    }
-
-    /**
-     * Revokes a token and disconnects its device.
-     *
-     * @throws QuorumliteException.Config if there is no such token (`CONFIG_INVALID`).
-     */
-    public suspend fun revokeToken(name: String): Unit = call { it.revokeToken(text(name, "name")) }
-
-    /**
-     * Lists the device tokens by name, including expired ones.
-     *
-     * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
-     */
-    public suspend fun tokens(): List<TokenInfo> = call { it.tokens() }.map { it.toPublic() }
 
     /**
      * Acquires the cluster-wide lock [name], waiting while it is held. The lock is not reentrant. A coroutine
@@ -644,13 +380,6 @@ public class Node internal constructor(
     ): T = whileHeld(lock(name, ttl, timeout), work)
 
     /**
-     * Returns a lock's holder at the node's consistency level, or `null` if it is free.
-     *
-     * @throws QuorumliteException.Config if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
-     */
-    public suspend fun lockHolder(name: String): LockHolder? = holderOf(open(), name)
-
-    /**
      * Streams a lock's holder and each change until the node closes. Brief holders may be missed.
      *
      * @throws QuorumliteException.Config while collecting, if the name is not 1 to 255 bytes long (`CONFIG_INVALID`).
@@ -686,13 +415,6 @@ public class Node internal constructor(
         runMigrations(open(), path(folder, "folder"), emptyList(), dryRun, timeout)
 
     /**
-     * Lists the databases: first `main`, then the others by name. A device has only its own.
-     *
-     * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
-     */
-    public suspend fun databases(): List<String> = call { it.databases() }
-
-    /**
      * Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the database [name]. Its other
      * methods act on the node. It is cheap, need not be closed, and works until the node is. See docs/databases.md.
      *
@@ -720,14 +442,6 @@ public class Node internal constructor(
     }
 
     /**
-     * Deletes a database on all nodes and devices, with its feeds and keys.
-     *
-     * @throws QuorumliteException.Config if there is none (`CONFIG_DATABASE_UNKNOWN`), or for `main`
-     *   (`CONFIG_INVALID`).
-     */
-    public suspend fun dropDatabase(name: String): Unit = call { it.dropDatabase(text(name, "name")) }
-
-    /**
      * Applies a folder of [migrations] to all databases that match [pattern], and returns how many had pending ones.
      * After a crash or an error, calling this again continues with those that are left.
      *
@@ -749,77 +463,6 @@ public class Node internal constructor(
     /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String = mapErrors { open().metricsText() }
 
-    /** Lists the cluster's members and checks whether each is reachable. */
-    public suspend fun members(): List<Member> = call { it.members() }.map { it.toPublic() }
-
-    /**
-     * Waits for a leader and returns its ID.
-     *
-     * @throws QuorumliteException.Unavailable if there is still no leader at the timeout (`NO_LEADER`).
-     */
-    public suspend fun waitForLeader(timeout: Duration? = null): String =
-        call { it.waitForLeader(seconds(timeout, "timeout")) }
-
-    /**
-     * Transfers leadership to another voter and waits until it is the leader.
-     *
-     * @throws QuorumliteException.Config if the target is not a voter, is unreachable, or lags behind.
-     * @throws QuorumliteException.Unavailable if the target did not take over (`NOT_READY`).
-     */
-    public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null): Unit =
-        call { it.transferLeadership(text(nodeId, "nodeId"), seconds(timeout, "timeout")) }
-
-    /**
-     * Disconnects from the cluster until [resume]. A leader first transfers leadership. Idempotent.
-     *
-     * Local reads and live queries keep working. Calls that need another node fail with
-     * `SUSPENDED` by their timeout. This affects all handles of the node.
-     *
-     * @throws QuorumliteException.Unavailable if the node has stopped after a failure.
-     */
-    public suspend fun suspend(): Unit = call { it.setSuspended(true) }
-
-    /**
-     * Ends a suspension. The node reconnects and catches up in the background. Idempotent.
-     *
-     * @throws QuorumliteException.Unavailable if the node has stopped after a failure.
-     */
-    public suspend fun resume(): Unit = call { it.setSuspended(false) }
-
-    /**
-     * Promotes a learner to voter once it has caught up.
-     *
-     * @throws QuorumliteException.Config if the target is not a reachable member, or the cluster already has the
-     *   number of voters set by [keepVoters].
-     */
-    public suspend fun promote(nodeId: String, timeout: Duration? = null): Unit =
-        call { it.promote(text(nodeId, "nodeId"), seconds(timeout, "timeout")) }
-
-    /**
-     * Makes a voter a learner, until it is promoted again. [force] works as for [removeMember].
-     *
-     * @throws QuorumliteException.Config if the node is not a member, is the last voter, or is needed for a quorum.
-     */
-    public suspend fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit =
-        call { it.demote(text(nodeId, "nodeId"), force, seconds(timeout, "timeout")) }
-
-    /**
-     * Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with `join`.
-     *
-     * @param force removes it even if too few reachable voters remain; writes then wait for a majority.
-     * @throws QuorumliteException.Config if the node is not a member, is the last voter, or is needed for a quorum.
-     */
-    public suspend fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit =
-        call { it.removeMember(text(nodeId, "nodeId"), force, seconds(timeout, "timeout")) }
-
-    /**
-     * Removes this node from its cluster; then close it. [force] works as for [removeMember].
-     *
-     * @throws QuorumliteException.Config if this node is the last voter, or is needed for a quorum.
-     */
-    public suspend fun leave(force: Boolean = false, timeout: Duration? = null): Unit =
-        call { it.leave(force, seconds(timeout, "timeout")) }
-
     /**
      * Sets the number of [voters] that the cluster maintains (3, 5, 7 or 9); `null` disables this.
      * Other members are learners. A learner replaces a voter that is down for [replaceAfter] (30
@@ -840,16 +483,6 @@ public class Node internal constructor(
         val seconds = seconds(timeout, "timeout")
         call { it.keepVoters(count, replace, remove, seconds) }
     }
-
-    /**
-     * Resets the log's time, by which keys and tokens expire, to the leader's clock if it has run ahead.
-     *
-     * @throws QuorumliteException.Config if the cluster's time is not ahead of the leader's clock (`CONFIG_INVALID`).
-     */
-    public suspend fun resetClock(timeout: Duration? = null): Unit = call { it.resetClock(seconds(timeout, "timeout")) }
-
-    /** Hashes the pages of the local databases: equal on nodes at the same index. */
-    public suspend fun contentHash(): ContentHash = call { it.contentHash() }.toPublic()
 
     /** Whether [shutdown] or [close] was called on this handle. */
     public val isClosed: Boolean get() = closing.get()

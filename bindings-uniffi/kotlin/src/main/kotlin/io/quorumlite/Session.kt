@@ -133,25 +133,7 @@ public data class ColumnInfo(
     val database: String?,
 )
 
-/**
- * The result of [Node.executeScript].
- *
- * @property statements the number of statements run.
- * @property rowsAffected the number of rows inserted, updated or deleted.
- * @property index the log index of the last write.
- * @property commands the number of transactions that wrote.
- */
-public data class ScriptSummary(
-    val statements: Long,
-    val rowsAffected: Long,
-    val index: Long,
-    val commands: Long,
-)
-
 internal fun info(s: io.quorumlite.ffi.StatementInfo): StatementInfo {
     val columns = s.columns.map { ColumnInfo(it.name, it.declaredType, it.origin, it.table, it.database) }
     return StatementInfo(s.parameters, columns, s.readOnly, s.tail)
 }
-
-internal fun summary(s: io.quorumlite.ffi.ScriptSummary): ScriptSummary =
-    ScriptSummary(s.statements.toLong(), s.rowsAffected.toLong(), s.index.toLong(), s.commands.toLong())

@@ -8,20 +8,6 @@ import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.withContext
 
-/** How a transaction handles concurrent writes. */
-public enum class TransactionMode {
-    /** Blocks no one. The commit fails if a concurrent write changed what was read. */
-    OPTIMISTIC,
-
-    /** Takes the write lock before the first statement. Other writers wait until it ends. */
-    IMMEDIATE,
-
-    /** Takes the write lock at the first write, which fails if earlier reads have changed. */
-    DEFERRED,
-}
-
-internal fun TransactionMode.toNative() = io.quorumlite.ffi.TransactionMode.valueOf(name)
-
 /**
  * An interactive transaction, passed to the callback of [Node.transaction].
  *

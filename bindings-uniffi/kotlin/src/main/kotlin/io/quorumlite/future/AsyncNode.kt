@@ -70,15 +70,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun enqueue(statement: Statement, options: WriteOptions = WriteOptions()): CompletableFuture<AsyncQueuedWrite> =
         calls.promise { node.enqueue(statement, options.timeout.toKotlin(), options.key).let { AsyncQueuedWrite(it, calls) } }
 
-    /** The durable outbox of this node's directory. See [Node.outbox]. */
-    public fun outbox(): AsyncOutbox =
-        node.outbox.let { AsyncOutbox(it, calls) }
-
-    /** Waits until every write queued so far has succeeded or failed. See [Node.flush]. */
-    @JvmOverloads
-    public fun flush(timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.flush(timeout.toKotlin()) }
-
     /**
      * Runs a query, with positional parameters. The result is limited to 64 MiB. See [Node.query].
      *
@@ -150,7 +141,200 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      */
     @JvmOverloads
     public fun session(options: SessionOptions = SessionOptions()): AsyncSession =
-        node.session(options.consistency, options.timeout.toKotlin(), options.idleTimeout.toKotlin(), options.totalTimeout.toKotlin(), options.after, options.transactionMode).let { AsyncSession(it, calls) }
+        node.session(options.consistency, options.timeout.toKotlin(), options.idleTimeout.toKotlin(), options.totalTimeout.toKotlin(), options.after, options.transactionMode, options.lossyText).let { AsyncSession(it, calls) }
+
+    /**
+     * Writes an online backup to a file: see [Node.backup].
+     *
+     * ```java
+     * long bytes = node.backup("backup.db", new BackupOptions().overwrite(true)).join().getBytes();
+     * ```
+     */
+    @JvmOverloads
+    public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
+        calls.promise { node.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
+
+    /**
+     * Writes a backup to a stream, which may block, and is flushed and left open. The backup is
+     * first built and verified in the data directory. The output is complete only if this call
+     * returns. @param format The file format; a SQLite file by default. @param vacuum Runs
+     * `VACUUM` on the copy to remove free pages. This needs disk space for two copies. @param
+     * compress Compresses with gzip. `Node.load`, `Config.boot` and `Node.executeScriptFile`
+     * accept compressed files. @param after Waits until this log index is applied, for example
+     * that of a write made on another node. See [Node.backup].
+     */
+    @JvmOverloads
+    public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
+        calls.promise { node.backup(to, options.format, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
+
+    /**
+     * The names of the node's databases: first `main`, and then the others, sorted. A device
+     * has only those of its token. The answer is as fresh as this handle's reads. See
+     * [Node.databases].
+     */
+    public fun databases(): CompletableFuture<List<String>> =
+        calls.promise { node.databases() }
+
+    /**
+     * Deletes the database `name` on all nodes and devices, with its feeds and idempotency
+     * keys. Tokens that name it lose that name, so they do not cover a later database that has
+     * it. See [Node.dropDatabase].
+     */
+    public fun dropDatabase(name: String): CompletableFuture<Void?> =
+        calls.completion { node.dropDatabase(name) }
+
+    /**
+     * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
+     * See [Node.dropFeed].
+     */
+    public fun dropFeed(name: String): CompletableFuture<Void?> =
+        calls.completion { node.dropFeed(name) }
+
+    /**
+     * Lets a cluster that was restored from a backup send the webhook of the feed `name`. See
+     * [Node.resumeFeed].
+     */
+    public fun resumeFeed(name: String): CompletableFuture<Void?> =
+        calls.completion { node.resumeFeed(name) }
+
+    /**
+     * Lists the feeds of this handle's database by name. The answer is as fresh as this
+     * handle's reads. See [Node.feeds].
+     */
+    public fun feeds(): CompletableFuture<List<FeedInfo>> =
+        calls.promise { node.feeds() }
+
+    /**
+     * Disconnects the node from its cluster until `Node.resume`, for example while a mobile
+     * application is in the background. A leader first transfers leadership, and any node waits
+     * to apply the writes whose calls have returned. Together, that takes at most two seconds.
+     * Idempotent. See [Node.suspend].
+     */
+    public fun suspend(): CompletableFuture<Void?> =
+        calls.completion { node.suspend() }
+
+    /**
+     * Ends a suspension. The node listens again at the same address, and reconnects and catches
+     * up in the background. It keeps trying if the address is unavailable. Idempotent. See
+     * [Node.resume].
+     */
+    public fun resume(): CompletableFuture<Void?> =
+        calls.completion { node.resume() }
+
+    /**
+     * Returns the holder of the lock `name`, or `null` if it is free or this node has seen no
+     * renewal for `ttl`. The answer is as fresh as this handle's reads and may already be
+     * outdated. See [Node.lockHolder].
+     */
+    public fun lockHolder(name: String): CompletableFuture<LockHolder?> =
+        calls.promise { node.lockHolder(name) }
+
+    /** Waits until the cluster has a leader, and returns its ID. See [Node.waitForLeader]. */
+    @JvmOverloads
+    public fun waitForLeader(timeout: Duration? = null): CompletableFuture<String> =
+        calls.promise { node.waitForLeader(timeout.toKotlin()) }
+
+    /**
+     * Transfers leadership to another voter and returns when it leads. The transfer is not
+     * retried. See [Node.transferLeadership].
+     */
+    @JvmOverloads
+    public fun transferLeadership(nodeId: String, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.transferLeadership(nodeId, timeout.toKotlin()) }
+
+    /**
+     * Makes a learner a voter once it has caught up. Does nothing to a voter. See
+     * [Node.promote].
+     */
+    @JvmOverloads
+    public fun promote(nodeId: String, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.promote(nodeId, timeout.toKotlin()) }
+
+    /**
+     * Makes a voter a learner, which keeps its replica but does not vote, even after a restart
+     * with the same options. Does nothing to a learner. See [Node.demote].
+     */
+    @JvmOverloads
+    public fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.demote(nodeId, force, timeout.toKotlin()) }
+
+    /**
+     * Removes a member. It keeps its data, receives no more updates and fails with
+     * `NOT_A_MEMBER`, so close it. It can rejoin with `Config.join`. See [Node.removeMember].
+     */
+    @JvmOverloads
+    public fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.removeMember(nodeId, force, timeout.toKotlin()) }
+
+    /**
+     * Removes this node from its cluster; close it afterwards. Does nothing if it is no longer
+     * a member. See [Node.leave].
+     */
+    @JvmOverloads
+    public fun leave(force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.leave(force, timeout.toKotlin()) }
+
+    /**
+     * Resets log time, by which idempotency keys and tokens expire, to the leader's clock on
+     * all nodes. Log time never decreases otherwise, so one write under a clock that was far
+     * ahead freezes it. This can be called on any node, and returns when that node has applied
+     * the reset. See [Node.resetClock].
+     */
+    @JvmOverloads
+    public fun resetClock(timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.resetClock(timeout.toKotlin()) }
+
+    /**
+     * A hash of the pages of all local databases, and the applied index that it belongs to. Two
+     * nodes at the same index have the same hash. See [Node.contentHash].
+     */
+    public fun contentHash(): CompletableFuture<ContentHash> =
+        calls.promise { node.contentHash() }
+
+    /**
+     * Lists the members, contacting each for its reachability and applied index. Each also
+     * makes a test write, so a disk that hangs delays the result by up to 3 s and shows as a
+     * `problem`. See [Node.members].
+     */
+    public fun members(): CompletableFuture<List<Member>> =
+        calls.promise { node.members() }
+
+    /**
+     * Returns a value for the option `Config.token`, with which one device can replicate
+     * `databases`, and learns nothing about others. The default is this handle's database. In a
+     * name, `*` stands for any text, and never matches `main`. The cluster keeps only the
+     * token's hash, so it cannot be shown again. See [Node.issueToken].
+     */
+    @JvmOverloads
+    public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): CompletableFuture<String> =
+        calls.promise { node.issueToken(name, rights, expires.toKotlin(), databases) }
+
+    /**
+     * Revokes the token `name`. No later write of the device is applied, and each member closes
+     * its connections when it applies the revocation. The device keeps the data that it has.
+     * See [Node.revokeToken].
+     */
+    public fun revokeToken(name: String): CompletableFuture<Void?> =
+        calls.completion { node.revokeToken(name) }
+
+    /**
+     * Lists the tokens by name, including expired ones. The answer is as fresh as this handle's
+     * reads. See [Node.tokens].
+     */
+    public fun tokens(): CompletableFuture<List<TokenInfo>> =
+        calls.promise { node.tokens() }
+
+    /**
+     * Waits until every write queued so far for this database has succeeded or failed. See
+     * [Node.flush].
+     */
+    @JvmOverloads
+    public fun flush(timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.flush(timeout.toKotlin()) }
+
+    /** The durable outbox of this node's directory. See [Node.outbox]. */
+    public fun outbox(): AsyncOutbox =
+        node.outbox.let { AsyncOutbox(it, calls) }
 
     /**
      * Runs an SQL script: see [Node.executeScript].
@@ -167,26 +351,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     @JvmOverloads
     public fun executeScriptFile(path: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
         calls.promise { node.executeScriptFile(path, timeout.toKotlin()) }
-
-    /**
-     * Writes an online backup to a file: see [Node.backup].
-     *
-     * ```java
-     * long bytes = node.backup("backup.db", new BackupOptions().overwrite(true)).join().getBytes();
-     * ```
-     */
-    @JvmOverloads
-    public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { node.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
-
-    /**
-     * Writes a backup to a stream, which may block, and is flushed and left open. The backup is
-     * first built and verified in the data directory. The output is complete only if this call
-     * returns. See [Node.backup].
-     */
-    @JvmOverloads
-    public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { node.backup(to, options.format, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
 
     /**
      * Replaces the database on all nodes with an SQLite file: see [Node.load].
@@ -231,21 +395,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
         calls.completion { node.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook) }
 
-    /** Deletes a feed and its records. See [Node.dropFeed]. */
-    public fun dropFeed(name: String): CompletableFuture<Void?> =
-        calls.completion { node.dropFeed(name) }
-
-    /**
-     * Lets a cluster that was restored from a backup send the webhook of the feed [name]. See
-     * [Node.resumeFeed].
-     */
-    public fun resumeFeed(name: String): CompletableFuture<Void?> =
-        calls.completion { node.resumeFeed(name) }
-
-    /** Lists the feeds with their positions and lag. See [Node.feeds]. */
-    public fun feeds(): CompletableFuture<List<FeedInfo>> =
-        calls.promise { node.feeds() }
-
     /**
      * Opens a consumer, which starts after the last acknowledgement: see [Node.feed].
      *
@@ -260,23 +409,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      */
     public fun feed(name: String): CompletableFuture<AsyncFeed> =
         calls.promise<AsyncFeed>(abandoned = { it.close() }) { node.feed(name).let { AsyncFeed(it, calls) } }
-
-    /**
-     * Returns a [Config.token], with which one device replicates some databases. The cluster
-     * keeps only its hash, so it cannot be shown again. See docs/devices.md. See
-     * [Node.issueToken].
-     */
-    @JvmOverloads
-    public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): CompletableFuture<String> =
-        calls.promise { node.issueToken(name, rights, expires.toKotlin(), databases) }
-
-    /** Revokes a token and disconnects its device. See [Node.revokeToken]. */
-    public fun revokeToken(name: String): CompletableFuture<Void?> =
-        calls.completion { node.revokeToken(name) }
-
-    /** Lists the device tokens by name, including expired ones. See [Node.tokens]. */
-    public fun tokens(): CompletableFuture<List<TokenInfo>> =
-        calls.promise { node.tokens() }
 
     /**
      * Waits for a cluster-wide lock: see [Node.lock]. After a cancellation the lock is not held.
@@ -297,13 +429,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     @JvmOverloads
     public fun tryLock(name: String, options: LockOptions = LockOptions()): CompletableFuture<AsyncLock?> =
         calls.promise<AsyncLock?>(abandoned = { it?.release() }) { node.tryLock(name, options.ttl.toKotlin(), options.timeout.toKotlin())?.let { AsyncLock(it, calls) } }
-
-    /**
-     * Returns a lock's holder at the node's consistency level, or `null` if it is free. See
-     * [Node.lockHolder].
-     */
-    public fun lockHolder(name: String): CompletableFuture<LockHolder?> =
-        calls.promise { node.lockHolder(name) }
 
     /**
      * Calls [listener] with a lock's holder or null, now and after each change. Cancel the future to stop. See
@@ -332,13 +457,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         calls.promise { node.migrate(folder, dryRun, timeout.toKotlin()) }
 
     /**
-     * Lists the databases: first `main`, then the others by name. A device has only its own.
-     * See [Node.databases].
-     */
-    public fun databases(): CompletableFuture<List<String>> =
-        calls.promise { node.databases() }
-
-    /**
      * Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the
      * database [name]. Its other methods act on the node. It is cheap, need not be closed, and
      * works until the node is. See docs/databases.md. See [Node.database].
@@ -353,13 +471,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     @JvmOverloads
     public fun createDatabase(name: String, migrations: String? = null): CompletableFuture<AsyncNode> =
         calls.promise { node.createDatabase(name, migrations).let { AsyncNode(it) } }
-
-    /**
-     * Deletes a database on all nodes and devices, with its feeds and keys. See
-     * [Node.dropDatabase].
-     */
-    public fun dropDatabase(name: String): CompletableFuture<Void?> =
-        calls.completion { node.dropDatabase(name) }
 
     /**
      * Applies a folder of [migrations] to all databases that match [pattern], and returns how
@@ -377,66 +488,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun metricsText(): String =
         node.metricsText()
 
-    /** Lists the cluster's members and checks whether each is reachable. See [Node.members]. */
-    public fun members(): CompletableFuture<List<Member>> =
-        calls.promise { node.members() }
-
-    /** Waits for a leader and returns its ID. See [Node.waitForLeader]. */
-    @JvmOverloads
-    public fun waitForLeader(timeout: Duration? = null): CompletableFuture<String> =
-        calls.promise { node.waitForLeader(timeout.toKotlin()) }
-
-    /**
-     * Transfers leadership to another voter and waits until it is the leader. See
-     * [Node.transferLeadership].
-     */
-    @JvmOverloads
-    public fun transferLeadership(nodeId: String, timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.transferLeadership(nodeId, timeout.toKotlin()) }
-
-    /**
-     * Disconnects from the cluster until [resume]. A leader first transfers leadership.
-     * Idempotent. See [Node.suspend].
-     */
-    public fun suspend(): CompletableFuture<Void?> =
-        calls.completion { node.suspend() }
-
-    /**
-     * Ends a suspension. The node reconnects and catches up in the background. Idempotent. See
-     * [Node.resume].
-     */
-    public fun resume(): CompletableFuture<Void?> =
-        calls.completion { node.resume() }
-
-    /** Promotes a learner to voter once it has caught up. See [Node.promote]. */
-    @JvmOverloads
-    public fun promote(nodeId: String, timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.promote(nodeId, timeout.toKotlin()) }
-
-    /**
-     * Makes a voter a learner, until it is promoted again. [force] works as for [removeMember].
-     * See [Node.demote].
-     */
-    @JvmOverloads
-    public fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.demote(nodeId, force, timeout.toKotlin()) }
-
-    /**
-     * Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with
-     * `join`. See [Node.removeMember].
-     */
-    @JvmOverloads
-    public fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.removeMember(nodeId, force, timeout.toKotlin()) }
-
-    /**
-     * Removes this node from its cluster; then close it. [force] works as for [removeMember].
-     * See [Node.leave].
-     */
-    @JvmOverloads
-    public fun leave(force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.leave(force, timeout.toKotlin()) }
-
     /**
      * Sets the number of [voters] that the cluster maintains (3, 5, 7 or 9); `null` disables
      * this. Other members are learners. A learner replaces a voter that is down for
@@ -447,21 +498,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     @JvmOverloads
     public fun keepVoters(voters: Int?, replaceAfter: Duration? = null, removeAfter: Duration? = null, timeout: Duration? = null): CompletableFuture<Void?> =
         calls.completion { node.keepVoters(voters, replaceAfter.toKotlin(), removeAfter.toKotlin(), timeout.toKotlin()) }
-
-    /**
-     * Resets the log's time, by which keys and tokens expire, to the leader's clock if it has
-     * run ahead. See [Node.resetClock].
-     */
-    @JvmOverloads
-    public fun resetClock(timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.resetClock(timeout.toKotlin()) }
-
-    /**
-     * Hashes the pages of the local databases: equal on nodes at the same index. See
-     * [Node.contentHash].
-     */
-    public fun contentHash(): CompletableFuture<ContentHash> =
-        calls.promise { node.contentHash() }
 
     /** Whether [shutdown] or [close] was called on this handle. See [Node.isClosed]. */
     public val isClosed: Boolean get() = node.isClosed

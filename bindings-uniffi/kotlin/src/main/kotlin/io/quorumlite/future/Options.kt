@@ -21,14 +21,17 @@ public class WriteOptions private constructor(
     /** The default options. */
     public constructor() : this(null, null)
 
-    /** Sets `timeout`: the deadline; by default the node's. */
+    /**
+     * Sets `timeout`: The deadline of the call. A write that misses it may still be applied;
+     * the error's code says so.
+     */
     public fun timeout(timeout: Duration): WriteOptions =
         WriteOptions(timeout, key)
 
     /**
-     * Sets `key`: an idempotency key, unique to this write. If any process repeats an applied
-     * write with the same key within a day, it gets the first result. A failed write does not
-     * use up its key.
+     * Sets `key`: An idempotency key of 1 to 255 bytes, unique to this write. Repeating an
+     * applied write with the same key within a day, on any node, returns the first result and
+     * applies nothing. A failed write does not use up its key.
      */
     public fun key(key: String): WriteOptions =
         WriteOptions(timeout, key)
@@ -43,18 +46,21 @@ public class ReadOptions private constructor(
     /** The default options. */
     public constructor() : this(null, null, null)
 
-    /** Sets `consistency`: how fresh the result must be; by default the node's level. */
+    /** Sets `consistency`: How fresh the result must be. The default is the node's level. */
     public fun consistency(consistency: Consistency): ReadOptions =
         ReadOptions(consistency, maxStaleness, timeout)
 
     /**
-     * Sets `maxStaleness`: the maximum age of this node's data, for [Consistency.NONE] and
-     * [Consistency.SESSION].
+     * Sets `maxStaleness`: The maximum age of this node's data, for `NONE` and `SESSION`. Older
+     * data fails with `STALE`.
      */
     public fun maxStaleness(maxStaleness: Duration): ReadOptions =
         ReadOptions(consistency, maxStaleness, timeout)
 
-    /** Sets `timeout`: the deadline; by default the node's. */
+    /**
+     * Sets `timeout`: The timeout of the call. For a stream, it applies to opening it and to
+     * each batch.
+     */
     public fun timeout(timeout: Duration): ReadOptions =
         ReadOptions(consistency, maxStaleness, timeout)
 }
@@ -94,53 +100,59 @@ public class FeedOptions private constructor(
 
 /** Options for [AsyncNode.transaction]. Each method returns a modified copy. */
 public class TransactionOptions private constructor(
-    internal val retries: Int,
+    internal val retries: Int?,
     internal val readOnly: Boolean,
     internal val consistency: Consistency?,
-    internal val mode: TransactionMode,
+    internal val mode: TransactionMode?,
     internal val timeout: Duration?,
     internal val idleTimeout: Duration?,
     internal val totalTimeout: Duration?,
     internal val key: String?,
 ) {
     /** The default options. */
-    public constructor() : this(10, false, null, TransactionMode.OPTIMISTIC, null, null, null, null)
+    public constructor() : this(null, false, null, null, null, null, null, null)
 
-    /**
-     * Sets `retries`: the maximum number of retries; 10 by default. After two conflicts it
-     * takes the write lock.
-     */
+    /** Sets `retries`: The maximum number of retries after a conflict; 10 by default. */
     public fun retries(retries: Int): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `readOnly`: only reads, from one snapshot. */
+    /** Sets `readOnly`: Allows only reads, all from one snapshot. */
     public fun readOnly(readOnly: Boolean): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `consistency`: how fresh the snapshot is; by default the node's level. */
+    /**
+     * Sets `consistency`: How fresh the snapshot must be; by default the node's level. A
+     * transaction that writes is validated against the newest state regardless.
+     */
     public fun consistency(consistency: Consistency): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `mode`: how concurrent writes are handled. */
+    /**
+     * Sets `mode`: When to take the write lock; `OPTIMISTIC` by default. A retry after two
+     * conflicts uses `IMMEDIATE`.
+     */
     public fun mode(mode: TransactionMode): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `timeout`: for each call. */
+    /** Sets `timeout`: The deadline of each call. */
     public fun timeout(timeout: Duration): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
     /**
-     * Sets `idleTimeout`: how long an idle transaction keeps its snapshot or the write lock; 5
-     * seconds by default.
+     * Sets `idleTimeout`: The longest pause between statements before the transaction can lose
+     * its snapshot or the write lock; 5 s by default.
      */
     public fun idleTimeout(idleTimeout: Duration): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `totalTimeout`: how long it keeps its snapshot in total; 60 seconds by default. */
+    /** Sets `totalTimeout`: The time limit, counted from the first statement; 60 s by default. */
     public fun totalTimeout(totalTimeout: Duration): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `key`: an idempotency key, as for [AsyncNode.execute]. */
+    /**
+     * Sets `key`: An idempotency key, as for a single write. If it has already committed, the
+     * first statement or the commit fails with `CONFIG_KEY_COMMITTED`.
+     */
     public fun key(key: String): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 }
@@ -151,44 +163,56 @@ public class SessionOptions private constructor(
     internal val timeout: Duration?,
     internal val idleTimeout: Duration?,
     internal val totalTimeout: Duration?,
-    internal val after: Long,
-    internal val transactionMode: TransactionMode,
+    internal val after: Long?,
+    internal val transactionMode: TransactionMode?,
+    internal val lossyText: Boolean,
 ) {
     /** The default options. */
-    public constructor() : this(null, null, null, null, 0, TransactionMode.DEFERRED)
+    public constructor() : this(null, null, null, null, null, null, false)
 
-    /**
-     * Sets `consistency`: how fresh its reads and transaction snapshots are; by default the
-     * node's level.
-     */
+    /** Sets `consistency`: The consistency level of reads and of each transaction's snapshot. */
     public fun consistency(consistency: Consistency): SessionOptions =
-        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
-
-    /** Sets `timeout`: for each statement. */
-    public fun timeout(timeout: Duration): SessionOptions =
-        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
 
     /**
-     * Sets `idleTimeout`: how long an idle transaction keeps its snapshot or the write lock; 60
-     * seconds by default.
+     * Sets `timeout`: The deadline of each statement. If unset, the node's timeout limits only
+     * waiting.
+     */
+    public fun timeout(timeout: Duration): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
+
+    /**
+     * Sets `idleTimeout`: The longest pause between two statements of a transaction; 60 s by
+     * default. A holder of the write lock may pause longer while no other writer waits. A
+     * stream outside a transaction may go unread for as long, but at least 5 minutes.
      */
     public fun idleTimeout(idleTimeout: Duration): SessionOptions =
-        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
-
-    /** Sets `totalTimeout`: how long a transaction may last; unlimited by default. */
-    public fun totalTimeout(totalTimeout: Duration): SessionOptions =
-        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
 
     /**
-     * Sets `after`: the lowest log index that it must see, such as another session's
-     * [Session.index].
+     * Sets `totalTimeout`: How long a transaction may take from its first statement on;
+     * unlimited by default.
+     */
+    public fun totalTimeout(totalTimeout: Duration): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
+
+    /**
+     * Sets `after`: Reads include at least this log index, typically another session's
+     * `Session.index`.
      */
     public fun after(after: Long): SessionOptions =
-        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
 
-    /** Sets `transactionMode`: the mode of a plain BEGIN; deferred by default. */
+    /** Sets `transactionMode`: The mode of a plain BEGIN; `DEFERRED` by default, as in SQLite. */
     public fun transactionMode(transactionMode: TransactionMode): SessionOptions =
-        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
+
+    /**
+     * Sets `lossyText`: Replaces invalid UTF-8 with U+FFFD instead of failing with
+     * `SQL_INVALID_UTF8`.
+     */
+    public fun lossyText(lossyText: Boolean): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode, lossyText)
 }
 
 /** Options for [AsyncNode.lock]. Each method returns a modified copy. */
@@ -210,36 +234,45 @@ public class LockOptions private constructor(
 
 /** Options for [AsyncNode.backup]. Each method returns a modified copy. */
 public class BackupOptions private constructor(
-    internal val format: BackupFormat,
+    internal val format: BackupFormat?,
     internal val overwrite: Boolean,
     internal val vacuum: Boolean,
     internal val compress: Boolean,
-    internal val after: Long,
+    internal val after: Long?,
     internal val progress: Consumer<BackupProgress>?,
 ) {
     /** The default options. */
-    public constructor() : this(BackupFormat.SQLITE, false, false, false, 0, null)
+    public constructor() : this(null, false, false, false, null, null)
 
-    /** Sets `format`: an SQLite file, which is the default, or SQL text. */
+    /** Sets `format`: The file format; a SQLite file by default. */
     public fun format(format: BackupFormat): BackupOptions =
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 
-    /** Sets `overwrite`: replaces an existing file. */
+    /**
+     * Sets `overwrite`: Atomically replaces an existing file. Without this, an existing file is
+     * an error.
+     */
     public fun overwrite(overwrite: Boolean): BackupOptions =
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 
-    /** Sets `vacuum`: omits free pages, at the cost of a second pass. */
+    /**
+     * Sets `vacuum`: Runs `VACUUM` on the copy to remove free pages. This needs disk space for
+     * two copies.
+     */
     public fun vacuum(vacuum: Boolean): BackupOptions =
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 
     /**
-     * Sets `compress`: uses gzip, which [AsyncNode.load], [Config.boot] and
-     * [AsyncNode.executeScriptFile] accept.
+     * Sets `compress`: Compresses with gzip. `Node.load`, `Config.boot` and
+     * `Node.executeScriptFile` accept compressed files.
      */
     public fun compress(compress: Boolean): BackupOptions =
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 
-    /** Sets `after`: the lowest log index that the backup must include. */
+    /**
+     * Sets `after`: Waits until this log index is applied, for example that of a write made on
+     * another node.
+     */
     public fun after(after: Long): BackupOptions =
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 

@@ -1,4 +1,4 @@
-//! [`Outbox`]: the sending half of a connection, which any thread can use without waiting.
+//! [`SendQueue`]: the sending half of a connection, which any thread can use without waiting.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,8 +10,8 @@ use quorumlite_base::sync::Mutex;
 use tokio::io::Interest;
 use tokio::sync::Notify;
 
-/// Writes frames in order: on the sender's thread if the socket has room, else in [`Outbox::run`].
-pub(crate) struct Outbox {
+/// Writes frames in order: on the sender's thread if the socket has room, else in [`SendQueue::run`].
+pub(crate) struct SendQueue {
     state: Mutex<State>,
     queued: Notify,
     flushed: Notify,
@@ -25,10 +25,10 @@ struct State {
     unsent_bytes: usize,
 }
 
-impl Outbox {
-    pub(crate) fn new(stream: Arc<Stream>) -> Outbox {
+impl SendQueue {
+    pub(crate) fn new(stream: Arc<Stream>) -> SendQueue {
         let state = Mutex::new(State { stream: Some(stream), ..State::default() });
-        Outbox { state, queued: Notify::new(), flushed: Notify::new() }
+        SendQueue { state, queued: Notify::new(), flushed: Notify::new() }
     }
 
     /// Returns false if the peer will certainly not receive `frame`.

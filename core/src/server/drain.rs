@@ -1,4 +1,4 @@
-//! [`Handover`]: the stages in which a closing owner stops serving its clients.
+//! [`Drain`]: the stages in which a closing owner stops serving its clients.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 const CALLS_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-pub(super) struct Handover {
+pub(super) struct Drain {
     /// Cancelled by the node's shutdown.
-    pub(super) draining: CancellationToken,
+    pub(super) started: CancellationToken,
     /// The calls in flight, except long polls. Closed once new calls are refused.
     calls: TaskTracker,
     /// Tells the connections to end.
@@ -22,9 +22,9 @@ pub(super) struct Handover {
     pub(super) connections: TaskTracker,
 }
 
-impl Handover {
-    pub(super) fn new(draining: CancellationToken) -> Handover {
-        Handover { draining, ..Handover::default() }
+impl Drain {
+    pub(super) fn new(started: CancellationToken) -> Drain {
+        Drain { started, ..Drain::default() }
     }
 
     /// Returns a token to hold until the call is answered, or `None` if it must not start.
