@@ -17,7 +17,11 @@ test("a backup is a SQLite file, and a dump loads into another node", async (t) 
   const dir = directory(t);
   const path = join(dir, "copy.db");
   const made = await node.backup(path, { vacuum: true });
-  assert.deepEqual(made, { index: node.status().appliedIndex, bytes: statSync(path).size });
+  assert.deepEqual(made, {
+    index: node.status().appliedIndex,
+    bytes: statSync(path).size,
+    warnings: [],
+  });
   assert.equal(readFileSync(path).subarray(0, 15).toString(), "SQLite format 3");
   const again = await open(":memory:", { boot: path });
   assert.deepEqual(await again.query("SELECT a FROM t"), [{ a: "x" }]);

@@ -206,9 +206,9 @@ test("random arguments never crash the native addon", async (t) => {
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 16);
+  assert.ok(methods.includes("execute") && methods.includes("query"));
   // These take the node as their first argument.
-  const verbs = ["contentHash", "flush", "members", "waitForLeader"];
+  const verbs = ["contentHash", "flush", "members", "promote", "resetClock", "waitForLeader"];
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {

@@ -20,7 +20,7 @@ def test_a_backup_is_a_standard_sqlite_file(node: quorumlite.Node, tmp_path: Pat
     node.execute("INSERT INTO t(v) VALUES ('a')")
     path = tmp_path / "copy.db"
     made = node.backup(path)
-    assert made == quorumlite.BackupSummary(node.status().applied_index, path.stat().st_size)
+    assert made == quorumlite.BackupSummary(node.status().applied_index, path.stat().st_size, [])
     with pytest.raises(quorumlite.ConfigError) as refused:
         node.backup(path)
     assert refused.value.code == "CONFIG_EXISTS"

@@ -63,16 +63,14 @@ def expand_options(function: _F) -> _F:
     return cast(_F, open)
 
 
-def takes(options: type) -> Callable[[_F], _F]:
-    """Add the documentation of a method's ``**options`` to its docstring."""
-
-    def document(method: _F) -> _F:
-        doc = method.__doc__ or ""
-        indent = "\\n        " if "\\n\\n        " in doc else "\\n"
-        method.__doc__ = doc.rstrip() + "\\n" + _KEYWORDS[options].replace("\\n    ", indent)
-        return method
-
-    return document'''
+def document_options(cls: _F) -> _F:
+    """Add the documentation of each method's ``**options`` to its docstring."""
+    for method in vars(cls).values():
+        if options := getattr(method, "__annotations__", {{}}).get("options"):
+            doc = method.__doc__ or ""
+            indent = "\\n        " if "\\n\\n        " in doc else "\\n"
+            method.__doc__ = doc.rstrip() + "\\n" + _KEYWORDS[options].replace("\\n    ", indent)
+    return cls'''
 
 VERBS_HEAD = '''\
 """The methods of ``AsyncNode`` that only call the method of the same name in the core."""
@@ -144,7 +142,7 @@ def types():
         parameters=parameters(CONFIG.fields),
         keywords="\n".join(f"            {f.name}={f.name}," for f in OPTIONS),
     )
-    yield "\n\n_KEYWORDS: dict[type, str] = {}"
+    yield "\n\n_KEYWORDS: dict[str, str] = {}"
     calls = {name: struct.fields for name, struct in CALLS.items()}
     for name, fields in (calls | {"QueryOptions": call_fields("ReadOptions", "query")}).items():
         fields = [f for f in fields if f.name != "retries"]  # Only `run_in_transaction` retries.
@@ -154,7 +152,7 @@ def types():
                 option_type(f) if f.optional or f.kind == "duration" else TYPES.get(f.kind, f.type)
             )
             yield f"    {f.name}: {python}\n{docstring(STYLE.doc(f))}"
-        yield f'\n\n_KEYWORDS[{name}] = """\n{arguments(fields, "Keyword Args")}\n"""'
+        yield f'\n\n_KEYWORDS["Unpack[core.{name}]"] = """\n{arguments(fields, "Keyword Args")}\n"""'
     for struct in (struct for struct in INPUTS.values() if struct is not CONFIG):
         yield f"\n\n@final\nclass {struct.name}:\n{docstring(STYLE.doc(struct))[:-3]}\n"
         yield f'{arguments(struct.fields)}\n    """\n'

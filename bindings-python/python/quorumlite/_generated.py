@@ -412,19 +412,17 @@ def expand_options(function: _F) -> _F:
     return cast(_F, open)
 
 
-def takes(options: type) -> Callable[[_F], _F]:
-    """Add the documentation of a method's ``**options`` to its docstring."""
-
-    def document(method: _F) -> _F:
-        doc = method.__doc__ or ""
-        indent = "\n        " if "\n\n        " in doc else "\n"
-        method.__doc__ = doc.rstrip() + "\n" + _KEYWORDS[options].replace("\n    ", indent)
-        return method
-
-    return document
+def document_options(cls: _F) -> _F:
+    """Add the documentation of each method's ``**options`` to its docstring."""
+    for method in vars(cls).values():
+        if options := getattr(method, "__annotations__", {}).get("options"):
+            doc = method.__doc__ or ""
+            indent = "\n        " if "\n\n        " in doc else "\n"
+            method.__doc__ = doc.rstrip() + "\n" + _KEYWORDS[options].replace("\n    ", indent)
+    return cls
 
 
-_KEYWORDS: dict[type, str] = {}
+_KEYWORDS: dict[str, str] = {}
 
 
 class ReadOptions(TypedDict, total=False):
@@ -441,7 +439,7 @@ class ReadOptions(TypedDict, total=False):
     fails with ``BUSY_TRANSACTION_TIME``. Given in seconds."""
 
 
-_KEYWORDS[ReadOptions] = """
+_KEYWORDS["Unpack[core.ReadOptions]"] = """
     Keyword Args:
         consistency: How fresh the result must be. The default is the node's level.
         max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
@@ -463,7 +461,7 @@ class WriteOptions(TypedDict, total=False):
     failed write does not use up its key."""
 
 
-_KEYWORDS[WriteOptions] = """
+_KEYWORDS["Unpack[core.WriteOptions]"] = """
     Keyword Args:
         timeout: The deadline of the call. A write that misses it may still be applied; the
             error's code says so. Given in seconds.
@@ -494,7 +492,7 @@ class TransactionOptions(TypedDict, total=False):
     statement or the commit fails with ``CONFIG_KEY_COMMITTED``."""
 
 
-_KEYWORDS[TransactionOptions] = """
+_KEYWORDS["Unpack[core.TransactionOptions]"] = """
     Keyword Args:
         read_only: Allows only reads, all from one snapshot.
         consistency: How fresh the snapshot must be; by default the node's level. A transaction
@@ -532,7 +530,7 @@ class SessionOptions(TypedDict, total=False):
     """Replaces invalid UTF-8 with U+FFFD instead of failing with ``SQL_INVALID_UTF8``."""
 
 
-_KEYWORDS[SessionOptions] = """
+_KEYWORDS["Unpack[core.SessionOptions]"] = """
     Keyword Args:
         consistency: The consistency level of reads and of each transaction's snapshot.
         timeout: The deadline of each statement. If unset, the node's timeout limits only
@@ -567,7 +565,7 @@ class BackupOptions(TypedDict, total=False):
     node."""
 
 
-_KEYWORDS[BackupOptions] = """
+_KEYWORDS["Unpack[core.BackupOptions]"] = """
     Keyword Args:
         format: The file format; a SQLite file by default.
         overwrite: Atomically replaces an existing file. Without this, an existing file is an
@@ -592,7 +590,7 @@ class QueryOptions(TypedDict, total=False):
     in seconds."""
 
 
-_KEYWORDS[QueryOptions] = """
+_KEYWORDS["Unpack[core.QueryOptions]"] = """
     Keyword Args:
         consistency: How fresh the result must be. The default is the node's level.
         max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older

@@ -10,7 +10,7 @@ from .. import _generated as core
 from .. import _quorumlite
 from .._errors import ClosedError, ConflictError
 from .._fastapi import register_rows
-from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary, takes
+from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
 from .._request import Request, WatchRequest
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
+@core.document_options
 class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, AsyncVerbs):
     """A cluster member or standalone database in this process, created by ``open``.
 
@@ -62,7 +63,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         register_rows()
         return node
 
-    @takes(core.WriteOptions)
     async def execute(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> Result:
@@ -95,7 +95,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         """
         return await run(self._native.execute, sql, params, options)
 
-    @takes(core.WriteOptions)
     async def execute_batch(
         self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
     ) -> list[Result]:
@@ -114,7 +113,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         """
         return await run(self._native.execute_batch, statements, options)
 
-    @takes(core.WriteOptions)
     async def enqueue(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> AsyncQueuedWrite:
@@ -145,7 +143,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         """The durable outbox of this node's directory, for writes that must work offline."""
         return AsyncOutbox._wrap(self._native, self)
 
-    @takes(core.QueryOptions)
     async def query(
         self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
     ) -> Rows:
@@ -177,7 +174,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             return await run(self._native.query, sql, params, options, quick=True)
         return self._native.query_wait(sql, params, options)
 
-    @takes(core.ReadOptions)
     async def query_stream(
         self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
     ) -> AsyncRowStream:
@@ -223,7 +219,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
 
         return WatchRequest(start())
 
-    @takes(core.TransactionOptions)
     def transaction(self, **options: Unpack[core.TransactionOptions]) -> AsyncTransaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
@@ -246,7 +241,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         attempts = self._native.attempts(dict(retries=0, **options))
         return AsyncTransaction._wrap(attempts.begin())
 
-    @takes(core.TransactionOptions)
     async def run_in_transaction(
         self,
         work: Callable[[AsyncTransaction], Awaitable[_T]],
@@ -285,7 +279,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
                 if not await run(attempts.prepare_retry, native):
                     raise
 
-    @takes(core.SessionOptions)
     def session(self, **options: Unpack[core.SessionOptions]) -> AsyncSession:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
 
@@ -332,7 +325,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
         fields = await run(self._native.execute_script_file, path, {"timeout": timeout})
         return core.make_script_summary(fields)
 
-    @takes(core.BackupOptions)
     async def backup(
         self,
         path: Path | SupportsWrite[bytes],

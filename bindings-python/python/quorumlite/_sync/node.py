@@ -11,7 +11,7 @@ from .. import _generated as core
 from .. import _quorumlite
 from .._errors import ClosedError, ConflictError
 from .._fastapi import register_rows
-from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary, takes
+from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
 from .._types import Params, Path, Statement
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
+@core.document_options
 class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
     """A cluster member or standalone database in this process, created by ``open``.
 
@@ -60,7 +61,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         register_rows()
         return node
 
-    @takes(core.WriteOptions)
     def execute(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> Result:
@@ -93,7 +93,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         """
         return self._native.execute(sql, params, options).wait()
 
-    @takes(core.WriteOptions)
     def execute_batch(
         self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
     ) -> list[Result]:
@@ -112,7 +111,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         """
         return self._native.execute_batch(statements, options).wait()
 
-    @takes(core.WriteOptions)
     def enqueue(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
     ) -> QueuedWrite:
@@ -143,7 +141,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         """The durable outbox of this node's directory, for writes that must work offline."""
         return Outbox._wrap(self._native, self)
 
-    @takes(core.QueryOptions)
     def query(self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]) -> Rows:
         """Run a query and return all its rows.
 
@@ -171,7 +168,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         """
         return self._native.query_wait(sql, params, options)
 
-    @takes(core.ReadOptions)
     def query_stream(
         self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
     ) -> RowStream:
@@ -217,7 +213,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
 
         return start()
 
-    @takes(core.TransactionOptions)
     def transaction(self, **options: Unpack[core.TransactionOptions]) -> Transaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
@@ -240,7 +235,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         attempts = self._native.attempts(dict(retries=0, **options))
         return Transaction._wrap(attempts.begin())
 
-    @takes(core.TransactionOptions)
     def run_in_transaction(
         self,
         work: Callable[[Transaction], _T],
@@ -279,7 +273,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
                 if not attempts.prepare_retry(native).wait():
                     raise
 
-    @takes(core.SessionOptions)
     def session(self, **options: Unpack[core.SessionOptions]) -> Session:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
 
@@ -324,7 +317,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
         fields = self._native.execute_script_file(path, {"timeout": timeout}).wait()
         return core.make_script_summary(fields)
 
-    @takes(core.BackupOptions)
     def backup(
         self,
         path: Path | SupportsWrite[bytes],

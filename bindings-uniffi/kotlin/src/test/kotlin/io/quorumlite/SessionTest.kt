@@ -149,7 +149,7 @@ internal class SessionTest {
         node.execute("INSERT INTO t(v) VALUES ('a')")
         val path = dir.resolve("copy.db").toString()
         val made = node.backup(path, vacuum = true)
-        assertEquals(BackupSummary(node.status().appliedIndex, File(path).length()), made)
+        assertEquals(BackupSummary(node.status().appliedIndex, File(path).length(), emptyList()), made)
         val again = Quorumlite.open(Config(":memory:", boot = path))
         assertEquals(1L, count(again))
         again.shutdown()
@@ -172,7 +172,7 @@ internal class SessionTest {
         val backup = CoroutineScope(Dispatchers.Default).async { node.backup(out, after = index + 2) { updates += it } }
         repeat(2) { node.execute("INSERT INTO t(v) VALUES (1)") }
         val made = backup.await()
-        assertEquals(BackupSummary(index + 2, out.size().toLong()), made)
+        assertEquals(BackupSummary(index + 2, out.size().toLong(), emptyList()), made)
         assertEquals(BackupProgress("check", out.size().toLong(), out.size().toLong()), updates.last())
 
         node.execute("DELETE FROM t")
