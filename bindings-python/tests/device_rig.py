@@ -43,17 +43,19 @@ def ip(*commands: str) -> None:
     subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
 
 
-def open_tun(name: str) -> int:
+def open_tun(name: str, mtu: int) -> int:
     tun = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(tun, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN_NO_PI))
-    ip("link set lo up", f"link set {name} up")
+    ip("link set lo up", f"link set {name} up mtu {mtu}")
     return tun
 
 
 class Network:
     """A device's network namespace and its link to the servers. ``round_trip`` is in seconds."""
 
-    def __init__(self, round_trip: float = 0, loss: float = 0, incoming: bool = False) -> None:
+    def __init__(
+        self, round_trip: float = 0, loss: float = 0, incoming: bool = False, mtu: int = 1500
+    ) -> None:
         self.round_trip, self.loss, self.incoming = round_trip, loss, incoming
         self.is_cut = False
         self.packets = self.bytes = self.lost = self.blocked = 0
@@ -61,8 +63,8 @@ class Network:
         # A namespace belongs to a thread, whose child processes inherit it.
         self.thread = ThreadPoolExecutor(1)
         assert self.thread.submit(ctypes.CDLL(None).unshare, CLONE_NEWNET).result() == 0
-        self._inside = self.thread.submit(open_tun, "uplink").result()
-        self._outside = open_tun(f"device{self._number}")
+        self._inside = self.thread.submit(open_tun, "uplink", mtu).result()
+        self._outside = open_tun(f"device{self._number}", mtu)
         ip(f"route add 10.9.{self._number}.0/24 dev device{self._number}")
         self.change_address()
         threading.Thread(target=self._relay, daemon=True).start()

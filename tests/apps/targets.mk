@@ -13,11 +13,12 @@ apps: $(STAMPS)/apps-tools ## Run whole applications on SQLite and on Quorumlite
 SOAK := $(TARGET)/soak
 
 # Tests the wheel from `make packages`, or WHEEL (tests/apps/soak/README.md).
-soak: $(TOOLS)/weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOAK_FLAGS)
+soak: $(TOOLS)/weed ## Run a Django cluster and a standby application under load and faults for an hour (WHEEL, SOAK_FLAGS)
 	rm -rf $(SOAK)
 	$(PYTHON) -m venv $(SOAK)/venv
 	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)
 	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement tests/apps/soak/requirements.txt
+	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $(SOAK)/hung_disk.so tests/apps/soak/hung_disk.c
 	cd $(SOAK) && MALLOC_ARENA_MAX=1 no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
 		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)
 

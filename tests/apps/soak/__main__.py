@@ -1,8 +1,9 @@
-"""Runs a Django application on three nodes under load and faults. See README.md."""
+"""Runs a Django and a standby application on three machines under load and faults."""
 
 import argparse
 import itertools
 import json
+import math
 import os
 import time
 import traceback
@@ -10,8 +11,9 @@ from collections import Counter
 
 from . import checks, resources
 from .deployment import Deployment
-from .faults import FAULTS
+from .faults import FAULTS, move_standby
 from .load import Load
+from .shop import DATABASES
 
 SAMPLES = 60
 
@@ -30,15 +32,20 @@ class Run:
         self.options = options
         self.seconds = options.minutes * 60
         self.permissions = []
+        self.limits = []
         self.reported = 0
         log(f"starting with {options.rows:,} rows; the logs are in {os.getcwd()}")
-        self.deployment = Deployment(options.rows, self.seconds)
+        self.deployment = Deployment(options.rows, self.seconds, options.round_trip / 1000)
         self.machines = self.deployment.machines
         self.load = Load(self.deployment, options.rate)
 
     def allow(self, machines, clients, codes):
         names = [machine.name for machine in machines]
         self.permissions.append(checks.Permission(names, clients, codes, time.time()))
+
+    def end_permissions(self):
+        for permission in self.permissions:
+            permission.end = min(permission.end, time.time())
 
     def report_requests(self):
         """Summarizes the requests since the last call."""
@@ -60,19 +67,25 @@ class Run:
         return sample
 
     def inject(self, name, state):
-        victim = self.deployment.find(state)
+        # The leader's machine also has the active instance, and a follower's has a standby.
+        move_standby(self, self.deployment.find("leader"))
+        self.end_permissions()
+        victim, old_limits = self.deployment.find(state), len(self.limits)
         log(f"{name}: {victim.name}, {state}")
         try:
             FAULTS[name](self, victim)
             for machine in self.machines:
                 machine.wait_until_ready()
-            for permission in self.permissions:
-                permission.end = min(permission.end, time.time())
+                machine.standby_tool("health")
+            self.end_permissions()
             self.deployment.wait_until_healthy()
             time.sleep(max(2, self.seconds / 360))
             self.sample()
         finally:
             self.report_requests()
+        for limit in self.limits[old_limits:]:
+            pause = limit.longest_pause(self.load.requests)
+            log(f"  {limit}: longest pause {pause:.1f} s, of {limit.seconds:.1f} s")
 
     def inject_faults(self):
         """Runs every fault once, and then repeats them for two thirds of the time."""
@@ -112,28 +125,39 @@ class Run:
         self.report_requests()
         yield "requests failed only where permitted", checks.failures(requests, self.permissions)
         yield "memory, descriptors, threads and disk overhead are flat", checks.flat(samples)
+        yield "the other machines served in time", checks.pauses(requests, self.limits)
 
         deployment.wait_until_healthy()
-        database, *copies = deployment.copies()
-        yield "no write was lost or doubled", checks.exactly_once(database, requests, rows)
-        yield "the nodes and the replica match", checks.same_content(database, *copies)
-        files = [machine.directory / resources.DATABASE for machine in self.machines]
-        yield "plain SQLite reads the same in the live files", checks.same_content(database, *files)
-        yield "the webhook's receiver matches", checks.webhook(database, deployment.receiver.mirror)
+        copies = {name: deployment.copies(name) for name in DATABASES}
+        mirror = deployment.receiver.mirror
+        yield "the webhook's receiver matches", checks.webhook(copies["main"][0], mirror)
         system = self.machines[0].directory / resources.SYSTEM_DATABASE
         yield "the system database is small", checks.system_database(system, requests)
 
+        def exactly_once(name, path, until=math.inf):
+            own = [request for request in requests if request.database == name]
+            return checks.exactly_once(path, own, rows if name == "main" else 0, until)
+
+        for name, (first, *others) in copies.items():
+            yield f"{name}: no write was lost or doubled", exactly_once(name, first)
+            yield f"{name}: the nodes and the replica match", checks.same_content(first, *others)
+            files = [machine.directory / deployment.files[name] for machine in self.machines]
+            yield f"{name}: the live files match", checks.same_content(first, *files)
+
         before_mistake = time.time()
         time.sleep(1)
-        deployment.execute("DELETE FROM shop_payment WHERE id > ?", rows)
+        for name in DATABASES:
+            deployment.execute(name, "DELETE FROM shop_payment WHERE amount")
         deployment.wait_until_healthy()
-        restored = deployment.restore("before-mistake", before_mistake)
-        yield "a restore undoes a mistaken DELETE", checks.same_content(database, restored)
-        restored = deployment.restore("under-load", under_load)
-        yield (
-            "a restore to a time under load is exact",
-            checks.exactly_once(restored, requests, rows, under_load),
-        )
+        for name, path in deployment.restore("before-mistake", before_mistake).items():
+            yield f"{name}: a restore undoes a DELETE", checks.same_content(copies[name][0], path)
+        for name, path in deployment.restore("under-load", under_load).items():
+            yield f"{name}: a restore under load is exact", exactly_once(name, path, under_load)
+
+        files = [machine.standby_file for machine in self.machines]
+        yield "standby: no write was lost or doubled", exactly_once("standby", files[0])
+        yield "standby: the live files match", checks.same_content(*files)
+        yield "standby: it has moved", checks.moved(r for r in requests if r.database == "standby")
 
 
 def main():
@@ -144,6 +168,7 @@ def main():
     add("--minutes", type=float, default=60, help="extended until each fault has run once")
     add("--rows", type=int, default=1_000_000, help="the initial size of the migrated table")
     add("--rate", type=float, default=40, help="requests per second, from all clients together")
+    add("--round-trip", type=float, default=2, help="milliseconds between two machines")
     add("--faults", nargs="*", choices=FAULTS, default=list(FAULTS), help="in this order")
     add("--victims", nargs="+", choices=states, default=states, help="one for each round, in turn")
     passed = True

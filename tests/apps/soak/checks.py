@@ -1,6 +1,7 @@
 """What a run records, and the checks on it. Each check yields a message for each violation."""
 
 import contextlib
+import itertools
 import math
 import sqlite3
 import struct
@@ -14,6 +15,7 @@ from common import content
 COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"
 MAYBE_APPLIED = {
     "TIMEOUT_MAYBE_APPLIED",
+    "STOPPED_MAYBE_APPLIED",
     "PEER_TIMEOUT",
     COMMIT_UNKNOWN,
     "disconnected",
@@ -39,6 +41,7 @@ class Request:
     writes: str | None = None  # The reference of the payment that it creates.
     code: str | None = None  # Why it failed.
     message: str = ""
+    database: str = "main"
 
 
 @dataclass
@@ -59,6 +62,31 @@ class Permission:
             and request.end >= self.start
             and request.start <= self.end
         )
+
+
+@dataclass
+class Limit:
+    """The longest time during a fault in which no request of a client may succeed on `machines`."""
+
+    machines: list[str]
+    client: str
+    seconds: float
+    start: float
+    end: float
+
+    def __str__(self):
+        return f"{self.client} on {' or '.join(self.machines)}"
+
+    def longest_pause(self, requests):
+        times = [
+            request.end
+            for request in requests
+            if request.machine in self.machines
+            and request.client == self.client
+            and request.code is None
+            and self.start < request.end < self.end
+        ]
+        return max(b - a for a, b in itertools.pairwise([self.start, *sorted(times), self.end]))
 
 
 class Mirror:
@@ -107,6 +135,17 @@ def failures(requests, permissions):
         if request.code and not any(permission.covers(request) for permission in permissions):
             seconds = request.end - request.start
             yield f"{request.client} on {request.machine}, after {seconds:.1f} s: {request.message}"
+
+
+def pauses(requests, limits):
+    for limit in limits:
+        if (pause := limit.longest_pause(requests)) > limit.seconds:
+            yield f"{limit} paused for {pause:.1f} s, above {limit.seconds:.1f} s"
+
+
+def moved(requests):
+    if len({request.machine for request in requests if request.code is None}) < 2:
+        yield "fewer than two machines acknowledged a write"
 
 
 def exactly_once(path, requests, old_rows, time=math.inf):

@@ -13,8 +13,8 @@ from device_rig import SERVERS, Network, Process
 
 from .machines import Machine, mount, request, spawn, start_router, wait_for
 from .receiver import Receiver
+from .shop import ACCOUNTS, DATABASES
 
-ACCOUNTS = 100
 KEPT_BACKUPS = 12
 S3_PORT = 8333
 NUMBERS = "WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n WHERE i < ?)"
@@ -50,13 +50,13 @@ class Replica(Process):
 
 
 class Deployment:
-    def __init__(self, rows, seconds):
+    def __init__(self, rows, seconds, round_trip):
         start_router()
         self.rows = rows
         self.store = start_s3()
         self.receiver = Receiver(SERVERS)
         disk_bytes = 512 * 2**20 + 500 * rows
-        self.machines = [Machine(number, disk_bytes) for number in (1, 2, 3)]
+        self.machines = [Machine(number, disk_bytes, round_trip) for number in (1, 2, 3)]
         self.peers = [machine.options["listen"] for machine in self.machines]
         # The run stands for a day, which has 24 full backups.
         self.hour = max(seconds / 24, 60)
@@ -67,33 +67,48 @@ class Deployment:
             "backups": self.store | {"interval": self.hour, "keep": KEPT_BACKUPS},
             "check_interval": self.hour,
         }
+        standby_peers = ",".join(machine.standby_options["listen"] for machine in self.machines)
+        standby_options = {"peers": standby_peers, "secret": secrets.token_hex(32)}
         for machine in self.machines:
             machine.options |= options
+            machine.standby_options |= standby_options
             machine.start()
         for machine in self.machines:
             machine.wait_until_ready()
 
         first = self.machines[0]
-        first.migrate("0001")
+        accounts = f"{NUMBERS} INSERT INTO shop_account SELECT i, 0, '' FROM n"
+        for database in DATABASES:
+            if database != "main":
+                first.api("PUT", f"/api/databases/{database}")
+            first.migrate("0001", database)
+            self.execute(database, accounts, 1, ACCOUNTS)
         self.insert_old_rows()
         webhook = {"url": self.receiver.url, "credential": "shop"}
         feed = {"tables": ["shop_account", "shop_payment"], "webhook": webhook}
         first.api("PUT", "/api/webhooks/shop", feed)
-        token = first.api("POST", "/api/tokens/replica", {"rights": "write"})["token"]
+        rights = {"rights": "write", "databases": DATABASES}
+        token = first.api("POST", "/api/tokens/replica", rights)["token"]
         mount("replica", disk_bytes)
         network = Network(round_trip=0.03)
         self.replica = Replica(
             Path("replica/data"), network, role="learner", join=self.peers, token=token
         )
+        # The path of each database within any data directory.
+        file = "node.database({!r}).query('SELECT file FROM pragma_database_list')[0][0]"
+        self.files = {
+            database: os.path.relpath(self.replica(file.format(database)), "replica/data")
+            for database in DATABASES
+        }
         self.wait_until_healthy()
 
-    def execute(self, *statement):
-        self.machines[0].api("POST", "/db/execute", [statement])
+    def execute(self, database, *statement):
+        self.machines[0].api("POST", f"/db/execute?db={database}", [statement])
 
     def insert_old_rows(self):
-        self.execute(f"{NUMBERS} INSERT INTO shop_account SELECT i, 0, '' FROM n", 1, ACCOUNTS)
         for done in range(0, self.rows, 20_000):
             self.execute(
+                "main",
                 f"{NUMBERS} INSERT INTO shop_payment(id, reference, account_id, amount)"
                 f" SELECT i, format('old-%09d', i), 1 + i % {ACCOUNTS}, 0 FROM n",
                 done + 1,
@@ -114,20 +129,22 @@ class Deployment:
         wait_for("the webhook", lambda: self.receiver.mirror.position >= position)
         wait_for("the backups", lambda: self.find("leader").status()["backup_index"] >= index)
 
-    def copies(self):
-        """Writes the database of each node to a SQLite file, and returns the paths."""
-        paths = [Path(f"{machine.name}.sqlite").resolve() for machine in self.machines]
-        for machine, path in zip(self.machines, paths, strict=True):
+    def copies(self, database):
+        """Writes each node's copy of a database to a SQLite file, and returns the paths."""
+        names = [*(machine.name for machine in self.machines), "replica"]
+        paths = [Path(f"{name}-{database}.sqlite").resolve() for name in names]
+        for machine, path in zip(self.machines, paths, strict=False):
             machine.wait_until_ready()
-            path.write_bytes(machine.api("GET", "/db/backup?noleader"))
-        self.replica("node.backup('replica.sqlite')")
-        return [*paths, Path("replica.sqlite").resolve()]
+            path.write_bytes(machine.api("GET", f"/db/backup?noleader&db={database}"))
+        self.replica(f"node.database({database!r}).backup({paths[-1].name!r})")
+        return paths
 
     def restore(self, name, timestamp):
-        """Restores the state at a Unix time from S3 to NAME.sqlite, and returns that path."""
-        path = Path(f"{name}.sqlite").resolve()
+        """Restores the state at a Unix time from S3. Returns a SQLite file for each database."""
+        paths = {database: Path(f"{name}-{database}.sqlite").resolve() for database in DATABASES}
         time = datetime.fromtimestamp(timestamp, timezone.utc)
         with quorumlite.open(name, restore=quorumlite.Restore(**self.store, to_time=time)) as node:
-            node.backup(path)
+            for database, path in paths.items():
+                node.database(database).backup(path)
         shutil.rmtree(name)
-        return path
+        return paths

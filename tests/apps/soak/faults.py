@@ -1,12 +1,13 @@
 """The faults, and the errors that the documentation permits during each.
 
-A fault calls `allow(machines, clients, codes)`, where `clients` is "django", "http", "read",
-"write", two of those words, or "" for all. The permission ends when the fault's function returns
-and all nodes are ready. Any other failed request fails the run.
+A fault calls `allow(machines, clients, codes)`, where `clients` is "django", "http", "standby",
+"read", "write", two of those words, or "" for all. The permission ends when the fault's function
+returns and all nodes are ready. Any other failed request fails the run.
 """
 
 import contextlib
 import errno
+import itertools
 import mmap
 import os
 import random
@@ -16,10 +17,10 @@ import sqlite3
 import time
 
 import quorumlite
-from common import CheckError, check, kill
+from common import CheckError, check
 from device_rig import ip
 
-from .checks import COMMIT_UNKNOWN, query
+from .checks import COMMIT_UNKNOWN, Limit, query
 from .machines import wait_for
 from .resources import DATABASE
 
@@ -28,12 +29,39 @@ OUTAGE_SECONDS = 35
 CONNECTION = ("refused", "disconnected")
 # docs/errors.md
 NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT")
+# docs/existing-applications.md: an instance that is being replaced cannot commit, and is killed.
+REPLACED = ("SQLITE_IOERR", COMMIT_UNKNOWN, "disconnected")
+# The same page: the seconds until a standby takes over from a silent machine, and a hung disk.
+TAKEOVER, DISK_TAKEOVER = 4, 9
 
 
 def allow_conflicts(run, victim):
     """docs/guides/django.md: open transactions may fail with their node, or with the leader."""
     leads = victim.status()["state"] == "leader"
     run.allow(run.machines if leads else [victim], "django write", ["SQLITE_IOERR"])
+
+
+def outage(run, victim, takeover_seconds, django_seconds=None):
+    """Waits while the other machines must serve, after a pause of at most the given times."""
+    others = [machine.name for machine in run.machines if machine is not victim]
+    limits = [(others, "standby write", takeover_seconds)]
+    if django_seconds:
+        clients = itertools.product(others, ["django write", "django read"])
+        limits += [([name], client, django_seconds) for name, client in clients]
+    start = time.time()
+    time.sleep(OUTAGE_SECONDS)
+    # A client's own time between requests, and a second for the request or a program's start.
+    margin = 2 * run.load.period + 1
+    for machines, client, seconds in limits:
+        run.limits.append(Limit(machines, client, seconds + margin, start, time.time()))
+
+
+def move_standby(run, target):
+    """Makes `target` the standby application's active machine, unless it is already."""
+    if not run.load.standby_write(target):
+        run.allow(run.machines, "standby", ["disconnected"])
+        target.standby_tool("move", target.name)
+        wait_for("the standby application", lambda: run.load.standby_write(target))
 
 
 def deploy(run, victim):
@@ -83,8 +111,8 @@ def kill_machine(run, victim):
     """Kills all processes of one machine."""
     run.allow([victim], "", CONNECTION)
     allow_conflicts(run, victim)
-    kill(victim.gunicorn)
-    time.sleep(OUTAGE_SECONDS)
+    victim.kill()
+    outage(run, victim, TAKEOVER)
     victim.start()
 
 
@@ -92,7 +120,7 @@ def kill_cluster(run, victim):
     """Kills all processes of all machines."""
     run.allow(run.machines, "", CONNECTION)
     for machine in run.machines:
-        kill(machine.gunicorn)
+        machine.kill()
     for machine in run.machines:
         machine.start()
 
@@ -119,7 +147,7 @@ def restart(machine):
     wait_for("the last requests", lambda: not machine.in_flight)
     machine.gunicorn.terminate()
     machine.gunicorn.wait(60)
-    machine.start()
+    machine.start_gunicorn()
     machine.wait_until_ready()
     machine.draining = False
 
@@ -131,6 +159,7 @@ def partition(run, victim):
     # A commit that waits for a majority makes the other writers of its node wait.
     run.allow([victim], "write", ["SQLITE_BUSY"])
     allow_conflicts(run, victim)
+    run.allow([victim], "standby", REPLACED)
     rules = [
         f"from {source.address} to {target.address} blackhole"
         for source in run.machines
@@ -138,7 +167,7 @@ def partition(run, victim):
         if victim in (source, target)
     ]
     ip(*(f"rule add {rule}" for rule in rules))
-    time.sleep(OUTAGE_SECONDS)
+    outage(run, victim, TAKEOVER)
     check(victim.status()["not_serving"], "the node did not report the partition")
     ip(*(f"rule delete {rule}" for rule in rules))
 
@@ -149,6 +178,7 @@ def full_disk(run, victim):
     run.allow([victim], "", ["SQLITE_FULL", *NO_MAJORITY])
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])  # A driver's forms of those.
     run.allow([victim], "write", ["SQLITE_BUSY"])  # As during a partition.
+    run.allow([victim], "standby", REPLACED)
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 
@@ -166,6 +196,23 @@ def full_disk(run, victim):
             paused()
             time.sleep(1)
     path.unlink()
+
+
+def hung_disk(run, victim):
+    """Blocks all writes and syncs on the disk of one machine. The others must keep serving."""
+    # gunicorn kills a worker that has waited for 30 s, which may be the node's owner.
+    run.allow([victim], "", [*CONNECTION, *NO_MAJORITY, "SQLITE_BUSY"])
+    run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])
+    allow_conflicts(run, victim)
+    run.allow([victim], "standby", REPLACED)
+    # "When a node is slow" in docs/high-availability.md
+    seconds = 5 if victim.status()["state"] == "leader" else 3
+    victim.hung_flag.touch()
+    outage(run, victim, DISK_TAKEOVER, seconds)
+    for machine in set(run.machines) - {victim}:
+        (member,) = (it for it in machine.status()["members"] if it["node_id"] == victim.name)
+        check(member["problem"] or not member["reachable"], f"{machine.name} reports no problem")
+    victim.hung_flag.unlink()
 
 
 def flipped_bit(run, victim):
@@ -189,7 +236,7 @@ def flipped_bit(run, victim):
 
     def repaired():
         """Whether plain SQLite, which verifies nothing, finds the value in both places."""
-        run.load.django_read(victim, reference)
+        run.load.django_read(victim, ("main", reference))
         in_table = f"SELECT reference FROM shop_payment WHERE id = {number}"
         in_index = f"SELECT id FROM shop_payment WHERE reference = '{reference}'"
         with contextlib.suppress(sqlite3.OperationalError):
@@ -210,6 +257,7 @@ FAULTS = {
         rotation,
         partition,
         full_disk,
+        hung_disk,
         flipped_bit,
     )
 }

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from common import check
 
 from .checks import Request
-from .deployment import ACCOUNTS
-from .machines import RequestError
+from .machines import STANDBY_PORT, RequestError, request
+from .shop import ACCOUNTS, DATABASES
 
 
 def new_payment():
@@ -42,7 +42,7 @@ class Load:
     def __init__(self, deployment, rate):
         self.deployment = deployment
         self.requests = []
-        self.acknowledged = "old-000000001"
+        self.acknowledged = {"main": "old-000000001"}
         self.stopping = threading.Event()
         each = (
             self.django_write,
@@ -50,6 +50,7 @@ class Load:
             self.django_read,
             self.http_write,
             self.http_read,
+            self.standby_write,
         )
         clients = [(client, machine) for machine in deployment.machines for client in each]
         clients.append((self.replica_write,))
@@ -71,7 +72,7 @@ class Load:
         rejected = self.deployment.replica("[write.error for write in node.outbox.rejected()]")
         check(not rejected, f"the replica's writes were rejected: {rejected}")
 
-    def send(self, client, machine, call, writes=None):
+    def send(self, client, machine, database, call, writes=None):
         """Records a request, unless the machine is draining. Returns whether it succeeded."""
         machine.in_flight.add(call)
         start, code, message = time.time(), None, ""
@@ -79,63 +80,84 @@ class Load:
             if machine.draining:
                 return False
             call()
-            self.acknowledged = writes or self.acknowledged
+            if writes:
+                self.acknowledged[database] = writes
         except RequestError as error:
             code, message = error.code, str(error)
         finally:
             machine.in_flight.remove(call)
-        self.requests.append(
-            Request(client, machine.name, start, time.time(), writes, code, message)
-        )
+        # The standby application listens on one machine, so the others refuse.
+        if (database, code) != ("standby", "refused"):
+            self.requests.append(
+                Request(client, machine.name, start, time.time(), writes, code, message, database)
+            )
         return code is None
 
+    def last_payment(self):
+        """One of Django's databases, and the last payment that any machine acknowledged in it."""
+        database = random.choice([name for name in DATABASES if name in self.acknowledged])
+        return database, self.acknowledged[database]
+
     def django_write(self, machine):
-        payment = new_payment()
+        database, payment = random.choice(DATABASES), new_payment()
 
         def call():
-            machine.app("POST", "/payments", payment)
+            machine.app("POST", f"/{database}/payments", payment)
 
-        self.send("django write", machine, call, payment["reference"])
+        self.send("django write", machine, database, call, payment["reference"])
 
-    def django_read(self, machine, reference=None):
-        """Reads a payment: by default, the last one that any machine acknowledged."""
-        reference = reference or self.acknowledged
+    def django_read(self, machine, payment=None):
+        database, reference = payment or self.last_payment()
 
         def call():
-            expect_once(reference, machine.app("GET", f"/payments/{reference}")["count"])
+            expect_once(reference, machine.app("GET", f"/{database}/payments/{reference}")["count"])
 
-        self.send("django read", machine, call)
+        self.send("django read", machine, database, call)
 
     def http_write(self, machine):
         """Repeats a write with the same idempotency key, on any machine, until it succeeds."""
-        payment = new_payment()
+        database, payment = random.choice(DATABASES), new_payment()
         body = [[sql, *values] for sql, values in statements(**payment)]
         headers = {"Idempotency-Key": payment["reference"]}
 
         def call():
-            machine.api("POST", "/db/execute?transaction", body, headers)
+            machine.api("POST", f"/db/execute?transaction&db={database}", body, headers)
 
         # One in twenty successful requests is repeated too, as if the response had been lost.
         while (
-            not self.send("http write", machine, call, payment["reference"])
+            not self.send("http write", machine, database, call, payment["reference"])
             or random.random() < 0.05
         ):
             time.sleep(0.1)
             machine = random.choice(self.deployment.machines)
 
     def http_read(self, machine):
-        reference = self.acknowledged
+        database, reference = self.last_payment()
         body = [["SELECT count(*) FROM shop_payment WHERE reference = ?", reference]]
 
         def call():
-            (result,) = machine.api("POST", "/db/query?level=acknowledged", body)["results"]
-            expect_once(reference, result["values"][0][0])
+            reply = machine.api("POST", f"/db/query?level=acknowledged&db={database}", body)
+            expect_once(reference, reply["results"][0]["values"][0][0])
 
-        self.send("http read", machine, call)
+        self.send("http read", machine, database, call)
+
+    def standby_write(self, machine):
+        """Ignores which machine is active, so that a replaced instance gets writes too."""
+        payment = new_payment()
+
+        def call():
+            request(machine.address, STANDBY_PORT, "POST", "/", statements(**payment))
+
+        return self.send("standby write", machine, "standby", call, payment["reference"])
 
     def replica_write(self):
         """Queues a write and reads locally. Neither may ever fail."""
-        payment, start = new_payment(), time.time()
-        self.deployment.replica(f"node.outbox.add_batch({statements(**payment)!r})")
-        self.deployment.replica("node.query('SELECT max(id) FROM shop_payment')")
-        self.requests.append(Request("outbox", "replica", start, time.time(), payment["reference"]))
+        database, payment, start = random.choice(DATABASES), new_payment(), time.time()
+        handle = f"node.database({database!r})"
+        self.deployment.replica(f"{handle}.outbox.add_batch({statements(**payment)!r})")
+        self.deployment.replica(f"{handle}.query('SELECT max(id) FROM shop_payment')")
+        self.requests.append(
+            Request(
+                "outbox", "replica", start, time.time(), payment["reference"], database=database
+            )
+        )

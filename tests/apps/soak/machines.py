@@ -1,4 +1,4 @@
-"""Machines that run the application, each with its own network namespace and disk."""
+"""Machines that run both applications, each with its own network namespace and disk."""
 
 import base64
 import http.client
@@ -10,10 +10,13 @@ import sys
 import time
 from pathlib import Path
 
-from common import CheckError, check
-from device_rig import SERVERS, ip
+from common import CheckError, check, kill
+from device_rig import SERVERS, Network, ip
 
 APP_PORT, HTTP_PORT, RAFT_PORT = 8000, 4001, 7001
+STANDBY_PORT, STANDBY_RAFT_PORT = 8002, 7002
+# The largest packets make the least work for the relay.
+MTU = 65535
 WORKERS = 3
 PASSWORD = secrets.token_hex()
 AUTHORIZATION = {"Authorization": "Basic " + base64.b64encode(f"soak:{PASSWORD}".encode()).decode()}
@@ -77,35 +80,30 @@ def mount(path, size):
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path], check=True)
 
 
+def pgrep(*arguments):
+    found = subprocess.run(["pgrep", *map(str, arguments)], stdout=subprocess.PIPE)
+    return set(map(int, found.stdout.split()))
+
+
 def start_router():
     """Makes this process's network namespace the router between the machines."""
     check(os.getpid() == 1, "use `make soak`, which runs this in new namespaces")
-    mount("/run", "1m")
     ip("link set lo up", f"address add {SERVERS} dev lo")
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
 
 
 class Machine:
-    def __init__(self, number, disk_bytes):
+    def __init__(self, number, disk_bytes, round_trip):
         self.name = name = f"n{number}"
-        self.address, gateway = f"10.7.{number}.2", f"10.7.{number}.1"
-        self.inside = ["nsenter", f"--net=/run/netns/{name}"]
-        ip(
-            f"netns add {name}",
-            f"link add name {name} up type veth peer name eth0 netns {name}",
-            f"address add {gateway}/24 dev {name}",
-        )
-        for command in (
-            "link set eth0 up",
-            "link set lo up",
-            f"address add {self.address}/24 dev eth0",
-            f"route add default via {gateway}",
-        ):
-            subprocess.run([*self.inside, "ip", *command.split()], check=True)
-
+        # A packet to another machine crosses two such links.
+        self.network = Network(round_trip / 2, incoming=True, mtu=MTU)
+        self.address = self.network.address
         self.disk = Path(name).resolve()
         mount(self.disk, disk_bytes)
         self.directory = self.disk / "data"
+        self.hung_flag = self.disk / "hung"
+        self.standby_file = self.disk / "standby/app.db"
+        self.standby_file.parent.mkdir()
         users = self.disk / "users.json"
         users.write_text(json.dumps([{"username": "soak", "password": PASSWORD, "perms": ["all"]}]))
         self.options = {
@@ -114,32 +112,57 @@ class Machine:
             "http": f"{self.address}:{HTTP_PORT}",
             "http_users": str(users),
         }
+        self.standby_options = {"node_id": name, "listen": f"{self.address}:{STANDBY_RAFT_PORT}"}
         self.draining = False
         self.in_flight = set()
 
-    def python(self, *arguments):
-        env = os.environ | {
+    def python(self, *arguments, **variables):
+        variables |= {
             "PYTHONPATH": str(Path(__file__).parents[1]),
             "HOME": str(self.disk),
+            "LD_PRELOAD": os.path.abspath("hung_disk.so"),
+            "HUNG_DISK_FLAG": str(self.hung_flag),
             "DJANGO_SETTINGS_MODULE": "soak.shop.settings",
             "SHOP_DATA": str(self.directory),
             "SHOP_OPTIONS": json.dumps(self.options),
         }
-        return spawn(self.name, [*self.inside, sys.executable, "-m", *arguments], env)
+        command = [sys.executable, "-m", *map(str, arguments)]
+        return self.network.thread.submit(
+            spawn, self.name, command, os.environ | variables
+        ).result()
+
+    def standby_tool(self, command, *arguments):
+        """Repeats a `quorumlite` command on the standby application's node until it succeeds."""
+        words = "quorumlite", command, f"{self.standby_file}.quorumlite", *arguments
+        wait_for(f"`{command}`: see {self.name}.log", lambda: self.python(*words).wait(120) == 0)
 
     def start(self):
+        self.start_gunicorn()
+        run = ["quorumlite", "run", "--database", self.standby_file, "--instances=one", "--"]
+        server = ["-m", "soak.shop.standby", self.standby_file, self.address, STANDBY_PORT]
+        variables = {f"QUORUMLITE_{k.upper()}": v for k, v in self.standby_options.items()}
+        self.supervisor = self.python(*run, sys.executable, *server, **variables)
+
+    def kill(self):
+        kill(self.gunicorn)
+        kill(self.supervisor)
+
+    def start_gunicorn(self):
         bind = f"--bind={self.address}:{APP_PORT}"
         self.gunicorn = self.python("gunicorn", f"--workers={WORKERS}", bind, "soak.shop.wsgi")
 
-    def migrate(self, target):
-        status = self.python("django", "migrate", "shop", target).wait(600)
+    def migrate(self, target, database="main"):
+        status = self.python("django", "migrate", "shop", target, "--database", database).wait(600)
         check(status == 0, f"the migration failed: see {self.name}.log")
 
     def workers(self):
         """The process IDs of gunicorn's workers."""
         check(self.gunicorn.poll() is None, f"gunicorn has exited: see {self.name}.log")
-        found = subprocess.run(["pgrep", "-P", str(self.gunicorn.pid)], stdout=subprocess.PIPE)
-        return set(map(int, found.stdout.split()))
+        return pgrep("--parent", self.gunicorn.pid)
+
+    def processes(self):
+        check(self.supervisor.poll() is None, f"`quorumlite run` has exited: see {self.name}.log")
+        return pgrep("--ns", self.supervisor.pid, "--nslist=net")
 
     def app(self, method, path, body=None):
         """Sends a request to Django."""

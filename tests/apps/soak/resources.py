@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
 
 DATABASE = "main.db"
@@ -19,19 +20,25 @@ def of_process(name, pid):
     }
 
 
-def of_disk(disk):
-    # The file system also counts deleted files that are still open.
-    overhead = shutil.disk_usage(disk).used - (disk / "data" / DATABASE).stat().st_size
-    return {(disk.name, "disk overhead MiB"): overhead / 2**20}
+def of_disk(name, used, databases):
+    overhead = used - sum(path.stat().st_size for path in databases)
+    return {(name, "disk overhead MiB"): overhead / 2**20}
 
 
 def sample(deployment):
-    result = of_process("replica", deployment.replica.child.pid) | of_disk(Path("replica"))
+    def of_node(disk, other_bytes=0):
+        # The file system also counts deleted files that are still open.
+        used = shutil.disk_usage(disk).used - other_bytes
+        return of_disk(disk.name, used, [disk / "data" / it for it in deployment.files.values()])
+
+    result = of_process("replica", deployment.replica.child.pid) | of_node(Path("replica"))
     for machine in deployment.machines:
-        result |= of_disk(machine.disk)
-        owner = machine.status()["owner_pid"]
-        for pid in machine.workers():
-            result |= of_process(
-                f"{machine.name} {'owner' if pid == owner else 'worker'} {pid}", pid
-            )
+        du = subprocess.run(["du", "-sB1", machine.standby_file.parent], capture_output=True)
+        standby_bytes = int(du.stdout.split()[0])
+        result |= of_node(machine.disk, standby_bytes)
+        result |= of_disk(f"{machine.name} standby", standby_bytes, [machine.standby_file])
+        roles = dict.fromkeys(machine.workers(), "worker")
+        roles |= {machine.status()["owner_pid"]: "owner", machine.supervisor.pid: "run"}
+        for pid in machine.processes() - {machine.gunicorn.pid}:
+            result |= of_process(f"{machine.name} {roles.get(pid, 'under run')} {pid}", pid)
     return result

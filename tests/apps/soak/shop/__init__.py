@@ -1,1 +1,24 @@
-"""The Django project that the soak test deploys."""
+"""The applications that the soak test deploys: a Django project, and `standby`."""
+
+import sqlite3
+import traceback
+
+ACCOUNTS = 100
+DATABASES = ("main", "east", "west")
+
+
+def describe(error):
+    """The body of a failed response. The reason for a code from SQLite is in the log."""
+    return {"code": code_of(error), "error": "".join(traceback.format_exception_only(error))}
+
+
+def code_of(error):
+    """The cases under "Errors" in docs/existing-applications.md."""
+    number = getattr(error, "sqlite_errorcode", None)
+    if number is None:
+        return getattr(error, "code", type(error).__name__)
+    if number == 25610:
+        return "SQLITE_IOERR_COMMIT_UNKNOWN"
+    if number & 0xFF == sqlite3.SQLITE_IOERR and number != sqlite3.SQLITE_IOERR_DATA:
+        return "SQLITE_IOERR"
+    return error.sqlite_errorname

@@ -5,20 +5,25 @@ import os
 
 import quorumlite
 
+from . import DATABASES as NAMES
+
 options = json.loads(os.environ["SHOP_OPTIONS"])
 DATABASES = {
-    "default": {
+    name: {
         "ENGINE": "quorumlite.django",
         "NAME": os.environ["SHOP_DATA"],
         "OPTIONS": {
             **options,
+            "db": name,
             "backups": quorumlite.Backups(**options["backups"]),
             "transaction_mode": "IMMEDIATE",
             "timeout": 20,
             "node_timeout": 25,
         },
     }
+    for name in NAMES
 }
+DATABASES["default"] = DATABASES["main"].copy()
 
 ALLOWED_HOSTS = ["*"]
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
