@@ -76,7 +76,7 @@ class Run:
             FAULTS[name](self, victim)
             for machine in self.machines:
                 machine.wait_until_ready()
-                machine.standby_tool("health")
+                machine.standby_tool("health", "--can-stop")
             self.end_permissions()
             self.deployment.wait_until_healthy()
             time.sleep(max(2, self.seconds / 360))

@@ -11,6 +11,8 @@ from statistics import median
 
 from common import content
 
+from .shop import DATABASES
+
 # docs/consistency.md: after any other error, a write has no effect.
 COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"
 MAYBE_APPLIED = {
@@ -28,8 +30,9 @@ COLUMNS = {
 # How much each measurement may grow: a fraction, or a fixed amount if that is more.
 # A request in progress has a connection, which takes 8 descriptors.
 GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
-# docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast.
-DISK_OVERHEAD_MIB = 80
+# docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each further
+# database has its own WAL.
+DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
 
 
 @dataclass
@@ -223,7 +226,8 @@ def flat(samples):
         yield "a process ended without a fault"
     for (subject, measurement), (early, late) in trends(samples).items():
         if measurement == "disk overhead MiB":
-            limit = DISK_OVERHEAD_MIB
+            databases = 1 if "standby" in subject else len(DATABASES)
+            limit = DISK_OVERHEAD_MIB + WAL_MIB * (databases - 1)
         else:
             fraction, amount = GROWTH[measurement]
             limit = early + max(early * fraction, amount)

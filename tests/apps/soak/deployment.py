@@ -125,9 +125,18 @@ class Deployment:
         """Waits until the replica, the webhook and the backups have all earlier writes."""
         status = self.find("leader").status()
         index, position = status["applied_index"], status["feeds"][0]["position"]
-        wait_for("the replica", lambda: self.replica("node.status().applied_index") >= index)
+        for database in DATABASES:
+            self.wait_for_replica(database)
         wait_for("the webhook", lambda: self.receiver.mirror.position >= position)
         wait_for("the backups", lambda: self.find("leader").status()["backup_index"] >= index)
+
+    def wait_for_replica(self, database):
+        """Compares rows, because a replica with a token does not receive every log entry."""
+        sql = "SELECT coalesce(max(id), 0) FROM shop_payment"
+        reply = self.find("leader").api("POST", f"/db/query?db={database}", [sql])
+        last = reply["results"][0]["values"][0][0]
+        has_it = f"node.database({database!r}).query({sql!r})[0][0] >= {last}"
+        wait_for("the replica", lambda: self.replica(has_it))
 
     def copies(self, database):
         """Writes each node's copy of a database to a SQLite file, and returns the paths."""

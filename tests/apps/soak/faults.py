@@ -31,8 +31,9 @@ CONNECTION = ("refused", "disconnected")
 NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT")
 # docs/existing-applications.md: an instance that is being replaced cannot commit, and is killed.
 REPLACED = ("SQLITE_IOERR", COMMIT_UNKNOWN, "disconnected")
-# The same page: the seconds until a standby takes over from a silent machine, and a hung disk.
-TAKEOVER, DISK_TAKEOVER = 4, 9
+# The same page: a standby takes over from a silent machine after about 4 s, and from one whose disk
+# hangs after 6 to 9 s.
+TAKEOVER, DISK_TAKEOVER = 5, 9
 
 
 def allow_conflicts(run, victim):
@@ -200,7 +201,7 @@ def full_disk(run, victim):
 
 def hung_disk(run, victim):
     """Blocks all writes and syncs on the disk of one machine. The others must keep serving."""
-    # gunicorn kills a worker that has waited for 30 s, which may be the node's owner.
+    # gunicorn kills a worker that has waited for 30 s, and that may be the node's owner.
     run.allow([victim], "", [*CONNECTION, *NO_MAJORITY, "SQLITE_BUSY"])
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])
     allow_conflicts(run, victim)

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from . import checks
-from .checks import Mirror, Permission, Request
+from .checks import Limit, Mirror, Permission, Request
 
 CORRECT = """
     CREATE TABLE shop_account(id INTEGER PRIMARY KEY, balance, note);
@@ -70,6 +70,21 @@ def test_a_failure_without_permission(difference):
     permissions = [Permission(["n1"], "write", ["CONFLICT"], 5, 15)]
     assert not list(checks.failures([PAID, REFUSED], permissions))
     assert list(checks.failures([replace(REFUSED, **difference)], permissions))
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [{"machine": "n2"}, {"client": "django read"}, {"code": "TIMEOUT"}, {"end": 7}, {"end": 15}],
+)
+def test_a_long_pause(difference):
+    limits = [Limit(["n1"], "django write", 4, 8, 14)]
+    assert not list(checks.pauses([PAID], limits))
+    assert "for 6.0 s" in next(checks.pauses([replace(PAID, **difference)], limits))
+
+
+def test_an_application_that_has_not_moved():
+    assert not list(checks.moved([PAID, replace(PAID, machine="n2")]))
+    assert list(checks.moved([PAID, PAID, replace(REFUSED, machine="n2")]))
 
 
 def test_wrong_webhook_requests(database):
