@@ -1,6 +1,7 @@
 """What a run records, and the checks on it. Each check yields a message for each violation."""
 
 import contextlib
+import itertools
 import math
 import sqlite3
 import struct
@@ -10,10 +11,13 @@ from statistics import median
 
 from common import content
 
+from .shop import DATABASES
+
 # docs/consistency.md: after any other error, a write has no effect.
 COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"
 MAYBE_APPLIED = {
     "TIMEOUT_MAYBE_APPLIED",
+    "STOPPED_MAYBE_APPLIED",
     "PEER_TIMEOUT",
     COMMIT_UNKNOWN,
     "disconnected",
@@ -26,8 +30,9 @@ COLUMNS = {
 # How much each measurement may grow: a fraction, or a fixed amount if that is more.
 # A request in progress has a connection, which takes 8 descriptors.
 GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
-# docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast.
-DISK_OVERHEAD_MIB = 80
+# docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each further
+# database has its own WAL.
+DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
 
 
 @dataclass
@@ -39,6 +44,7 @@ class Request:
     writes: str | None = None  # The reference of the payment that it creates.
     code: str | None = None  # Why it failed.
     message: str = ""
+    database: str = "main"
 
 
 @dataclass
@@ -59,6 +65,31 @@ class Permission:
             and request.end >= self.start
             and request.start <= self.end
         )
+
+
+@dataclass
+class Limit:
+    """The longest time during a fault in which no request of a client may succeed on `machines`."""
+
+    machines: list[str]
+    client: str
+    seconds: float
+    start: float
+    end: float
+
+    def __str__(self):
+        return f"{self.client} on {' or '.join(self.machines)}"
+
+    def longest_pause(self, requests):
+        times = [
+            request.end
+            for request in requests
+            if request.machine in self.machines
+            and request.client == self.client
+            and request.code is None
+            and self.start < request.end < self.end
+        ]
+        return max(b - a for a, b in itertools.pairwise([self.start, *sorted(times), self.end]))
 
 
 class Mirror:
@@ -107,6 +138,17 @@ def failures(requests, permissions):
         if request.code and not any(permission.covers(request) for permission in permissions):
             seconds = request.end - request.start
             yield f"{request.client} on {request.machine}, after {seconds:.1f} s: {request.message}"
+
+
+def pauses(requests, limits):
+    for limit in limits:
+        if (pause := limit.longest_pause(requests)) > limit.seconds:
+            yield f"{limit} paused for {pause:.1f} s, above {limit.seconds:.1f} s"
+
+
+def moved(requests):
+    if len({request.machine for request in requests if request.code is None}) < 2:
+        yield "fewer than two machines acknowledged a write"
 
 
 def exactly_once(path, requests, old_rows, time=math.inf):
@@ -184,7 +226,8 @@ def flat(samples):
         yield "a process ended without a fault"
     for (subject, measurement), (early, late) in trends(samples).items():
         if measurement == "disk overhead MiB":
-            limit = DISK_OVERHEAD_MIB
+            databases = 1 if "standby" in subject else len(DATABASES)
+            limit = DISK_OVERHEAD_MIB + WAL_MIB * (databases - 1)
         else:
             fraction, amount = GROWTH[measurement]
             limit = early + max(early * fraction, amount)
