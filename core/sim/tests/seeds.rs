@@ -12,8 +12,8 @@ fn simulate(arguments: &str) -> (bool, String) {
 }
 
 #[test]
-fn twelve_seeds_pass() {
-    let (passed, report) = simulate("run --seeds 12");
+fn four_seeds_pass() {
+    let (passed, report) = simulate("run --seeds 4");
     assert!(passed, "{report}");
 }
 

@@ -114,7 +114,7 @@ final class ConformanceTests: NodeTestCase {
                 let r = try await handles.session.execute(call.sql, call.params)
                 results = [(r.rows, nil, nil)]
             case "script":
-                let affected = try await node.executeScript(call.sql).rowsAffected
+                let affected = Int(try await node.executeScript(call.sql).rowsAffected)
                 results = [(Rows(columns: [], values: []), affected, nil)]
             case "lifecycle":
                 let suspends = call.sql == "suspend"

@@ -139,7 +139,7 @@ final class SessionTests: NodeTestCase {
         let path = try directory() + "/copy.db"
         let made = try await node.backup(path, vacuum: true)
         XCTAssertEqual(made.index, try node.status().appliedIndex)
-        XCTAssertEqual(made.bytes, try Data(contentsOf: URL(fileURLWithPath: path)).count)
+        XCTAssertEqual(Int(made.bytes), try Data(contentsOf: URL(fileURLWithPath: path)).count)
         let again = try await open(Config(directory: ":memory:", boot: path))
         let kept = try await values(again)
         XCTAssertEqual(kept.count, 1)
@@ -170,7 +170,7 @@ final class SessionTests: NodeTestCase {
             to: { chunks.append($0) }, after: index + 2, progress: { updates.append($0) })
         try await writes.value
         XCTAssertEqual(made.index, index + 2)
-        XCTAssertEqual(made.bytes, chunks.map(\.count).reduce(0, +))
+        XCTAssertEqual(Int(made.bytes), chunks.map(\.count).reduce(0, +))
         XCTAssertEqual(updates.last, .init(stage: "check", done: made.bytes, total: made.bytes))
 
         try await node.execute("DELETE FROM t")
