@@ -81,7 +81,7 @@ demo-build: $(STAMPS)/venv
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 # docs-test hides our jar in Maven's local repository, so it must not run beside drivers-test.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
-	python-test,$(call with,KOTLIN,drivers-test),docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(CLIENT_STAGE)
+	python-test,$(CLIENT_STAGE)+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),docs-test
 CLIENT_STAGE := python-test:SUITE=client
 SLOW_STAGES = rust-test:SUITE=slow \
 	$(if $(filter Linux,$(shell uname)),long-test:NAME=sqlite-upgrade $(call with,GO,docs-test:SUITE=extension)) \

@@ -133,6 +133,8 @@ test("an aborted open releases the directory and port", async (t) => {
 test("waiting for a leader can be aborted", async (t) => {
   const nodes = await cluster(t);
   const [n1, n2, n3] = nodes.values();
+  // Otherwise n3 could become the leader, and would wait for a majority instead.
+  await n1.demote("n3");
   await Promise.all([n1.close(), n2.close()]);
   const controller = new AbortController();
   const waiting = n3.execute("CREATE TABLE t(a)", [], {

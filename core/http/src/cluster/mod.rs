@@ -7,8 +7,8 @@ mod rqlite_status;
 mod storage;
 mod tokens;
 
-pub use members::{demote, promote, remove, transfer};
-pub use monitoring::{catch_up, metrics, openapi, overview, ready};
-pub use rqlite_status::{leader, nodes, status};
-pub use storage::{reap, snapshot};
-pub use tokens::{issue_token, list_tokens, revoke_token};
+pub use members::*;
+pub use monitoring::*;
+pub use rqlite_status::*;
+pub use storage::*;
+pub use tokens::*;
