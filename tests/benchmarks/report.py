@@ -2,24 +2,19 @@
 
 python3 tests/benchmarks/report.py targets RESULTS.json...     compares each run with the targets
 python3 tests/benchmarks/report.py tables RESULTS.json         prints every measurement of a run
-python3 tests/benchmarks/report.py write DOCS RESULTS.json...  updates performance.md and its chart
-
-`write` takes the comparison with other databases from the first run.
+python3 tests/benchmarks/report.py compare RESULTS.json        compares it with the other databases
 """
 
 import sys
-from pathlib import Path
 
 from figures import NAMES, NOT_MEASURED, Results, number, table
-from plots import over_callers
 from targets import targets
 
-BEGIN, END = "<!-- generated: {} -->\n", "<!-- end: {} -->\n"
 LARGE = 500_000_000
 CLUSTERS = ("quorumlite-3-apart", "hiqlite-3-fsync", "rqlite-3", "dqlite-3")
 STANDALONE = ("quorumlite-1", "hiqlite-1-fsync", "rqlite-1", "dqlite-1")
 
-# For each table of the page: its systems, and each column's measurement, field and parameters.
+# For each comparison: its systems, and each column's measurement, field and parameters.
 COMPARISONS = {
     "writes": (
         [system for system in NAMES if system not in STANDALONE[1:]],
@@ -76,31 +71,15 @@ def tables(results):
         yield f"Not measured: {reason}\n"
 
 
-def write(folder, results, *others):
-    """Replaces the generated sections of the page, and the chart."""
-    sections = {name: comparison(results, *layout) for name, layout in COMPARISONS.items()}
-    sections |= {"machine": results.environment(), "targets": targets([results, *others])}
-    page = folder / "performance.md"
-    text = page.read_text(encoding="utf-8")
-    for name, section in sections.items():
-        before, begin, rest = text.partition(BEGIN.format(name))
-        _, end, after = rest.partition(END.format(name))
-        if not end:
-            sys.exit(f"{page}: the markers around the section {name!r} are missing")
-        text = f"{before}{begin}\n{section}\n{end}{after}"
-    page.write_text(text, encoding="utf-8")
-    if chart := over_callers(results):
-        (folder / "performance.svg").write_text(chart, encoding="utf-8")
-
-
 def main():
     match sys.argv[1:]:
         case ["targets", *paths] if paths:
             print(targets([Results(path) for path in paths]))
         case ["tables", path]:
             print("\n".join(tables(Results(path))))
-        case ["write", folder, *paths] if paths:
-            write(Path(folder), *map(Results, paths))
+        case ["compare", path]:
+            for name, layout in COMPARISONS.items():
+                print(f"## {name}\n\n{comparison(Results(path), *layout)}")
         case _:
             sys.exit(__doc__)
 

@@ -13,10 +13,10 @@ IDLE = $(BIN)/python $(BENCHMARKS)/idle.py $(or $(WHEEL),dist/python/*abi3-manyl
 ifeq ($(BENCH_DISK),slow)
 BENCH_SHIM := $(TARGET)/slow_disk.so
 BENCH_ENV := LD_PRELOAD=$(BENCH_SHIM) SYNC_DELAY_US=$(or $(SYNC_DELAY_US),2000)
-BENCH_RESULTS := $(BENCHMARKS)/results-slow.json
+BENCH_RESULTS := $(TARGET)/results-slow.json
 else
 BENCH_ENV := SYNC_DELAY_US=0
-BENCH_RESULTS := $(BENCHMARKS)/results.json
+BENCH_RESULTS := $(TARGET)/results.json
 endif
 
 $(TARGET)/slow_disk.so: $(BENCHMARKS)/slow_disk.c
@@ -51,12 +51,11 @@ else ifeq ($(NAME),)
 	$(if $(HIQLITE),cargo build --release $(BENCH_CARGO) $(BENCHMARKS)/hiqlite/Cargo.toml)
 	$(BENCH) --json $(BENCH_RESULTS) $(if $(HIQLITE),--hiqlite $(TARGET)/release/hiqlite-subject) $(BENCH_FLAGS)
 	$(PYTHON) $(BENCHMARKS)/report.py targets $(BENCH_RESULTS)
-else ifeq ($(NAME),report)
-	$(PYTHON) $(BENCHMARKS)/report.py write docs $(BENCHMARKS)/results.json $(sort $(wildcard $(BENCHMARKS)/results-*.json))
+	$(PYTHON) $(BENCHMARKS)/report.py compare $(BENCH_RESULTS)
 else ifeq ($(NAME),growth)
 	$(BUILD_BENCH)
-	$(BENCH) --json $(BENCHMARKS)/growth.json $(BENCH_FLAGS)
-	$(PYTHON) $(BENCHMARKS)/report.py tables $(BENCHMARKS)/growth.json
+	$(BENCH) --json $(TARGET)/growth.json $(BENCH_FLAGS)
+	$(PYTHON) $(BENCHMARKS)/report.py tables $(TARGET)/growth.json
 else ifeq ($(NAME),changes)
 # Compares with the programs that RQLITED and PREVIOUS name.
 	$(BUILD_BENCH)

@@ -106,7 +106,9 @@ def verbs(language: Language, handle: str) -> dict[str, re.Match[str]]:
     for member in re.finditer(language.member, body, re.MULTILINE):
         name = re.sub("(?<=[a-z])(?=[A-Z])", "_", "".join(member.groups(""))).lower()
         found.setdefault(name, member)
-    bases = re.match(r"class \w+\(([^)]*)|export class .* extends (\w+)|(?s:[^{]*) : (\w+)\(\)", body)
+    bases = re.match(
+        r"class \w+\(([^)]*)|export class .* extends (\w+)|(?s:[^{]*) : (\w+)\(\)", body
+    )
     for base in re.findall(r"(?:Async)?(\w+)", "".join(bases.groups(""))) if bases else []:
         found = verbs(language, base) | found
     return found
