@@ -152,7 +152,8 @@ def types():
                 option_type(f) if f.optional or f.kind == "duration" else TYPES.get(f.kind, f.type)
             )
             yield f"    {f.name}: {python}\n{docstring(STYLE.doc(f))}"
-        yield f'\n\n_KEYWORDS["Unpack[core.{name}]"] = """\n{arguments(fields, "Keyword Args")}\n"""'
+        text = arguments(fields, "Keyword Args")
+        yield f'\n\n_KEYWORDS["Unpack[core.{name}]"] = """\n{text}\n"""'
     for struct in (struct for struct in INPUTS.values() if struct is not CONFIG):
         yield f"\n\n@final\nclass {struct.name}:\n{docstring(STYLE.doc(struct))[:-3]}\n"
         yield f'{arguments(struct.fields)}\n    """\n'

@@ -71,7 +71,8 @@ def python():
     for verb in VERBS:
         parameters = "".join(f", {name}: Any<'_, '_>" for name in verb.parameters)
         yield f"\n/// Returns `Any`.\n#[pyfunction] fn {verb.name}(py: Python<'_>, "
-        yield f"node: &NativeNode{parameters}) -> PyResult<Operation> {{ let (call, node) = node.begin(py)?;"
+        yield f"node: &NativeNode{parameters}) -> PyResult<Operation> {{"
+        yield "let (call, node) = node.begin(py)?;"
         for name, rust in verb.parameters.items():
             yield f"let {name} = {ARGUMENTS[rust][2].format(name)};"
         wrap = ".map(Success::new)" if verb.result else ".map(|()| Success::Done)"
