@@ -283,7 +283,7 @@ const TOKEN_ACTIONS = {
     state.token = await node.issueToken(name);
   },
   async issue_write({ node, state, name }) {
-    state.token = await node.issueToken(name, { rights: "write", expires: 30 * 86_400_000 });
+    state.token = await node.issueToken(name, { rights: "write", expiresMs: 30 * 86_400_000 });
   },
   revoke: ({ node, name }) => node.revokeToken(name),
   async list({ node, name }) {

@@ -46,7 +46,8 @@ def simple_verbs():
         if f and f.kind == "struct":
             convert = ".map { it.toPublic() }" if f.repeated else "?" * f.optional + ".toPublic()"
         result = type_of(f) + "?" * f.optional if f else "Unit"
-        throws = f"\n\n@throws QuorumliteException {STYLE.text(verb.errors)}" * bool(verb.errors)
+        errors = re.sub(r"`([A-Z][a-z]+)`", r"[QuorumliteException.\1]", STYLE.text(verb.errors))
+        throws = f"\n\n@throws QuorumliteException {errors}" * bool(errors)
         yield f"\n{block_comment(STYLE.doc(verb) + throws, '    ')}"
         yield f"    public suspend fun {camel(verb.name)}({declared}): {result} {{"
         yield from (f"        val _{name} = {it[1].format(name)}" for name, it in given.items())

@@ -108,7 +108,7 @@ def verbs():
         )
         arguments = "".join(f"{check.format(name)}, " for name, (_, check) in given.items())
         name = camel(verb.name)
-        yield f"\n{block_comment(STYLE.doc(verb) + throws, '  ')}"
+        yield f"\n{block_comment(STYLE.text(verb.doc) + throws, '  ')}"
         common += f" & {{ {own}}}" * bool(own)
         yield f"  async {name}({declared}options?: {common}): Promise<{result}> {{"
         yield f'    const o = check.options(options, "{name}", {[*named, "signal"]});'

@@ -4,7 +4,10 @@ import type { BackupFormat, Consistency, TransactionMode } from "./types.js";
 
 /** The options of one read. Unset fields default to the node's configuration. */
 export interface ReadOptions {
-  /** How fresh the result must be. The default is the node's level. */
+  /**
+   * How fresh the result must be, from `none` (the local copy, however old) to `linearizable`.
+   * The default is the node's level. See `docs/consistency.md`.
+   */
   consistency?: Consistency | undefined;
   /**
    * The maximum age of this node's data, for `none` and `session`. Older data fails with
@@ -27,7 +30,8 @@ export interface ReadOptions {
 export interface WriteOptions {
   /**
    * The deadline of the call. A write that misses it may still be applied; the error's code
-   * says so. Given in milliseconds.
+   * says so. For a queued write, it limits only the wait for space in the queue. Given in
+   * milliseconds.
    */
   timeoutMs?: number | undefined;
   /**

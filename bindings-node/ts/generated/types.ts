@@ -9,7 +9,10 @@ export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong
 /** What a device may do with its token. */
 export type Rights = "read" | "write";
 
-/** How a transaction treats concurrent writers. */
+/**
+ * When a transaction takes the write lock: never unless it grows large (`optimistic`), at its
+ * first write (`deferred`) or at its first statement (`immediate`).
+ */
 export type TransactionMode = "optimistic" | "deferred" | "immediate";
 
 /** The file format of a backup. */

@@ -108,10 +108,11 @@ export class Verbs {
 
   /**
    * Returns the holder of the lock `name`, or `null` if it is free or this node has seen no
-   * renewal for `ttl`. The answer is as fresh as this handle's reads and may already be
-   * outdated.
+   * renewal within its time to live. The answer is as fresh as this handle's reads and may
+   * already be outdated.
    *
-   * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) for the name; as `Node.query`.
+   * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if the name is not 1 to 255
+   * bytes long. Otherwise as `Node.query`.
    */
   async lockHolder(name: string, options?: types.SignalOptions): Promise<types.LockHolder | null> {
     const o = check.options(options, "lockHolder", ['signal']);
@@ -121,8 +122,6 @@ export class Verbs {
 
   /**
    * Waits until the cluster has a leader, and returns its ID.
-   *
-   * Durations are in milliseconds.
    *
    * @throws {@link QuorumliteError} `Unavailable` (`NO_LEADER`) when the timeout passes.
    */
@@ -135,8 +134,6 @@ export class Verbs {
   /**
    * Transfers leadership to another voter and returns when it leads. The transfer is not
    * retried.
-   *
-   * Durations are in milliseconds.
    *
    * @throws {@link QuorumliteError} `Config` if `nodeId` is not a member (`CONFIG_MEMBER`) or
    * is a learner, unreachable or behind (`CONFIG_QUORUM`); `Unavailable` (`NOT_READY`) if it
@@ -151,8 +148,6 @@ export class Verbs {
   /**
    * Makes a learner a voter once it has caught up. Does nothing to a voter.
    *
-   * Durations are in milliseconds.
-   *
    * @throws {@link QuorumliteError} `Config` if it is not a member (`CONFIG_MEMBER`), is
    * unreachable (`CONFIG_QUORUM`) or would exceed the voter policy (`CONFIG_QUORUM`);
    * `Unavailable` or `Timeout` without a quorum.
@@ -165,9 +160,7 @@ export class Verbs {
 
   /**
    * Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-   * with the same options. Does nothing to a learner.
-   *
-   * Durations are in milliseconds.
+   * with the same options. Does nothing to a learner. `force` works as for `Node.removeMember`.
    *
    * @throws {@link QuorumliteError} As `Node.removeMember`.
    */
@@ -184,8 +177,6 @@ export class Verbs {
    * `force` removes it even if the remaining voters have no reachable majority. Writes then
    * wait until they do.
    *
-   * Durations are in milliseconds.
-   *
    * @throws {@link QuorumliteError} `Config` for a non-member (`CONFIG_MEMBER`), the last voter
    * (`CONFIG_QUORUM`) or too few reachable voters (`CONFIG_QUORUM`); `Unavailable` or `Timeout`
    * without a quorum.
@@ -198,9 +189,7 @@ export class Verbs {
 
   /**
    * Removes this node from its cluster; close it afterwards. Does nothing if it is no longer a
-   * member.
-   *
-   * Durations are in milliseconds.
+   * member. `force` works as for `Node.removeMember`.
    *
    * @throws {@link QuorumliteError} As `Node.removeMember`.
    */
@@ -215,8 +204,6 @@ export class Verbs {
    * nodes. Log time never decreases otherwise, so one write under a clock that was far ahead
    * freezes it. This can be called on any node, and returns when that node has applied the
    * reset.
-   *
-   * Durations are in milliseconds.
    *
    * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if log time is not ahead of the
    * leader's clock; `Unavailable` or `Timeout` without a quorum.
@@ -249,15 +236,13 @@ export class Verbs {
 
   /**
    * Returns a value for the option `token`, with which one device can replicate `databases`,
-   * and learns nothing about others. The default is this handle's database. In a name, `*`
-   * stands for any text, and never matches `main`. The cluster keeps only the token's hash, so
-   * it cannot be shown again.
+   * and learns nothing about others. By default that is only this handle's database. In a name,
+   * `*` stands for any text, and never matches `main`. The cluster keeps only the token's hash,
+   * so it cannot be shown again.
    *
    * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced
    * and the device keeps its outbox. `expiresMs` is the lifetime from now; by default there is
    * no limit. With `rights` set to `write`, the device may also change rows in any table.
-   *
-   * Durations are in milliseconds.
    *
    * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) for an invalid name, lifetime
    * or list, or a node without a secret or certificates. Otherwise as `Node.execute`; after an
@@ -296,8 +281,6 @@ export class Verbs {
 
   /**
    * Waits until every write queued so far for this database has succeeded or failed.
-   *
-   * Durations are in milliseconds.
    *
    * @throws {@link QuorumliteError} `Timeout` (`TIMEOUT`) if some are still pending, which does
    * not cancel them; `Closed`.

@@ -28,7 +28,8 @@ Rights: TypeAlias = Literal["read"] | Literal["write"]
 """What a device may do with its token."""
 
 TransactionMode: TypeAlias = Literal["optimistic"] | Literal["deferred"] | Literal["immediate"]
-"""How a transaction treats concurrent writers."""
+"""When a transaction takes the write lock: never unless it grows large (``optimistic``), at its
+first write (``deferred``) or at its first statement (``immediate``)."""
 
 BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]
 """The file format of a backup."""
@@ -427,7 +428,8 @@ _KEYWORDS: dict[str, str] = {}
 
 class ReadOptions(TypedDict, total=False):
     consistency: Consistency | None
-    """How fresh the result must be. The default is the node's level."""
+    """How fresh the result must be, from ``none`` (the local copy, however old) to
+    ``linearizable``. The default is the node's level. See ``docs/consistency.md``."""
     max_staleness: float | None
     """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
     ``STALE``. Given in seconds."""
@@ -441,7 +443,8 @@ class ReadOptions(TypedDict, total=False):
 
 _KEYWORDS["Unpack[core.ReadOptions]"] = """
     Keyword Args:
-        consistency: How fresh the result must be. The default is the node's level.
+        consistency: How fresh the result must be, from ``none`` (the local copy, however old)
+            to ``linearizable``. The default is the node's level. See ``docs/consistency.md``.
         max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
             data fails with ``STALE``. Given in seconds.
         timeout: The timeout of the call. For a stream, it applies to opening it and to each
@@ -454,7 +457,8 @@ _KEYWORDS["Unpack[core.ReadOptions]"] = """
 class WriteOptions(TypedDict, total=False):
     timeout: float | None
     """The deadline of the call. A write that misses it may still be applied; the error's code
-    says so. Given in seconds."""
+    says so. For a queued write, it limits only the wait for space in the queue. Given in
+    seconds."""
     key: str | None
     """An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write
     with the same key within a day, on any node, returns the first result and applies nothing. A
@@ -464,7 +468,8 @@ class WriteOptions(TypedDict, total=False):
 _KEYWORDS["Unpack[core.WriteOptions]"] = """
     Keyword Args:
         timeout: The deadline of the call. A write that misses it may still be applied; the
-            error's code says so. Given in seconds.
+            error's code says so. For a queued write, it limits only the wait for space in the
+            queue. Given in seconds.
         key: An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied
             write with the same key within a day, on any node, returns the first result and
             applies nothing. A failed write does not use up its key.
@@ -581,7 +586,8 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
 
 class QueryOptions(TypedDict, total=False):
     consistency: Consistency | None
-    """How fresh the result must be. The default is the node's level."""
+    """How fresh the result must be, from ``none`` (the local copy, however old) to
+    ``linearizable``. The default is the node's level. See ``docs/consistency.md``."""
     max_staleness: float | None
     """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
     ``STALE``. Given in seconds."""
@@ -592,7 +598,8 @@ class QueryOptions(TypedDict, total=False):
 
 _KEYWORDS["Unpack[core.QueryOptions]"] = """
     Keyword Args:
-        consistency: How fresh the result must be. The default is the node's level.
+        consistency: How fresh the result must be, from ``none`` (the local copy, however old)
+            to ``linearizable``. The default is the node's level. See ``docs/consistency.md``.
         max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
             data fails with ``STALE``. Given in seconds.
         timeout: The timeout of the call. For a stream, it applies to opening it and to each

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
 
-/// How a transaction treats concurrent writers.
+/// When a transaction takes the write lock: never unless it grows large ([`TransactionMode::Optimistic`]), at
+/// its first write ([`TransactionMode::Deferred`]) or at its first statement ([`TransactionMode::Immediate`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TransactionMode {
     /// Blocks no other writer. The commit fails if a concurrent write changed what it read. A

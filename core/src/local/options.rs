@@ -8,7 +8,8 @@ use quorumlite_base::consistency::Consistency;
 /// The options of one read. Unset fields default to the node's configuration.
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
-    /// How fresh the result must be. The default is the node's level.
+    /// How fresh the result must be, from [`Consistency::None`] (the local copy, however old) to
+    /// [`Consistency::Linearizable`]. The default is the node's level. See `docs/consistency.md`.
     pub consistency: Option<Consistency>,
     /// The maximum age of this node's data, for [`Consistency::None`] and [`Consistency::Session`].
     /// Older data fails with `STALE`.
@@ -32,7 +33,7 @@ pub struct ReadOptions {
 #[derive(Debug, Clone, Default)]
 pub struct WriteOptions {
     /// The deadline of the call. A write that misses it may still be applied; the error's code
-    /// says so.
+    /// says so. For a queued write, it limits only the wait for space in the queue.
     pub timeout: Option<Duration>,
     /// An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with
     /// the same key within a day, on any node, returns the first result and applies nothing. A failed

@@ -49,7 +49,7 @@ impl Node {
     }
 
     /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-    /// with the same options. Does nothing to a learner.
+    /// with the same options. Does nothing to a learner. `force` works as for [`Node::remove_member`].
     ///
     /// # Errors
     /// As [`Node::remove_member`].
@@ -81,7 +81,7 @@ impl Node {
     }
 
     /// Removes this node from its cluster; close it afterwards. Does nothing if it is no longer a
-    /// member.
+    /// member. `force` works as for [`Node::remove_member`].
     ///
     /// # Errors
     /// As [`Node::remove_member`].

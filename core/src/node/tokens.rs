@@ -12,7 +12,7 @@ use crate::protocol::{Empty, IssueToken, body_of, to_micros};
 
 impl Node {
     /// Returns a value for the option [`Config::token`](crate::Config::token), with which one device can
-    /// replicate `databases`, and learns nothing about others. The default is this handle's database. In a
+    /// replicate `databases`, and learns nothing about others. By default that is only this handle's database. In a
     /// name, `*` stands for any text, and never matches `main`. The cluster keeps only the token's hash, so it
     /// cannot be shown again.
     ///

@@ -99,11 +99,12 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
     async def lock_holder(self, name: str) -> LockHolder | None:
         """Returns the holder of the lock ``name``, or ``None`` if it is free or this node has seen no
-        renewal for ``ttl``. The answer is as fresh as this handle's reads and may already be
-        outdated.
+        renewal within its time to live. The answer is as fresh as this handle's reads and may
+        already be outdated.
 
         Raises:
-            Error: ``ConfigError`` (``CONFIG_INVALID``) for the name; as ``Node.query``.
+            Error: ``ConfigError`` (``CONFIG_INVALID``) if the name is not 1 to 255 bytes long.
+                Otherwise as ``Node.query``.
         """
         result = await run(_quorumlite.lock_holder, self._native, name)
         return None if result is None else _generated.make_lock_holder(result)
@@ -146,7 +147,8 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
     async def demote(self, node_id: str, *, force: bool = False, timeout: float | None = None) -> None:
         """Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-        with the same options. Does nothing to a learner.
+        with the same options. Does nothing to a learner. ``force`` works as for
+        ``Node.remove_member``.
 
         Durations are in seconds.
 
@@ -173,7 +175,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
     async def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
         """Removes this node from its cluster; close it afterwards. Does nothing if it is no longer
-        a member.
+        a member. ``force`` works as for ``Node.remove_member``.
 
         Durations are in seconds.
 
@@ -213,9 +215,9 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
     async def issue_token(self, name: str, rights: Rights = "read", expires: float | timedelta | None = None, databases: Sequence[str] | None = None) -> str:
         """Returns a value for the option ``token``, with which one device can replicate ``databases``,
-        and learns nothing about others. The default is this handle's database. In a name, ``*``
-        stands for any text, and never matches ``main``. The cluster keeps only the token's hash,
-        so it cannot be shown again.
+        and learns nothing about others. By default that is only this handle's database. In a
+        name, ``*`` stands for any text, and never matches ``main``. The cluster keeps only the
+        token's hash, so it cannot be shown again.
 
         ``name`` has 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. If it exists, its token is
         replaced and the device keeps its outbox. ``expires`` is the lifetime from now; by default

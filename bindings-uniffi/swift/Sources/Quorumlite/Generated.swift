@@ -90,7 +90,8 @@ public enum Rights: String, Sendable, Hashable, CaseIterable {
     }
 }
 
-/// How a transaction treats concurrent writers.
+/// When a transaction takes the write lock: never unless it grows large (`optimistic`), at its
+/// first write (`deferred`) or at its first statement (`immediate`).
 public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
     /// Blocks no other writer. The commit fails if a concurrent write changed what it read. A
     /// transaction that grows beyond 16 MiB or 100,000 statements takes the write lock.

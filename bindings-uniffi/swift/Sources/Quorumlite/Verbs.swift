@@ -15,7 +15,8 @@ extension Node {
     /// ```
     ///
     /// - Parameter timeout: The deadline of the call. A write that misses it may still be
-    ///   applied; the error's code says so. Given in seconds.
+    ///   applied; the error's code says so. For a queued write, it limits only the wait for
+    ///   space in the queue. Given in seconds.
     /// - Parameter key: An idempotency key of 1 to 255 bytes, unique to this write. Repeating
     ///   an applied write with the same key within a day, on any node, returns the first result
     ///   and applies nothing. A failed write does not use up its key.
@@ -41,7 +42,8 @@ extension Node {
     /// ```
     ///
     /// - Parameter timeout: The deadline of the call. A write that misses it may still be
-    ///   applied; the error's code says so. Given in seconds.
+    ///   applied; the error's code says so. For a queued write, it limits only the wait for
+    ///   space in the queue. Given in seconds.
     /// - Parameter key: An idempotency key of 1 to 255 bytes, unique to this write. Repeating
     ///   an applied write with the same key within a day, on any node, returns the first result
     ///   and applies nothing. A failed write does not use up its key.
@@ -66,7 +68,8 @@ extension Node {
     /// ```
     ///
     /// - Parameter timeout: The deadline of the call. A write that misses it may still be
-    ///   applied; the error's code says so. Given in seconds.
+    ///   applied; the error's code says so. For a queued write, it limits only the wait for
+    ///   space in the queue. Given in seconds.
     /// - Parameter key: An idempotency key of 1 to 255 bytes, unique to this write. Repeating
     ///   an applied write with the same key within a day, on any node, returns the first result
     ///   and applies nothing. A failed write does not use up its key.
@@ -107,7 +110,9 @@ extension Node {
     /// }
     /// ```
     ///
-    /// - Parameter consistency: How fresh the result must be. The default is the node's level.
+    /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
+    ///   however old) to `linearizable`. The default is the node's level. See
+    ///   `docs/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -158,7 +163,9 @@ extension Node {
     ///     print(try row.get("name", as: String.self))
     /// }
     /// ```
-    /// - Parameter consistency: How fresh the result must be. The default is the node's level.
+    /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
+    ///   however old) to `linearizable`. The default is the node's level. See
+    ///   `docs/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -409,10 +416,11 @@ extension Node {
     }
 
     /// Returns the holder of the lock `name`, or `nil` if it is free or this node has seen no
-    /// renewal for `ttl`. The answer is as fresh as this handle's reads and may already be
-    /// outdated.
+    /// renewal within its time to live. The answer is as fresh as this handle's reads and may
+    /// already be outdated.
     ///
-    /// - Throws: `config` (`CONFIG_INVALID`) for the name; as `Node.query`.
+    /// - Throws: `config` (`CONFIG_INVALID`) if the name is not 1 to 255 bytes long. Otherwise
+    /// as `Node.query`.
     public func lockHolder(_ name: String) async throws -> LockHolder? {
         try await detachable({ [native] in try await native.lockHolder(name: name) }).map { LockHolder($0) }
     }
@@ -451,7 +459,8 @@ extension Node {
     }
 
     /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-    /// with the same options. Does nothing to a learner.
+    /// with the same options. Does nothing to a learner. `force` works as for
+    /// `Node.removeMember`.
     ///
     /// Durations are in seconds.
     ///
@@ -476,7 +485,7 @@ extension Node {
     }
 
     /// Removes this node from its cluster; close it afterwards. Does nothing if it is no longer
-    /// a member.
+    /// a member. `force` works as for `Node.removeMember`.
     ///
     /// Durations are in seconds.
     ///
@@ -512,9 +521,9 @@ extension Node {
     }
 
     /// Returns a value for the option `Config.token`, with which one device can replicate
-    /// `databases`, and learns nothing about others. The default is this handle's database. In
-    /// a name, `*` stands for any text, and never matches `main`. The cluster keeps only the
-    /// token's hash, so it cannot be shown again.
+    /// `databases`, and learns nothing about others. By default that is only this handle's
+    /// database. In a name, `*` stands for any text, and never matches `main`. The cluster
+    /// keeps only the token's hash, so it cannot be shown again.
     ///
     /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
     /// replaced and the device keeps its outbox. `expires` is the lifetime from now; by default

@@ -82,7 +82,14 @@ impl Store {
         }
         self.store_synced(&mut stored);
         self.is_closed.store(true, SeqCst);
-        self.all().iter().for_each(|database| database.file.lock().writer = None);
+        for database in self.all() {
+            let mut file = database.file.lock();
+            // The synced commits of a WAL that has been removed exist only behind the writer's descriptor.
+            if file.writer.as_ref().is_some_and(|it| it.is_in_place() == (true, false)) {
+                self.notice_changes(&database.name, &mut file);
+            }
+            file.writer = None;
+        }
         self.open.lock().clear();
     }
 
@@ -159,10 +166,6 @@ impl Store {
         }
         let (used, last) =
             (file.used, database.history.lock().unsynced.last().map(|it| it.state.index));
-        // The synced commits of a WAL that has been removed exist only behind the writer's descriptor.
-        if closes && file.writer.as_ref().is_some_and(|it| it.is_in_place() == (true, false)) {
-            self.notice_changes(&database.name, &mut file);
-        }
         if self.update(database, &mut file, &[]).is_err() {
             return;
         }
@@ -178,8 +181,9 @@ impl Store {
         }
         // A file that another program has touched stays open, until it is inspected.
         let path = self.places.paths(&database.name).database;
-        let is_untouched =
-            |it: &mut Box<Writer>| it.is_in_place().0 && it.stamp() == stamp_at(&path);
+        let is_untouched = |it: &mut Box<Writer>| {
+            it.is_in_place() == (true, true) && it.stamp() == stamp_at(&path)
+        };
         if let Some(writer) =
             file.writer.take_if(|it| closes && is_untouched(it)).filter(|_| is_replica)
         {

@@ -313,6 +313,10 @@ impl Store {
             let Some(mut file) = (!is_wanted).then(|| other.file.try_lock()).flatten() else {
                 return true;
             };
+            // Files that another program has removed stay open until they are inspected.
+            if file.writer.as_ref().is_some_and(|it| it.is_in_place() != (true, true)) {
+                return true;
+            }
             let is_closed =
                 |writer: Box<Writer>| writer.is_sealed() && writer.close().unwrap_or(false);
             file.is_evicted |= !file.writer.take().is_none_or(is_closed);

@@ -34,6 +34,11 @@ impl Writer {
     /// # Errors
     /// `DamagedPage`, and those of [`Writer::sync`]. After a lack of space, it can be repeated.
     pub fn checkpoint(&mut self) -> Result<bool> {
+        self.checkpoint_at_least(0)
+    }
+
+    /// Does nothing unless the snapshots allow copying this many frames.
+    pub(super) fn checkpoint_at_least(&mut self, min_frames: u32) -> Result<bool> {
         self.check_not_failed()?;
         let (index, frames) = (&self.files.index, self.state.frames);
         let (backfilled, mut limit) = (index.backfilled(), frames);
@@ -46,7 +51,10 @@ impl Writer {
                 limit = frame;
             }
         }
-        if limit <= backfilled || !index.try_lock_marks(0..1, Lock::Exclusive)? {
+        if limit <= backfilled
+            || limit < min_frames
+            || !index.try_lock_marks(0..1, Lock::Exclusive)?
+        {
             return Ok(false);
         }
         let copied = self.backfill(backfilled, limit);

@@ -142,10 +142,11 @@ impl Writer {
         self.stamp
     }
 
-    /// Checkpoints through the open descriptors, wherever the files have been moved.
+    /// Checkpoints through the open descriptors, wherever the files have been moved. If a snapshot is in
+    /// the way it copies nothing, because a partly updated file is useless without its WAL.
     pub(crate) fn checkpoint_anywhere(&mut self) -> Result<bool> {
         self.tracked.clear();
-        self.checkpoint()
+        self.checkpoint_at_least(self.state.frames)
     }
 
     /// Tells the readers that the current content is that of `position`.

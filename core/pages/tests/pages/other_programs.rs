@@ -232,3 +232,19 @@ fn closing_a_store_keeps_the_synced_commits_of_a_wal_that_was_removed() {
     store.close();
     assert_eq!(Writer::open(&paths, None).unwrap().checksum(), store.state(MAIN).checksum);
 }
+
+#[test]
+#[cfg(unix)]
+fn a_snapshot_keeps_a_store_from_copying_part_of_a_wal_that_was_removed() {
+    let (store, _dir) = crate::transfers::open();
+    let path = store.places().paths(MAIN).database;
+    assert!(store.checkpoint(MAIN, true).unwrap());
+    let before = fs::read(&path).unwrap();
+    crate::transfers::write(&store, 1);
+    let _snapshot = store.snapshot(MAIN).unwrap();
+    // This changes only one of the pages of the first commit again.
+    crate::transfers::fill(&store, 3..4, 9);
+    fs::remove_file(path.with_extension("db-wal")).unwrap();
+    store.close();
+    assert!(fs::read(&path).unwrap() == before, "the log could no longer be replayed on the file");
+}

@@ -28,19 +28,21 @@ pub fn open() -> (Store, TempDir) {
 
 /// Commits this many changes of 1 MiB.
 pub fn write(store: &Store, mebibytes: u8) {
-    for byte in 1..=mebibytes {
-        let (mut reader, base) = store.snapshot(MAIN).unwrap().unwrap();
-        let encoder = ChangeEncoder { database: MAIN, base, shape: base.shape() };
-        let read = |_, page: &mut [u8]| {
-            page.fill(byte);
-            Ok(())
-        };
-        let change =
-            encoder.encode(Some(&mut reader), 3..259, read, |_| unreachable!("it is small"));
-        drop(reader);
-        store.apply(&[(base.index + 1, vec![change.unwrap()])], base.index + 1);
-        store.limit_wal(MAIN);
-    }
+    (1..=mebibytes).for_each(|byte| fill(store, 3..259, byte));
+}
+
+/// Commits a change that sets every byte of these pages.
+pub fn fill(store: &Store, pages: std::ops::Range<u32>, byte: u8) {
+    let (mut reader, base) = store.snapshot(MAIN).unwrap().unwrap();
+    let encoder = ChangeEncoder { database: MAIN, base, shape: base.shape() };
+    let read = |_, page: &mut [u8]| {
+        page.fill(byte);
+        Ok(())
+    };
+    let change = encoder.encode(Some(&mut reader), pages, read, |_| unreachable!("it is small"));
+    drop(reader);
+    store.apply(&[(base.index + 1, vec![change.unwrap()])], base.index + 1);
+    store.limit_wal(MAIN);
 }
 
 fn begin(store: &Store, device: Option<u64>) -> FetchResponse {

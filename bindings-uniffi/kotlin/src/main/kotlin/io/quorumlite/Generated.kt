@@ -56,7 +56,10 @@ internal fun Rights.toNative() = io.quorumlite.ffi.Rights.entries[ordinal]
 
 internal fun io.quorumlite.ffi.Rights.toPublic() = Rights.entries[ordinal]
 
-/** How a transaction treats concurrent writers. */
+/**
+ * When a transaction takes the write lock: never unless it grows large (`OPTIMISTIC`), at its
+ * first write (`DEFERRED`) or at its first statement (`IMMEDIATE`).
+ */
 public enum class TransactionMode {
     /**
      * Blocks no other writer. The commit fails if a concurrent write changed what it read. A

@@ -28,7 +28,7 @@ public abstract class Verbs internal constructor() {
      * val id = node.execute("INSERT INTO person(name) VALUES (?)", "ann").lastInsertRowid
      * ```
      *
-     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so.
+     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so. For a queued write, it limits only the wait for space in the queue.
      * @param key An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with the same key within a day, on any node, returns the first result and applies nothing. A failed write does not use up its key.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
      * @throws QuorumliteException.Constraint if the data violates a constraint.
@@ -62,7 +62,7 @@ public abstract class Verbs internal constructor() {
      * node.executeBatch(listOf(Statement(insert, "ann"), Statement(insert, "bob")))
      * ```
      *
-     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so.
+     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so. For a queued write, it limits only the wait for space in the queue.
      * @param key An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with the same key within a day, on any node, returns the first result and applies nothing. A failed write does not use up its key.
      * @throws QuorumliteException as for [execute]. The message names the statement that failed.
      */
@@ -87,7 +87,7 @@ public abstract class Verbs internal constructor() {
      * node.flush()
      * ```
      *
-     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so.
+     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so. For a queued write, it limits only the wait for space in the queue.
      * @param key An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with the same key within a day, on any node, returns the first result and applies nothing. A failed write does not use up its key.
      * @throws QuorumliteException.Busy if the queue stayed full (16,384 writes or 16 MiB) until the timeout. The
      *   write was not queued.
@@ -118,7 +118,7 @@ public abstract class Verbs internal constructor() {
      * }
      * ```
      *
-     * @param consistency How fresh the result must be. The default is the node's level.
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
      * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
      * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
@@ -155,7 +155,7 @@ public abstract class Verbs internal constructor() {
      * ```
      *
      * @param sql one read-only statement.
-     * @param consistency How fresh the result must be. The default is the node's level.
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
      * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
      * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
      * @param idleTimeout How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and fails with `BUSY_TRANSACTION_TIME`.
@@ -315,7 +315,7 @@ public abstract class Verbs internal constructor() {
      * This waits for a transaction that holds its write lock. Each node keeps the file for an
      * hour, in `databases/dropped` of its data directory.
      *
-     * @throws QuorumliteException `Config` if there is no such database
+     * @throws QuorumliteException [QuorumliteException.Config] if there is no such database
      * (`CONFIG_DATABASE_UNKNOWN`), or for `main` (`CONFIG_INVALID`); otherwise as
      * `Node.execute`.
      */
@@ -327,8 +327,8 @@ public abstract class Verbs internal constructor() {
     /**
      * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
      *
-     * @throws QuorumliteException `Config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed.
-     * Otherwise as `Node.execute`.
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_FEED_UNKNOWN`) if there
+     * is no such feed. Otherwise as `Node.execute`.
      */
     public suspend fun dropFeed(name: String): Unit {
         val _name = text(name, "name")
@@ -366,7 +366,8 @@ public abstract class Verbs internal constructor() {
      * timeout. This affects all handles in all processes, and ends when the node's owner closes
      * it.
      *
-     * @throws QuorumliteException `Closed`, or the error that stopped the node.
+     * @throws QuorumliteException [QuorumliteException.Closed], or the error that stopped the
+     * node.
      */
     public suspend fun suspend(): Unit {
         return call { it.suspend() }
@@ -384,10 +385,11 @@ public abstract class Verbs internal constructor() {
 
     /**
      * Returns the holder of the lock `name`, or `null` if it is free or this node has seen no
-     * renewal for `ttl`. The answer is as fresh as this handle's reads and may already be
-     * outdated.
+     * renewal within its time to live. The answer is as fresh as this handle's reads and may
+     * already be outdated.
      *
-     * @throws QuorumliteException `Config` (`CONFIG_INVALID`) for the name; as `Node.query`.
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if the name
+     * is not 1 to 255 bytes long. Otherwise as `Node.query`.
      */
     public suspend fun lockHolder(name: String): LockHolder? {
         val _name = text(name, "name")
@@ -397,7 +399,8 @@ public abstract class Verbs internal constructor() {
     /**
      * Waits until the cluster has a leader, and returns its ID.
      *
-     * @throws QuorumliteException `Unavailable` (`NO_LEADER`) when the timeout passes.
+     * @throws QuorumliteException [QuorumliteException.Unavailable] (`NO_LEADER`) when the
+     * timeout passes.
      */
     public suspend fun waitForLeader(timeout: Duration? = null): String {
         val _timeout = seconds(timeout, "timeout")
@@ -408,9 +411,9 @@ public abstract class Verbs internal constructor() {
      * Transfers leadership to another voter and returns when it leads. The transfer is not
      * retried.
      *
-     * @throws QuorumliteException `Config` if `nodeId` is not a member (`CONFIG_MEMBER`) or is
-     * a learner, unreachable or behind (`CONFIG_QUORUM`); `Unavailable` (`NOT_READY`) if it did
-     * not take over.
+     * @throws QuorumliteException [QuorumliteException.Config] if `nodeId` is not a member
+     * (`CONFIG_MEMBER`) or is a learner, unreachable or behind (`CONFIG_QUORUM`);
+     * [QuorumliteException.Unavailable] (`NOT_READY`) if it did not take over.
      */
     public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null): Unit {
         val _nodeId = text(nodeId, "nodeId")
@@ -421,9 +424,10 @@ public abstract class Verbs internal constructor() {
     /**
      * Makes a learner a voter once it has caught up. Does nothing to a voter.
      *
-     * @throws QuorumliteException `Config` if it is not a member (`CONFIG_MEMBER`), is
-     * unreachable (`CONFIG_QUORUM`) or would exceed the voter policy (`CONFIG_QUORUM`);
-     * `Unavailable` or `Timeout` without a quorum.
+     * @throws QuorumliteException [QuorumliteException.Config] if it is not a member
+     * (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would exceed the voter policy
+     * (`CONFIG_QUORUM`); [QuorumliteException.Unavailable] or [QuorumliteException.Timeout]
+     * without a quorum.
      */
     public suspend fun promote(nodeId: String, timeout: Duration? = null): Unit {
         val _nodeId = text(nodeId, "nodeId")
@@ -433,7 +437,8 @@ public abstract class Verbs internal constructor() {
 
     /**
      * Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-     * with the same options. Does nothing to a learner.
+     * with the same options. Does nothing to a learner. `force` works as for
+     * `Node.removeMember`.
      *
      * @throws QuorumliteException As `Node.removeMember`.
      */
@@ -451,9 +456,10 @@ public abstract class Verbs internal constructor() {
      * `force` removes it even if the remaining voters have no reachable majority. Writes then
      * wait until they do.
      *
-     * @throws QuorumliteException `Config` for a non-member (`CONFIG_MEMBER`), the last voter
-     * (`CONFIG_QUORUM`) or too few reachable voters (`CONFIG_QUORUM`); `Unavailable` or
-     * `Timeout` without a quorum.
+     * @throws QuorumliteException [QuorumliteException.Config] for a non-member
+     * (`CONFIG_MEMBER`), the last voter (`CONFIG_QUORUM`) or too few reachable voters
+     * (`CONFIG_QUORUM`); [QuorumliteException.Unavailable] or [QuorumliteException.Timeout]
+     * without a quorum.
      */
     public suspend fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit {
         val _nodeId = text(nodeId, "nodeId")
@@ -464,7 +470,7 @@ public abstract class Verbs internal constructor() {
 
     /**
      * Removes this node from its cluster; close it afterwards. Does nothing if it is no longer
-     * a member.
+     * a member. `force` works as for `Node.removeMember`.
      *
      * @throws QuorumliteException As `Node.removeMember`.
      */
@@ -480,8 +486,9 @@ public abstract class Verbs internal constructor() {
      * ahead freezes it. This can be called on any node, and returns when that node has applied
      * the reset.
      *
-     * @throws QuorumliteException `Config` (`CONFIG_INVALID`) if log time is not ahead of the
-     * leader's clock; `Unavailable` or `Timeout` without a quorum.
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if log time
+     * is not ahead of the leader's clock; [QuorumliteException.Unavailable] or
+     * [QuorumliteException.Timeout] without a quorum.
      */
     public suspend fun resetClock(timeout: Duration? = null): Unit {
         val _timeout = seconds(timeout, "timeout")
@@ -507,18 +514,18 @@ public abstract class Verbs internal constructor() {
 
     /**
      * Returns a value for the option `Config.token`, with which one device can replicate
-     * `databases`, and learns nothing about others. The default is this handle's database. In a
-     * name, `*` stands for any text, and never matches `main`. The cluster keeps only the
-     * token's hash, so it cannot be shown again.
+     * `databases`, and learns nothing about others. By default that is only this handle's
+     * database. In a name, `*` stands for any text, and never matches `main`. The cluster keeps
+     * only the token's hash, so it cannot be shown again.
      *
      * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
      * replaced and the device keeps its outbox. `expires` is the lifetime from now; by default
      * there is no limit. With `rights` set to `WRITE`, the device may also change rows in any
      * table.
      *
-     * @throws QuorumliteException `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or
-     * list, or a node without a secret or certificates. Otherwise as `Node.execute`; after an
-     * unknown outcome, call it again.
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) for an
+     * invalid name, lifetime or list, or a node without a secret or certificates. Otherwise as
+     * `Node.execute`; after an unknown outcome, call it again.
      */
     public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): String {
         val _name = text(name, "name")
@@ -532,8 +539,8 @@ public abstract class Verbs internal constructor() {
      * Revokes the token `name`. No later write of the device is applied, and each member closes
      * its connections when it applies the revocation. The device keeps the data that it has.
      *
-     * @throws QuorumliteException `Config` (`CONFIG_INVALID`) if there is no such token.
-     * Otherwise as `Node.execute`.
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if there is
+     * no such token. Otherwise as `Node.execute`.
      */
     public suspend fun revokeToken(name: String): Unit {
         val _name = text(name, "name")
@@ -553,8 +560,8 @@ public abstract class Verbs internal constructor() {
     /**
      * Waits until every write queued so far for this database has succeeded or failed.
      *
-     * @throws QuorumliteException `Timeout` (`TIMEOUT`) if some are still pending, which does
-     * not cancel them; `Closed`.
+     * @throws QuorumliteException [QuorumliteException.Timeout] (`TIMEOUT`) if some are still
+     * pending, which does not cancel them; [QuorumliteException.Closed].
      */
     public suspend fun flush(timeout: Duration? = null): Unit {
         val _timeout = seconds(timeout, "timeout")

@@ -223,8 +223,8 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /**
      * Returns the holder of the lock `name`, or `null` if it is free or this node has seen no
-     * renewal for `ttl`. The answer is as fresh as this handle's reads and may already be
-     * outdated. See [Node.lockHolder].
+     * renewal within its time to live. The answer is as fresh as this handle's reads and may
+     * already be outdated. See [Node.lockHolder].
      */
     public fun lockHolder(name: String): CompletableFuture<LockHolder?> =
         calls.promise { node.lockHolder(name) }
@@ -252,7 +252,8 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /**
      * Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-     * with the same options. Does nothing to a learner. See [Node.demote].
+     * with the same options. Does nothing to a learner. `force` works as for
+     * `Node.removeMember`. See [Node.demote].
      */
     @JvmOverloads
     public fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
@@ -268,7 +269,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /**
      * Removes this node from its cluster; close it afterwards. Does nothing if it is no longer
-     * a member. See [Node.leave].
+     * a member. `force` works as for `Node.removeMember`. See [Node.leave].
      */
     @JvmOverloads
     public fun leave(force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
@@ -301,9 +302,9 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /**
      * Returns a value for the option `Config.token`, with which one device can replicate
-     * `databases`, and learns nothing about others. The default is this handle's database. In a
-     * name, `*` stands for any text, and never matches `main`. The cluster keeps only the
-     * token's hash, so it cannot be shown again. See [Node.issueToken].
+     * `databases`, and learns nothing about others. By default that is only this handle's
+     * database. In a name, `*` stands for any text, and never matches `main`. The cluster keeps
+     * only the token's hash, so it cannot be shown again. See [Node.issueToken].
      */
     @JvmOverloads
     public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): CompletableFuture<String> =

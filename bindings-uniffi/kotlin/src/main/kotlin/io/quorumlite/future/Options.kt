@@ -23,7 +23,8 @@ public class WriteOptions private constructor(
 
     /**
      * Sets `timeout`: The deadline of the call. A write that misses it may still be applied;
-     * the error's code says so.
+     * the error's code says so. For a queued write, it limits only the wait for space in the
+     * queue.
      */
     public fun timeout(timeout: Duration): WriteOptions =
         WriteOptions(timeout, key)
@@ -46,7 +47,10 @@ public class ReadOptions private constructor(
     /** The default options. */
     public constructor() : this(null, null, null)
 
-    /** Sets `consistency`: How fresh the result must be. The default is the node's level. */
+    /**
+     * Sets `consistency`: How fresh the result must be, from `NONE` (the local copy, however
+     * old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     */
     public fun consistency(consistency: Consistency): ReadOptions =
         ReadOptions(consistency, maxStaleness, timeout)
 
