@@ -11,7 +11,7 @@ use quorumlite_sqlite::first_keyword;
 
 use crate::backend::Backend;
 use crate::connection::{TransactionMode, TransactionOptions, TransactionResult};
-use crate::local::WriteOptions;
+use crate::options::WriteOptions;
 use crate::session::{Session, SessionOptions};
 use crate::transaction::Transaction;
 use crate::write_queue::{group_len, only_result};

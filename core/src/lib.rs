@@ -66,6 +66,7 @@ mod migration;
 mod node;
 mod offline;
 mod open;
+mod options;
 #[doc(hidden)]
 pub mod pages;
 mod protocol;
@@ -91,7 +92,6 @@ pub use backup::{
 pub use connection::{TransactionMode, TransactionOptions, TransactionResult};
 pub use feed::Feed;
 pub use http::console::Console;
-pub use local::{ReadOptions, WriteOptions};
 pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
     DatabasesMigrator, MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations,
@@ -99,6 +99,7 @@ pub use migration::{
 };
 pub use node::{Node, Outbox, OutboxWrite, TemporaryFeed};
 pub use offline::{check, recover_lost_quorum};
+pub use options::{ReadOptions, WriteOptions};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};
 pub use quorumlite_base::consistency::Consistency;

@@ -19,7 +19,7 @@ use quorumlite_sqlite::{
 use crate::backend::Backend;
 use crate::bulk;
 use crate::connection::{Purpose, SharedConnection, State, TransactionMode, TransactionOptions};
-use crate::local::WriteOptions;
+use crate::options::WriteOptions;
 use crate::session::statements::{self, is_stored_pragma};
 
 /// The default timeout of each statement.

@@ -12,10 +12,11 @@ pub use quorumlite_cluster::Activity;
 pub use quorumlite_system::leases::{ACTIVE_LOCK, BEFORE_LOCK, Fence};
 
 use crate::backend::Route;
-use crate::local::{MOVE_PREFIX, ReadOptions};
+use crate::local::MOVE_PREFIX;
 use crate::lock::{Lock, LockOptions, MAX_TTL, release_abandoned};
 use crate::node::Node;
 pub use crate::open::instance::Instance;
+use crate::options::ReadOptions;
 pub use crate::protocol::SupervisorView as View;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{SupervisorReport, body_of};

@@ -29,8 +29,8 @@ INPUT_FILES = {
 }
 # The options of single calls, each with the fields that only Rust has.
 CALL_FILES = {
-    "ReadOptions": ("src/local/options.rs", {"cancel", "max_bytes"}),
-    "WriteOptions": ("src/local/options.rs", set()),
+    "ReadOptions": ("src/options.rs", {"cancel", "max_bytes"}),
+    "WriteOptions": ("src/options.rs", set()),
     "TransactionOptions": ("src/connection/options.rs", {"long_running"}),
     "SessionOptions": ("src/session/options.rs", {"settings"}),
     "BackupOptions": ("src/backup/make.rs", {"cancel", "tables"}),

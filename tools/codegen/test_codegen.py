@@ -61,7 +61,7 @@ def test_a_new_option_and_status_field_reach_every_language(copy):
 
 
 def test_a_new_call_option_reaches_every_language(copy):
-    place = "core/src/local/options.rs", "pub struct ReadOptions {\n"
+    place = "core/src/options.rs", "pub struct ReadOptions {\n"
     insert(copy, place, "/// A nap.\n    pub nap_time: Option<Duration>,")
     written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
     text = "".join((copy / name).read_text("utf-8") for name in written)

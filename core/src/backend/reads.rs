@@ -15,7 +15,7 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Connection, Limits, Read, timed_out};
 
 use super::{Backend, Route};
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 
 /// How long after its deadline a query may take to stop. One instruction of SQLite can take longer.
 const INTERRUPT_GRACE: Duration = Duration::from_millis(200);

@@ -12,7 +12,7 @@ use quorumlite_sqlite::{Step, first_keyword};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::{Backend, Opened, Route};
-use crate::local::WriteOptions;
+use crate::options::WriteOptions;
 use crate::protocol::CheckKey;
 use crate::protocol::subscription_call::Call;
 use crate::write_queue::{GroupSender, PendingAdmission};

@@ -18,7 +18,7 @@ use super::make::BackupSummary;
 use super::scratch::Scratch;
 use super::warnings::log_load_warnings;
 use crate::backend::Backend;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 
 /// The options of a load.
 #[derive(Debug, Clone, Default)]

@@ -14,7 +14,7 @@ use quorumlite_cluster::backup_file::target::{Target, ThrottledFile};
 use quorumlite_sqlite::{Connection, Limits, quick_check};
 
 use crate::backend::Backend;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 
 /// The file format of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -18,7 +18,7 @@ use super::load::{LoadOptions, load};
 use super::make::BackupSummary;
 use super::scratch::Scratch;
 use crate::backend::Backend;
-use crate::local::WriteOptions;
+use crate::options::WriteOptions;
 use crate::script::{ScriptSummary, execute_script};
 
 /// A file being received, from [`Node::begin_load`](crate::Node::begin_load). It is stored in the

@@ -9,7 +9,7 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::quote;
 
 use crate::backend::Backend;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 
 const WITH_FOREIGN_KEYS: &str = "SELECT DISTINCT s.name FROM sqlite_schema AS s, \
     pragma_foreign_key_list(s.name) WHERE s.type = 'table' ORDER BY 1";

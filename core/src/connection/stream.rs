@@ -11,7 +11,7 @@ use quorumlite_base::statement::Statement;
 
 use super::{Purpose, SharedConnection, TransactionOptions};
 use crate::backend::Backend;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 use crate::row_stream::RowStream;
 
 /// See [`ReadOptions::idle_timeout`].

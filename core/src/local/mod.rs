@@ -2,7 +2,6 @@
 //! and write queue.
 
 mod open;
-mod options;
 mod read;
 mod supervisor;
 mod writes;
@@ -11,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-pub use options::{ReadOptions, WriteOptions};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;

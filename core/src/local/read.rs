@@ -11,7 +11,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_pages::MAIN;
 use quorumlite_sqlite::{Origin, Read};
 
-use super::{LocalNode, ReadOptions};
+use super::LocalNode;
+use crate::options::ReadOptions;
 
 impl LocalNode {
     /// Whether the applied log is recent enough for `level`, if the node knows more about that than the

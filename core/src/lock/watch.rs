@@ -12,7 +12,8 @@ use quorumlite_system::leases::{LONGEST_NAME, Lease, Seen};
 use tokio::sync::watch;
 
 use crate::backend::{Backend, Route};
-use crate::local::{LocalNode, ReadOptions};
+use crate::local::LocalNode;
+use crate::options::ReadOptions;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{Holder, NextLockHolder, reply, unexpected};
 

@@ -9,8 +9,8 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::definition::Migration;
-use crate::local::ReadOptions;
 use crate::node::Node;
+use crate::options::ReadOptions;
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY KEY, \
                       name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";

@@ -17,9 +17,9 @@ use super::history::{History, MigrationReport};
 use super::text::Statements;
 use crate::bulk;
 use crate::connection::{TransactionMode, TransactionOptions};
-use crate::local::ReadOptions;
 use crate::lock::{Lock, LockOptions, release_abandoned};
 use crate::node::Node;
+use crate::options::ReadOptions;
 use crate::transaction::{Attempts, Transaction};
 
 const LOCK: &str = "quorumlite_migrations";

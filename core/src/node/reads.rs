@@ -5,7 +5,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 
 use super::Node;
 use crate::connection::query_stream;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 use crate::row_stream::RowStream;
 use crate::watch::{Watch, WrittenTables, written_tables};
 

@@ -15,7 +15,7 @@ use quorumlite_sqlite::unreadable_script;
 
 use super::Node;
 use crate::bulk;
-use crate::local::WriteOptions;
+use crate::options::WriteOptions;
 use crate::script::{ScriptSummary, execute_script};
 use crate::write_queue::QueuedWrite;
 

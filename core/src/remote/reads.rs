@@ -6,7 +6,7 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 
 use super::RemoteNode;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 use crate::protocol::{Read, body_of, request};
 
 impl RemoteNode {

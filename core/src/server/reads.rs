@@ -6,7 +6,7 @@ use quorumlite_base::error::Result;
 use quorumlite_cluster::consensus::codec::{rows_to_proto, statement_from_proto};
 
 use super::client::Client;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 use crate::protocol::{Read, Reply, reply};
 
 pub(super) async fn handle(

@@ -15,7 +15,7 @@ use super::options::SessionOptions;
 use super::statements::{self, Streamed};
 use crate::backend::Backend;
 use crate::connection::{Purpose, SharedConnection, TransactionResult, query_stream};
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 use crate::row_stream::RowStream;
 
 /// A query with a larger result runs again, and streams it.

@@ -7,7 +7,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::settings::ConnectionSettings;
 
 use crate::connection::{STREAM_IDLE, TransactionMode, TransactionOptions};
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 
 /// The options of a session. Unset fields default to the node's configuration.
 #[derive(Debug, Clone)]

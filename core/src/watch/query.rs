@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::dispatcher::{Dependency, Dispatcher, LazyDispatcher};
 use crate::backend::Backend;
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 
 /// The errors after which a read is retried automatically.
 const RETRIED: [ErrorCode; 5] = [

@@ -12,7 +12,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 
 use crate::backend::{Backend, Route};
-use crate::local::ReadOptions;
+use crate::options::ReadOptions;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{FindWritten, Names, Written, body_of};
 
