@@ -219,6 +219,25 @@ async fn without_a_majority_writes_fail_and_local_reads_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn closing_does_not_wait_for_a_commit_that_has_no_majority() {
+    let cluster = Cluster::start_with(|config| config.timeout(Duration::from_secs(3600))).await;
+    let leader = cluster.leader().await;
+    let left = &cluster.nodes[leader];
+    left.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    cluster.nodes[(leader + 1) % 3].close().await.unwrap();
+    cluster.nodes[(leader + 2) % 3].close().await.unwrap();
+    let close = async {
+        eventually("it steps down", || async {
+            left.status().unwrap().leader_id.is_none().then_some(())
+        })
+        .await;
+        tokio::time::timeout(Duration::from_secs(120), left.close()).await.unwrap().unwrap();
+    };
+    let (written, ()) = tokio::join!(left.execute("INSERT INTO t VALUES (1)", ()), close);
+    assert_eq!(written.unwrap_err().kind(), ErrorKind::Closed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_whole_cluster_starts_again_one_by_one() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[1].execute("CREATE TABLE t(a)", ()).await.unwrap();

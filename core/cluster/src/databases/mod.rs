@@ -33,7 +33,7 @@ use crate::routing::acknowledge::Acknowledger;
 use bytes::Bytes;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{InjectedBug, blocking};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_system::proto::{Receipt, Receipts, RequestId};
 use quorumlite_system::{Fence, Key};
 use quorumlite_transport::hex;
@@ -67,7 +67,7 @@ use crate::routing::reads::Reads;
 
 /// If `quorumlite run` has not connected after this long, the node runs without it.
 const SUPERVISOR_DELAY: Duration = Duration::from_secs(10);
-/// How long closing waits for the transactions of other processes that have a write lock.
+/// How long closing waits for other processes that have a write lock, and then for a leader.
 const CLOSING_TIME: Duration = Duration::from_secs(5);
 
 /// The databases of one node.
@@ -188,7 +188,15 @@ impl Databases {
         }
         stop.cancel();
         tasks.close();
-        tasks.wait().await;
+        while env::timeout(CLOSING_TIME, tasks.wait()).await.is_err() {
+            // Without a leader, the commits would run until their timeouts.
+            if !self.replica.is_connected() {
+                let unknown = Some(Err(Error::closed().with_effect(Effect::Unknown)));
+                for commit in self.locks.all().values().flat_map(|lock| &lock.pending) {
+                    commit.outcome.send_replace(unknown.clone());
+                }
+            }
+        }
         self.release_leases().await;
     }
 
