@@ -79,7 +79,6 @@ demo-build: $(STAMPS)/venv
 	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python -p quorumlite-extension --no-default-features $(DEMO_FEATURES)
 
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
-# docs-test hides our jar in Maven's local repository, so it must not run beside drivers-test.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
 	python-test,$(CLIENT_STAGE)+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),docs-test
 CLIENT_STAGE := python-test:SUITE=client
@@ -92,7 +91,7 @@ SLOW_STAGES = rust-test:SUITE=slow \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,package-check:NAME=mobile:PARTS=classes)) \
 	$(call with,SWIFT,check:NAME=swift-format swift-test example-test:NAME=swift docs-test:SUITE=swift) \
 	python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
-	$(addprefix check:NAME=,rust-doc minimal orms dependencies proto benchmarks) sim-bugs
+	$(addprefix check:NAME=,rust-doc minimal orms dependencies proto tools benchmarks) sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
@@ -119,7 +118,8 @@ lint:: $(call with,NODE,$(STAMPS)/node $(CONSOLE_TOOLS))
 	$(if $(HAVE_NODE),cd $(CONSOLE) && npm run --silent check)
 
 # These need other tools than `lint`, or a compilation of their own.
-check: $(call when,dependencies,$(TOOLS)/cargo-deny) ## Run a slow check (NAME=rust-doc, minimal, orms, dependencies, proto, benchmarks, benchmarks-lint, swift-format)
+check: $(call when,dependencies,$(TOOLS)/cargo-deny) $(call when,tools,python-build)
+check: ## Run a slow check (NAME=rust-doc, minimal, orms, dependencies, proto, tools, benchmarks, benchmarks-lint, swift-format)
 ifeq ($(NAME),rust-doc)
 	RUSTDOCFLAGS='-D warnings' cargo doc $(CARGO_FLAGS) -p quorumlite --no-deps
 else ifeq ($(NAME),minimal)
@@ -130,6 +130,8 @@ else ifeq ($(NAME),dependencies)
 	cargo deny $(CARGO_FLAGS) check --config tools/deny.toml bans licenses sources
 else ifeq ($(NAME),proto)
 	$(PROTOGEN) --check
+else ifeq ($(NAME),tools)
+	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint
 else ifeq ($(NAME),benchmarks)
 	cargo test $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace
 else ifeq ($(NAME),benchmarks-lint)
@@ -216,19 +218,19 @@ upgrade-fixtures: rust-build $(TOOLS)/cargo-nextest ## Write this version's comp
 
 # ---- All bindings
 
-DOCS_NEED := $(if $(SUITE),$(call when,swift,swift-build,python-build), \
-	python-build $(call with,NODE,node-build) $(call with,KOTLIN,kotlin-build))
+DOCS_NEED := $(call when,swift,swift-build,python-build) $(if $(SUITE),,$(call with,NODE,node-build)) \
+	$(call when,guides,$(call with,KOTLIN,kotlin-build))
 
 # One page at a time: they all use ports 7001 to 7003.
 docs-test: $(DOCS_NEED) ## Run the doctests, the tutorials and the other pages' examples (SUITE=guides, extension, swift)
 ifeq ($(SUITE),)
 	$(LINTED) cargo test $(CARGO_FLAGS) --workspace --doc
-	$(LINTED) $(BIN)/python tools/packaging/pages.py rust
 	$(BIN)/python tools/packaging/pages.py python --wheels .venv/wheels
 	$(BIN)/python tools/packaging/snippets.py --quick
 	$(if $(HAVE_NODE),$(BIN)/python tools/packaging/pages.py node)
-	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
 else ifeq ($(SUITE),guides)
+	$(LINTED) $(BIN)/python tools/packaging/pages.py rust
+	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
 	$(BIN)/python tools/packaging/snippets.py docs/guides/*.md
 else ifeq ($(SUITE),extension)
 # Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
@@ -313,13 +315,13 @@ PYTHON_TESTS_NEED := $(call when,release,python-release,$(call when,free-threade
 python-test: $(PYTHON_TESTS_NEED) ## Test the Python package (SUITE=client, release, django, free-threaded; PYTEST_FLAGS='-k fork')
 ifeq ($(SUITE),)
 	$(PYTEST) -m 'not release and not slow'
-	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint tests/conformance/test_api_*.py
+	$(BIN)/python -m pytest --quiet tests/conformance/test_api_*.py
 	$(BIN)/python tests/conformance/check_with_sqlite3.py
 else ifeq ($(SUITE),client)
 # A client's SQL runs locally. What differs is that writes, locks and feeds go through the socket, which is all in the core.
 	export QUORUMLITE_TEST_CLIENT=1; $(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
 else ifeq ($(SUITE),release)
-	$(PYTEST)
+	export QUORUMLITE_DIFFERENTIAL_SEEDS=30; $(PYTEST)
 else ifeq ($(SUITE),django)
 	$(or $(DJANGO_PYTHON),$(error Django 6 needs Python 3.12+: set DJANGO_PYTHON)) -m venv --clear $(TARGET)/django
 	for version in 6.0 6.1; do \

@@ -17,7 +17,7 @@ const places = {
   "in memory": (_, options) => open(":memory:", { timeoutMs: 30_000, ...options }),
 };
 for (const [place, openNode] of Object.entries(places)) {
-  test(place, async (t) => {
+  test(place, place === "standalone" ? {} : SLOW, async (t) => {
     // Shared by all cases, because opening takes longer than a case.
     const node = await openNode(t, { bigint: true });
     assert.ok(node.isOwner);

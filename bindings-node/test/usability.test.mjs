@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { open, real, sql } from "quorumlite";
-import { PACKAGE, REAL_DRIVERS, directory, program, run, standalone } from "./support.mjs";
+import { PACKAGE, REAL_DRIVERS, SLOW, directory, program, run, standalone } from "./support.mjs";
 
 /** An empty project, as `npm init -y` leaves it, in which this package is installed. */
 function project(t) {
@@ -102,7 +102,7 @@ test("loading makes no DNS query and preserves process.report settings", async (
   );
 });
 
-test("the types need neither @types/node nor compiler settings", async (t) => {
+test("the types need neither @types/node nor compiler settings", SLOW, async (t) => {
   const dir = project(t);
   writeFileSync(
     join(dir, "a.mts"),
@@ -122,7 +122,7 @@ test("the types need neither @types/node nor compiler settings", async (t) => {
   assert.doesNotMatch(stdout, /@types\/node/);
 });
 
-test("the types resolve without support for exports", async (t) => {
+test("the types resolve without support for exports", SLOW, async (t) => {
   const dir = project(t);
   writeFileSync(
     join(dir, "a.ts"),

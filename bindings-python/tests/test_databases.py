@@ -78,6 +78,7 @@ def test_another_process_and_the_tool_manage_them(
     assert member.tokens()[0].databases == ["users/cat"]
 
 
+@pytest.mark.slow
 def test_migrating_resumes_after_a_crash(tmp_path: Path, folder: Path) -> None:
     with quorumlite.open(tmp_path / "alone") as node:
         for i in range(60):

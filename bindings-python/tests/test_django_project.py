@@ -58,6 +58,7 @@ class OtherTests(TestCase):
 """
 
 
+@pytest.mark.slow
 def test_a_new_project_migrates_and_passes_its_tests(tmp_path: Path) -> None:
     def run(*arguments: str) -> str:
         command = [sys.executable, *arguments]

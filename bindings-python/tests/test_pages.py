@@ -156,6 +156,7 @@ def test_a_failed_commit_leaves_the_connection_usable(site: Site) -> None:
     assert site.sql("PRAGMA integrity_check; " + ROWS) == [["ok"], [3]]
 
 
+@pytest.mark.slow
 def test_the_wal_stays_small_while_writers_never_pause(site: Site) -> None:
     site.start().sql(CREATE)
     largest = site.run("""
@@ -298,6 +299,7 @@ def test_a_damaged_page_is_repaired_from_the_wal(site: Site) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.slow
 def test_idle_databases_have_no_descriptors(site: Site) -> None:
     site.start().run("for n in range(20): sql('CREATE TABLE t(v)', f'{n}.db')")
     assert site.process

@@ -92,6 +92,7 @@ def test_a_machine_with_a_full_disk_stops_serving_and_recovers(three: list[Site]
         subprocess.run(["umount", "--lazy", volume], check=True)
 
 
+@pytest.mark.slow
 def test_a_returning_machine_catches_up_although_readers_never_end(three: list[Site]) -> None:
     a, b, c = start(three)
     for name in ("app.db", "dropped.db", "unchanged.db"):

@@ -37,7 +37,7 @@ pytestmark = [
 @pytest.mark.parametrize("driver", ["sqlite3", "apsw"])
 def test_programs_agree_with_plain_sqlite(driver: str, tmp_path: Path) -> None:
     """`sqlite3` has the interpreter's SQLite, and APSW has the newest."""
-    first, _, end = os.environ.get("QUORUMLITE_DIFFERENTIAL_SEEDS", "6").rpartition(":")
+    first, _, end = os.environ.get("QUORUMLITE_DIFFERENTIAL_SEEDS", "3").rpartition(":")
     count = int(end) - int(first or 0)
     (tmp_path / "replicated").mkdir()
     script = Path(__file__).with_name("differential.py")

@@ -122,6 +122,7 @@ def test_kills_lose_nothing(arrangement: str, request: pytest.FixtureRequest) ->
 
 @pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
 @pytest.mark.parametrize("side", ["enter", "exit"])
+@pytest.mark.slow
 def test_the_owner_is_killed_at_each_step_of_apply(sharing: list[Site], side: str) -> None:
     """strace holds the apply thread before or after its n-th write, while others continue."""
     start(sharing)[0].sql(SCHEMA)

@@ -86,6 +86,7 @@ def s3() -> Iterator[Child]:
         yield Child(stack, SERVER, find_free_port())
 
 
+@pytest.mark.slow
 def test_point_in_time_recovery_of_a_lost_cluster(s3: Child, tmp_path: Path) -> None:
     s3.ask("s3.create_bucket('lost', 'us-east-1')")
     store: dict[str, Any] = {"url": "s3://lost/app", "options": s3.first, "key": KEY}

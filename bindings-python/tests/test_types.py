@@ -18,6 +18,7 @@ def run(*args: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.slow
 def test_stubs_match_the_native_module(tmp_path: Path) -> None:
     done = run("mypy.stubtest", "quorumlite", cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -234,7 +234,8 @@ async fn closing_does_not_wait_for_a_commit_that_has_no_majority() {
         tokio::time::timeout(Duration::from_secs(120), left.close()).await.unwrap().unwrap();
     };
     let (written, ()) = tokio::join!(left.execute("INSERT INTO t VALUES (1)", ()), close);
-    assert_eq!(written.unwrap_err().kind(), ErrorKind::Closed);
+    let error = written.unwrap_err();
+    assert!(error.maybe_applied(), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -158,6 +158,16 @@ async fn reopen(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
+    cut_power(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_acknowledged_is_lost_in_a_sample_of_power_cuts() {
+    cut_power(8).await;
+}
+
+/// Reopens a random one in `one_in` of the crash states.
+async fn cut_power(one_in: u64) {
     let seed = seed();
     let rounds = number("QUORUMLITE_FAULT_ROUNDS").unwrap_or(1);
     let dir = temporary();
@@ -187,6 +197,9 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
             _ => Vec::new(),
         };
         for loss in tried {
+            if random.below(one_in) > 0 {
+                continue;
+            }
             let state = temporary();
             disk.after_power_cut(loss, &mut random, state.path());
             let name = format!("{loss:?} at operation {at} of {}", ops.len());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumlite::http::{self, CancellationToken, HttpOptions, Listener, Server};
-use quorumlite::{Node, Result};
+use quorumlite::{Node, ReadOptions, Result};
 
 use crate::common::{SECRET, eventually, eventually_sync, free_address, integer};
 use crate::support::{Child, child_config, child_process, config, until_owner};
@@ -161,10 +161,10 @@ async fn a_removed_or_replaced_directory_is_not_taken_over() {
             Child::open(&data).close();
         }
         owner.kill();
-        assert_eq!(
-            node.query("SELECT 1", ()).await.unwrap_err().code().as_str(),
-            "STORAGE_REPLACED"
-        );
+        // The read waits for an owner until its timeout.
+        let options = ReadOptions { timeout: Some(Duration::from_secs(3)), ..Default::default() };
+        let error = node.query_with("SELECT 1".into(), options).await.unwrap_err();
+        assert_eq!(error.code().as_str(), "STORAGE_REPLACED");
         node.close().await.unwrap();
         assert_eq!(data.exists(), is_replaced);
     }

@@ -114,6 +114,7 @@ internal class StreamTest {
     }
 
     @Test
+    @Tag("slow")
     fun `a stream stops with its collector`() = test {
         standalone(dir) { node ->
             val endless = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
