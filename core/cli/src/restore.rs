@@ -155,12 +155,15 @@ fn extract<T>(
         .tempdir_in(file.parent().unwrap_or(&file))?;
     let dir = temporary.path().join("node");
     let restored = restore(&dir)?;
-    let source = Places::load(&dir)?.paths(name).database;
-    if !source.exists() {
+    // After a restore, even `main` is in the folder for databases until it is first used.
+    let places = Places::load(&dir)?;
+    let sources = [places.private_path(name, "db"), places.paths(name).database];
+    let Some(source) = sources.into_iter().find(|it| it.exists()) else {
         return Err(Failure::usage(format!(
-            "there was no database {name:?} at that time: use main, or a path relative to the folder of the first --database of `run`"
+            "there was no database {name:?} at that time. If the first --database of `run` is a file, its name \
+             is main. Other files are named by their paths, relative to its folder"
         )));
-    }
+    };
     std::fs::rename(source, file)?;
     Ok(restored)
 }

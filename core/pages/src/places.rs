@@ -198,7 +198,7 @@ impl Places {
     }
 
     /// A file for the database `name` in the data directory.
-    pub(crate) fn private_path(&self, name: &str, extension: &str) -> PathBuf {
+    pub fn private_path(&self, name: &str, extension: &str) -> PathBuf {
         let hash = Sha256::digest(name);
         let hash: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
         self.dir.join(FOLDER).join(hash).with_extension(extension)

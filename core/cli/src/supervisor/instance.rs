@@ -183,7 +183,7 @@ impl Running {
                         self.tree.kill();
                         let is_stop = matches!(self.end, Some(End::Stopped(_)));
                         if is_stop && !std::mem::replace(&mut has_killed, true) {
-                            say("warning: killing the command, which has not stopped in 30 s")
+                            say("warning: killing the command, which has not stopped in time")
                                 .await;
                         }
                     }

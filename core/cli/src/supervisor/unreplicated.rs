@@ -37,9 +37,9 @@ const MAX_FOLDERS: usize = 2000;
 /// Follows the path of a database in that of a file that the node has kept aside.
 const KEPT: &str = ".kept-";
 
-const WAY_OUT: &str = "Quorumlite cannot be loaded into a SQLite that is linked statically, translated to Go, \
-    encrypted or older than 3.32. Build the program with the system's SQLite, load the extension \
-    `quorumlite` in it, or use the HTTP API";
+const WAY_OUT: &str = "Start the program with `quorumlite run`. If you did, its SQLite is linked statically, \
+    translated to Go, encrypted or older than 3.32: build the program with the system's SQLite, load the \
+    extension `quorumlite` in it, or use the HTTP API";
 
 pub struct Watcher {
     mount: Arc<Mount>,

@@ -104,6 +104,9 @@ fn a_drill_with_backups_does_not_replace_the_original_until_it_writes() {
     };
     let original = id(&serve("original", "CREATE TABLE t AS SELECT 1 AS a"));
     let early = Timestamp::now();
+    assert_eq!(say("restore store one.db --database main", "").0, Some(0));
+    assert_eq!(say("restore one.db one", "").0, Some(0));
+    assert_eq!(ask(&dir.path().join("one"), "SELECT a FROM t"), "1\n");
     serve("original", "INSERT INTO t VALUES (2)");
 
     assert_eq!(say(&format!("restore store drill --to-time {early}"), "").0, Some(0));

@@ -52,6 +52,7 @@ impl Bootstrap {
         deadline: Instant,
     ) -> Result<()> {
         let (peers, mut pause) = (&config.peers, MIN_BACKOFF);
+        let (warn_at, mut reported) = (env::now() + JOIN_WAIT, String::new());
         loop {
             let missing = match self.discover(peers, wanted.import_hash.as_deref()).await? {
                 Discovery::Cluster => {
@@ -86,6 +87,11 @@ impl Bootstrap {
             self.replica.check_running()?;
             if env::now() + pause >= deadline {
                 return Err(peers_missing(&missing));
+            }
+            // The error has only the last reason, which may be that a peer has given up first.
+            if env::now() >= warn_at && missing != reported {
+                tracing::warn!("waiting for the peers: {missing}");
+                reported = missing;
             }
             env::sleep(pause).await;
             pause = (pause * 2).min(MAX_BACKOFF);

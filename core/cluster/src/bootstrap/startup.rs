@@ -97,8 +97,8 @@ impl Bootstrap {
         if self.replica.address.is_none() {
             let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
             return Err(Error::invalid(format!(
-                "this directory belongs to a cluster with the members {}; open it with listen \
-                     and the cluster's secret",
+                "no node is running in this directory, which belongs to a cluster with the members {}. Start it \
+                 with listen and the cluster's secret (QUORUMLITE_LISTEN and QUORUMLITE_SECRET for `run`)",
                 members.join(", ")
             )));
         }
