@@ -71,3 +71,10 @@ pub fn check_may_own(_: FileId) -> Result<()> {
 pub fn check_clean_fork() -> Result<()> {
     Ok(())
 }
+
+pub struct Locks {
+    pub try_all: fn() -> bool,
+    pub release: fn(),
+}
+
+pub fn wait_for(_: Locks) {}

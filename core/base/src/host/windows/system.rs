@@ -105,8 +105,8 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 }
 
 /// Removes a file that this process does not have open.
-pub fn remove_file(path: &Path) -> io::Result<()> {
-    retry_while_in_use(|| fs::remove_file(path))
+pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
+    retry_while_in_use(|| fs::remove_file(&path))
 }
 
 /// Opens a directory to read its metadata.
