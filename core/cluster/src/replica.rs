@@ -343,7 +343,7 @@ impl Replica {
             let before = database.applied_index();
             let is_applying = || {
                 *queued.borrow() > before
-                    && database.health().get().full_at.is_none()
+                    && !database.health().get().is_full()
                     && !self.consensus.disk_hangs()
             };
             match self.wait_applied(index, env::now() + timeout).await {
