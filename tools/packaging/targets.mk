@@ -56,11 +56,16 @@ image: $(PACKAGING)/stamp ## Build the container image
 
 # ---- Checks
 
-PACKAGE_CHECKS_NEED := $(call when,reproducible install mobile,$(PACKAGING)/stamp) $(call when,mobile,kotlin-build) \
+PACKAGE_CHECKS_NEED := $(call when,targets reproducible install mobile,$(PACKAGING)/stamp) $(call when,mobile,kotlin-build) \
 	$(call when,image,image $(IMAGE_TOOLS)/stamp)
 
-package-check: $(PACKAGE_CHECKS_NEED) ## Check the packages (NAME=reproducible, install, release, mobile, image)
-ifeq ($(NAME),reproducible)
+package-check: $(PACKAGE_CHECKS_NEED) ## Check the packages (NAME=targets, reproducible, install, release, mobile, image)
+ifeq ($(NAME),targets)
+# Type-checks the code for other platforms, much sooner than `make packages` would.
+	for target in $(or $(TARGETS),x86_64-pc-windows-gnu aarch64-apple-darwin aarch64-unknown-linux-musl); do \
+		env -u PYO3_PYTHON PYO3_NO_PYTHON=1 PATH="$(PACKAGING)/bin:$$PATH" tools/packaging/cargo_for_targets.py check --locked \
+			--workspace --exclude quorumlite-sim --target-dir $(TARGET)/targets --target $$target || exit; done
+else ifeq ($(NAME),reproducible)
 # Builds the packages again in another folder and compares the bytes.
 	tools/packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
 else ifeq ($(NAME),install)
