@@ -19,7 +19,8 @@ soak: $(TOOLS)/weed ## Run a Django cluster and a standby application under load
 	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)
 	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement tests/apps/soak/requirements.txt
 	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $(SOAK)/hung_disk.so tests/apps/soak/hung_disk.c
-	cd $(SOAK) && MALLOC_ARENA_MAX=1 no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
+	cd $(SOAK) && MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=131072 no_proxy='*' NO_PROXY='*' \
+		PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
 		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)
 
 DEPLOYMENT := $(TARGET)/deployment

@@ -106,6 +106,7 @@ class Run:
     def measure(self):
         """Samples resources for a third of the time, without restarts that would hide a leak."""
         log("steady load without faults")
+        self.load.fill_standby_cache()
         samples = []
         for _ in range(SAMPLES):
             time.sleep(self.seconds / 3 / SAMPLES)

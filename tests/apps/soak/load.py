@@ -14,13 +14,13 @@ from .machines import STANDBY_PORT, RequestError, request
 from .shop import ACCOUNTS, DATABASES
 
 
-def new_payment():
+def new_payment(note_bytes=2000):
     return {
         "reference": uuid.uuid4().hex,
         "account": random.randint(1, ACCOUNTS),
         "amount": random.randint(1, 1000),
         # This fills the Raft log without enlarging the database.
-        "note": secrets.token_urlsafe(2000),
+        "note": secrets.token_urlsafe(note_bytes),
     }
 
 
@@ -141,9 +141,14 @@ class Load:
 
         self.send("http read", machine, database, call)
 
-    def standby_write(self, machine):
+    def fill_standby_cache(self):
+        """Fills the 8 MiB of its log's cache, which would otherwise grow for 20 minutes."""
+        for machine in self.deployment.machines * 200:
+            self.standby_write(machine, note_bytes=40_000)
+
+    def standby_write(self, machine, note_bytes=2000):
         """Ignores which machine is active, so that a replaced instance gets writes too."""
-        payment = new_payment()
+        payment = new_payment(note_bytes)
 
         def call():
             request(machine.address, STANDBY_PORT, "POST", "/", statements(**payment))
