@@ -2,7 +2,7 @@
 #
 # Requires Rust, a C compiler and Python 3.10+ (PYTHON=python3.12 chooses one before .venv exists). The other
 # packages are tested if their tools are installed: Node.js 20+; a JDK 17+ and Maven; Swift 6.
-# The extension's guide needs Go 1.22+, the sqlite3 shell and SQLite's header.
+# The extension's guide needs Go 1.22+, the sqlite3 shell and SQLite's header. The check for Windows needs MinGW.
 
 PYTHON ?= python3
 CARGO_FLAGS ?=
@@ -29,6 +29,7 @@ sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
 HAVE_NODE := $(shell command -v node >/dev/null && command -v npm)
 HAVE_KOTLIN := $(shell command -v javac >/dev/null && command -v mvn)
 HAVE_GO := $(shell command -v go >/dev/null && command -v sqlite3)
+HAVE_MINGW := $(shell command -v x86_64-w64-mingw32-gcc)
 HAVE_SWIFT = $(shell $(SWIFT)/toolchain.sh have && echo yes)
 # $(call with,NODE,a b) gives the targets a and b, or one that reports that Node.js is missing.
 with = $(if $(HAVE_$(1)),$(2),missing-$(1))
@@ -91,6 +92,7 @@ SLOW_STAGES = rust-test:SUITE=slow \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,package-check:NAME=mobile:PARTS=classes)) \
 	$(call with,SWIFT,check:NAME=swift-format swift-test example-test:NAME=swift docs-test:SUITE=swift) \
 	python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
+	$(call with,MINGW,package-check:NAME=targets:TARGETS=x86_64-pc-windows-gnu) \
 	$(addprefix check:NAME=,rust-doc minimal orms dependencies proto tools benchmarks) sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure

@@ -246,12 +246,10 @@ def test_one_database_or_all_are_restored_to_an_earlier_point(site: Site, tmp_pa
     assert site.plain(ROWS, "../one.db") == [[1], [2]]
     assert site.plain("PRAGMA integrity_check", "../one.db") == [["ok"]]
     assert json.loads(site.tool("verify", "--json", backups))["ok"]
-    missing = subprocess.run(
-        [*TOOL, "restore", backups, tmp_path / "x", "--database", "later.db"],
-        capture_output=True,
-        check=False,
-    )
-    assert b"there was no database" in missing.stderr
+    (tmp_path / "stale-wal").touch()
+    for file, error in [("x", b"there was no database"), ("stale", b"stale-wal already exists")]:
+        command = [*TOOL, "restore", backups, tmp_path / file, "--database", "later.db"]
+        assert error in subprocess.run(command, capture_output=True, check=False).stderr
 
     shutil.rmtree(site.node)
     del site.variables["QUORUMLITE_BACKUPS"]

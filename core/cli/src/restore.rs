@@ -1,5 +1,6 @@
 //! `quorumlite restore` and `quorumlite verify`.
 
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -142,11 +143,10 @@ fn extract<T>(
     file: &Path,
     restore: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    if file.exists() {
-        return Err(Failure::usage(format!(
-            "{} already exists: choose a new file",
-            file.display()
-        )));
+    // SQLite would apply another database's WAL to the restored file.
+    if let Some(taken) = [file, &wal_of(file)].into_iter().find(|it| it.exists()) {
+        let taken = taken.display();
+        return Err(Failure::usage(format!("{taken} already exists: choose a new file")));
     }
     let file = resolve(file);
     // This ending keeps a running node from adopting the files.
@@ -164,8 +164,16 @@ fn extract<T>(
              is main. Other files are named by their paths, relative to its folder"
         )));
     };
+    // A WAL remains only if the checkpoint at closing failed, and then has the last commits.
+    if wal_of(&source).metadata().is_ok_and(|it| it.len() > 0) {
+        std::fs::rename(wal_of(&source), wal_of(&file))?;
+    }
     std::fs::rename(source, file)?;
     Ok(restored)
+}
+
+fn wal_of(database: &Path) -> PathBuf {
+    OsString::from_iter([database.as_os_str(), "-wal".as_ref()]).into()
 }
 
 fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
