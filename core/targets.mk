@@ -12,7 +12,8 @@ else
 	$(SIM) run --seeds $(SEEDS) --first $(FIRST) $(if $(TWICE),--twice) $(if $(BUG),--bug $(BUG))
 endif
 
-sim-bugs: ## Check that the simulation finds every injected bug
+sim-bugs: ## Check that 200 seeds pass and reach rare events, and that the simulation finds every injected bug
+	$(if $(BUG),,cargo test $(CARGO_FLAGS) --profile $(SIM_PROFILE) -p quorumlite-sim --test seeds -- --ignored)
 	$(SIM) bugs --seeds $(SEEDS) $(BUG)
 
 LONG_RUN = $(NEXTEST) --profile long --ignore-default-filter --no-capture

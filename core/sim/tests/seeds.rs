@@ -17,40 +17,39 @@ fn four_seeds_pass() {
     assert!(passed, "{report}");
 }
 
-mod slow {
-    #[test]
-    fn two_hundred_seeds_pass_and_cover_rare_events() {
-        let (passed, report) = super::simulate("run --seeds 200");
-        assert!(passed, "{report}");
-        for reached in [
-            "purges",
-            "snapshots",
-            "truncations",
-            "changes-of-members",
-            "empty-disks",
-            "old-disks",
-            "bit-flips",
-            "lock-checks",
-            "interrupted-holders",
-            "removed-leaders",
-            "replaced-leaders",
-            "large-commits",
-            "compared-versions",
-            "resolved-commits",
-            "guarded-writes",
-            "runaway-writes",
-            "late-batches",
-            "loads",
-            "busy-retries",
-            "feed-commits",
-            "device-faults",
-            "outbox-rejections",
-            "suspensions",
-            "sicknesses",
-            "read-leases",
-        ] {
-            assert!(report.contains(reached), "no seed has come to {reached}: {report}");
-        }
+#[test]
+#[ignore = "`make sim-bugs` runs it with optimization"]
+fn two_hundred_seeds_pass_and_cover_rare_events() {
+    let (passed, report) = simulate("run --seeds 200");
+    assert!(passed, "{report}");
+    for reached in [
+        "purges",
+        "snapshots",
+        "truncations",
+        "changes-of-members",
+        "empty-disks",
+        "old-disks",
+        "bit-flips",
+        "lock-checks",
+        "interrupted-holders",
+        "removed-leaders",
+        "replaced-leaders",
+        "large-commits",
+        "compared-versions",
+        "resolved-commits",
+        "guarded-writes",
+        "runaway-writes",
+        "late-batches",
+        "loads",
+        "busy-retries",
+        "feed-commits",
+        "device-faults",
+        "outbox-rejections",
+        "suspensions",
+        "sicknesses",
+        "read-leases",
+    ] {
+        assert!(report.contains(reached), "no seed has come to {reached}: {report}");
     }
 }
 
