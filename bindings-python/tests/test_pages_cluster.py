@@ -150,6 +150,31 @@ def test_a_missing_volume_or_data_directory_drops_nothing(three: list[Site]) -> 
     ] * 2
 
 
+def test_a_busy_handler_that_sleeps_by_itself_gets_the_lock_from_a_busy_node(
+    three: list[Site],
+) -> None:
+    """Rails installs such a handler. Its connection is not in the lock's queue while it sleeps."""
+    a, b, _ = start(three)
+    a.sql(CREATE)
+    b.run("import apsw, time; from quorumlite import _quorumlite")
+    b.run("db = connect(); db.execute('BEGIN IMMEDIATE')")
+    a.send("db = connect()\nwhile True: db.execute('UPDATE t SET v = v + 1')")
+    b.run("""
+        loader = apsw.Connection(":memory:")
+        loader.enable_load_extension(True)
+        loader.load_extension(_quorumlite.__file__)
+        waiter = apsw.Connection("data/app.db")
+        assert waiter.open_vfs == "quorumlite"
+        def handle_busy(count):
+            db.rollback()
+            time.sleep(0.2)
+            return count < 20
+        waiter.set_busy_handler(handle_busy)
+        waiter.execute("BEGIN IMMEDIATE; INSERT INTO t VALUES (0); COMMIT")
+    """)
+    assert b.sql("SELECT count(*) FROM t") == [[2]]
+
+
 def test_a_commit_without_a_majority_has_a_code_of_its_own(three: list[Site]) -> None:
     for site in three:
         site.variables["QUORUMLITE_TIMEOUT"] = "5"

@@ -143,6 +143,7 @@ fn extract<T>(
     file: &Path,
     restore: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    let wal_of = |it: &Path| PathBuf::from(OsString::from_iter([it.as_os_str(), "-wal".as_ref()]));
     // SQLite would apply another database's WAL to the restored file.
     if let Some(taken) = [file, &wal_of(file)].into_iter().find(|it| it.exists()) {
         let taken = taken.display();
@@ -170,10 +171,6 @@ fn extract<T>(
     }
     std::fs::rename(source, file)?;
     Ok(restored)
-}
-
-fn wal_of(database: &Path) -> PathBuf {
-    OsString::from_iter([database.as_os_str(), "-wal".as_ref()]).into()
 }
 
 fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {

@@ -37,6 +37,7 @@ fn child_node() {
             "term" => return status.term.to_string(),
 
             "commits" => return commits.load(Ordering::Relaxed).to_string(),
+            "status" => return format!("{status:?}"),
             "not_serving" => return status.not_serving.unwrap_or_default(),
             "problems" => {
                 let problem = |m: quorumlite::Member| {
@@ -130,8 +131,11 @@ impl Cluster {
 
     fn wait_for_commits(&mut self, members: &[usize]) {
         for &i in members {
-            let before = self.number(i, "commits");
-            eventually_sync("a commit", || (self.number(i, "commits") > before).then_some(()));
+            let (before, began) = (self.number(i, "commits"), Instant::now());
+            while self.number(i, "commits") == before {
+                assert!(began.elapsed() < TEST_TIMEOUT, "no commit: {}", self.ask(i, "status"));
+                std::thread::sleep(Duration::from_millis(10));
+            }
         }
     }
 

@@ -359,7 +359,6 @@ impl Databases {
             lock.pending.drain(..std::mem::take(&mut lock.in_flight));
             lock.is_decided = false;
             // An answer of the leader has a log index that includes the inherited commits, unless they are lost.
-
             lock.inherited.take_if(|it| index > 0 || it.outcome.borrow().is_some());
             (lock.index, lock.moved.0) = (lock.index.max(index), env::now());
             if let Some(cause) = failure {

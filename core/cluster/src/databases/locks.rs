@@ -188,8 +188,14 @@ impl Locks {
                     self.pass_on(lock);
                 }
                 (!lock.is_held_by(number)).then(|| {
+                    // An early lock can be granted and revoked before this task runs again.
+                    if !lock.waiters.contains_key(&number) {
+                        return start;
+                    }
                     let version = self.store.state(name).version;
-                    if version != lock.moved.1 {
+                    // Without the lease, a new version is no sign that the holder makes progress.
+                    let counts = !self.needs_lease || lock.holder.is_none() || lock.has_lease();
+                    if version != lock.moved.1 && counts {
                         lock.moved = (env::now(), version);
                     }
                     patience.limit(lock, start)
@@ -419,12 +425,15 @@ impl Lock {
 impl Patience {
     /// When a request that began at `start` gives up, unless the lock makes progress.
     fn limit(&self, lock: &Lock, start: Instant) -> Instant {
+        let lease_wait = EARLY_LEASE_WAIT + 4 * self.round_trip;
         match (lock.holder, self.is_early) {
             (Some(_), _) => (lock.moved.0 + STALL_TIME).max(start + self.local),
             (None, true) if lock.pending.is_empty() => {
-                lock.moved.0 + EARLY_LEASE_WAIT + 4 * self.round_trip
+                (lock.moved.0 + lease_wait).min(start + self.remote)
             }
             (None, true) => lock.moved.0 + EARLY_COMMIT_WAIT,
+            // A lease that arrives while a busy handler sleeps by itself would pass on unused.
+            (None, false) if self.local.max(self.remote).is_zero() => start + lease_wait,
             (None, false) => start + self.local.max(self.remote),
         }
     }
@@ -494,5 +503,32 @@ impl Drop for Ticket {
                 (lock.holder, lock.moved.0) = (None, env::now());
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use quorumlite_pages::Places;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_ends_if_its_early_lock_is_revoked_before_it_wakes() {
+        let dir = tempfile::tempdir().unwrap();
+        let places = Places::load(dir.path()).unwrap();
+        let store = Store::open(places, Vec::new(), (0, 0, 0), Box::new(|_| Ok(Vec::new())));
+        let locks = Locks::new(store.unwrap().into(), false);
+        let minute = Duration::from_secs(60);
+        let patience =
+            Patience { is_early: true, local: minute, remote: minute, round_trip: Duration::ZERO };
+
+        let first = locks.try_acquire("main", false, None).unwrap();
+        let mut early = Box::pin(locks.acquire("main", (locks.next_number(), None), patience));
+        assert!(early.as_mut().now_or_never().is_none());
+        drop(first);
+        std::thread::sleep(STALL_TIME);
+        locks.change("main", |lock| locks.revoke_early(lock));
+        assert!(early.now_or_never().expect("it still waits").is_none());
     }
 }

@@ -91,7 +91,6 @@ pub fn policy_from_proto(policy: &proto::VoterPolicy) -> VoterPolicy {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::consensus::codec;
 
