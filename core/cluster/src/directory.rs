@@ -297,6 +297,7 @@ pub(crate) fn unhex(text: &str) -> Option<ClusterId> {
 }
 
 pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
+    use IoKind::{InvalidFilename, InvalidInput, NotFound};
     let path = path.display();
     let (code, message) = match Cause::of(&e) {
         Cause::Permission => (
@@ -323,18 +324,17 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         Cause::TooManyFiles => {
             return disk::too_many_files(format!("the data directory {path}: {e}")).with_source(e);
         }
-        Cause::Full => {
-            return Error::new(ErrorCode::StorageFailed,
-                format!(
-                    "the data directory {path} cannot be written: {e}; {}, then open the node again",
-                    Cause::Full.advice()
-                ),
-            )
-            .with_retryable(false)
-            .with_source(e);
-        }
-        Cause::Other => {
+        Cause::Other if matches!(e.kind(), NotFound | InvalidInput | InvalidFilename) => {
             (ErrorCode::ConfigInvalid, format!("the data directory {path} cannot be used: {e}"))
+        }
+        cause @ (Cause::Full | Cause::Other) => {
+            let advice = cause.advice();
+            let message = format!(
+                "the data directory {path} cannot be written: {e}; {advice}, then open the node again"
+            );
+            return Error::new(ErrorCode::StorageFailed, message)
+                .with_retryable(false)
+                .with_source(e);
         }
     };
     Error::new(code, message).with_source(e)
