@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -269,7 +270,13 @@ def test_a_second_run_runs_once_but_another_holder_is_no_supervisor(alone: Machi
     assert done.returncode == 5
     assert "this command runs once" in done.stderr
     server.terminate()
-    eventually(lambda: alone.status()["owner_pid"] == alone.process.pid)
+
+    def owner() -> object:
+        # Between the two owners, the command fails because it finds no node.
+        done = alone.call(*TOOL, "status", "app.db.quorumlite", "--json")
+        return json.loads(done.stdout or "{}").get("owner_pid")
+
+    eventually(lambda: owner() == alone.process.pid)
     alone.wait_for("acknowledged", alone.output().count("acknowledged") + 2)
     assert alone.output().count("started") == 1
 

@@ -217,7 +217,7 @@
         <version>3.5.4</version>
         <configuration>
           <trimStackTrace>false</trimStackTrace>
-          <argLine>-Xmx512m</argLine>
+          <argLine>-Xmx512m -XX:TieredStopAtLevel=1</argLine>
           <systemPropertyVariables>
             <quorumlite.repository>${project.basedir}/../..</quorumlite.repository>
             <quorumlite.opens>${quorumlite.opens}</quorumlite.opens>
