@@ -1,5 +1,6 @@
 /** `EventStream`: an async iterator over a node's events. */
 
+import { ClosableIterator } from "./closable-iterator.js";
 import type { NativeEvents } from "./native.js";
 import type { Event } from "./types.js";
 
@@ -16,7 +17,7 @@ export let toEvents: (from: NativeEvents) => EventStream;
  * It buffers 256 events. Beyond that it drops the oldest and reports their number in a `missed`
  * event.
  */
-export class EventStream implements AsyncIterableIterator<Event, undefined, undefined> {
+export class EventStream extends ClosableIterator<Event> {
   readonly #native: NativeEvents;
 
   static {
@@ -24,6 +25,7 @@ export class EventStream implements AsyncIterableIterator<Event, undefined, unde
   }
 
   private constructor(token: symbol, from: NativeEvents) {
+    super();
     if (token !== MADE_BY_EVENTS) {
       throw new TypeError("EventStream has no public constructor: use node.events()");
     }
@@ -43,28 +45,5 @@ export class EventStream implements AsyncIterableIterator<Event, undefined, unde
   /** Ends the stream; `next` is done then. Further calls do nothing. */
   close(): void {
     this.#native.close();
-  }
-
-  /** Closes the stream when a `for await` loop exits early. */
-  return(): Promise<IteratorResult<Event, undefined>> {
-    this.close();
-    return Promise.resolve({ done: true, value: undefined });
-  }
-
-  /** Closes, and rejects with `error`. */
-  throw(error?: unknown): Promise<IteratorResult<Event, undefined>> {
-    this.close();
-    return Promise.reject(error);
-  }
-
-  /** Iterates over the events, for `for await`. */
-  [Symbol.asyncIterator](): this {
-    return this;
-  }
-
-  /** Closes: `await using events = node.events()`. */
-  [Symbol.asyncDispose](): Promise<void> {
-    this.close();
-    return Promise.resolve();
   }
 }

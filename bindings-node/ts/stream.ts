@@ -1,5 +1,6 @@
 /** `RowStream`: an async iterator over a query's rows. */
 
+import { ClosableIterator } from "./closable-iterator.js";
 import type { NativeStream } from "./native.js";
 import { call, onAbort } from "./outcome.js";
 import { toRowsSync } from "./rows.js";
@@ -34,7 +35,7 @@ export let toStream: <R>(from: NativeStream, signal: AbortSignal | undefined) =>
  * The rows of `node.queryStream`: for `for await`, `Readable.from`, and whatever takes an async
  * iterator. It ends with its last row, when the loop is left, when it is closed, and with its node.
  */
-export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, undefined> {
+export class RowStream<R = Row> extends ClosableIterator<R> {
   readonly #native: NativeStream;
   readonly #signal: AbortSignal | undefined;
   #columns: readonly string[] | undefined;
@@ -51,6 +52,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
   }
 
   private constructor(token: symbol, from: NativeStream, signal: AbortSignal | undefined) {
+    super();
     if (token !== MADE_BY_QUERY) {
       throw new TypeError("RowStream has no public constructor: use await node.queryStream(sql)");
     }
@@ -111,28 +113,5 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
     this.#next = 0;
     this.#forget();
     this.#native.close();
-  }
-
-  /** Closes the stream when a `for await` loop exits early. */
-  return(): Promise<IteratorResult<R, undefined>> {
-    this.close();
-    return Promise.resolve({ done: true, value: undefined });
-  }
-
-  /** Closes, and rejects with `error`. */
-  throw(error?: unknown): Promise<IteratorResult<R, undefined>> {
-    this.close();
-    return Promise.reject(error);
-  }
-
-  /** Iterates over the rows, for `for await`. */
-  [Symbol.asyncIterator](): this {
-    return this;
-  }
-
-  /** Closes: `await using rows = await node.queryStream(sql)`. */
-  [Symbol.asyncDispose](): Promise<void> {
-    this.close();
-    return Promise.resolve();
   }
 }

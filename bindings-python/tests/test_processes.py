@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -50,6 +51,40 @@ def test_a_busy_owner_serves_clients_which_take_over_from_it(tmp_path: Path) -> 
                     db.execute("INSERT INTO t VALUES (twice(2))")
                 assert node.query("SELECT a FROM t") == [(1,), (4,)]
                 assert node.status().owner_pid == os.getpid()
+        finally:
+            owner.kill()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="this system has no SIGSTOP")
+@pytest.mark.parametrize(
+    ("before", "during", "code", "rows"),
+    [
+        ([], "INSERT INTO t VALUES (1)", "TIMEOUT", 0),
+        (["BEGIN", "INSERT INTO t VALUES (1)"], "COMMIT", "TIMEOUT_MAYBE_APPLIED", 1),
+        # More than the socket's buffer holds, so the owner never gets the whole commit.
+        (["BEGIN", "INSERT INTO t VALUES (randomblob(900000))"], "COMMIT", "TIMEOUT", 0),
+    ],
+)
+def test_a_session_times_out_while_the_owner_is_suspended(
+    tmp_path: Path, before: list[str], during: str, code: str, rows: int
+) -> None:
+    script = BUSY_OWNER.replace("while True: pass", "input()")
+    command = [sys.executable, "-c", script, tmp_path]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
+        try:
+            assert owner.stdout
+            owner.stdout.readline()
+            with quorumlite.open(tmp_path, timeout=1) as node, node.session() as session:
+                for sql in before:
+                    session.execute(sql)
+                owner.send_signal(signal.SIGSTOP)
+                os.waitpid(owner.pid, os.WUNTRACED)
+                with pytest.raises(quorumlite.Error) as failed:
+                    session.execute(during)
+                assert failed.value.code == code
+                owner.send_signal(signal.SIGCONT)
+                session.execute("INSERT INTO t VALUES (2)")
+                assert node.query("SELECT count(*) FROM t") == [(rows + 1,)]
         finally:
             owner.kill()
 

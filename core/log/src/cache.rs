@@ -11,7 +11,7 @@ const OVERHEAD: usize = size_of::<Record>();
 #[derive(Default)]
 pub(super) struct Cache {
     records: VecDeque<Record>,
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 impl Cache {
@@ -49,11 +49,6 @@ impl Cache {
         {
             self.bytes -= self.records.pop_front().as_ref().map_or(0, cost);
         }
-    }
-
-    #[cfg(test)]
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
     }
 }
 

@@ -91,19 +91,6 @@ impl FrameReader {
         Ok(())
     }
 
-    #[cfg(test)]
-    pub(super) fn read_with<M: Message + Default>(
-        &mut self,
-        mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,
-    ) -> io::Result<M> {
-        loop {
-            if let Some(message) = self.decode()? {
-                return Ok(message);
-            }
-            self.fill(&mut read)?;
-        }
-    }
-
     async fn fill_from(&mut self, stream: &Stream) -> io::Result<()> {
         stream.ready(Interest::READABLE).await?;
         match self.fill(|buffer| stream.try_read(buffer)) {
@@ -112,7 +99,10 @@ impl FrameReader {
         }
     }
 
-    fn fill(&mut self, read: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<()> {
+    pub(super) fn fill(
+        &mut self,
+        read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<()> {
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= std::mem::take(&mut self.start);
@@ -125,7 +115,7 @@ impl FrameReader {
         if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 
-    fn decode<M: Message + Default>(&mut self) -> io::Result<Option<M>> {
+    pub(super) fn decode<M: Message + Default>(&mut self) -> io::Result<Option<M>> {
         let filled = &self.buffer[self.start..self.end];
         let Some((header, rest)) = filled.split_first_chunk::<HEADER_BYTES>() else {
             return Ok(None);

@@ -11,6 +11,20 @@ use super::{
 };
 use crate::{Rows, Statement, Value};
 
+impl FrameReader {
+    fn read_with<M: Message + Default>(
+        &mut self,
+        mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<M> {
+        loop {
+            if let Some(message) = self.decode()? {
+                return Ok(message);
+            }
+            self.fill(&mut read)?;
+        }
+    }
+}
+
 fn assert_frame<M: Message + Default + PartialEq + Debug>(message: &M, mut bytes: &[u8]) {
     assert_eq!(&frame(message)[..], bytes);
     let decoded =

@@ -1,5 +1,6 @@
 //! [`Client`]: makes the requests of one connection, and outlives the node's process.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -26,15 +27,15 @@ impl Client {
     /// Opens a link unless there is one.
     pub(crate) fn connect(
         &mut self,
-        connect: impl FnOnce() -> std::io::Result<Box<dyn Link>>,
+        connect: impl FnOnce() -> io::Result<Box<dyn Link>>,
     ) -> Result<()> {
         if self.link.is_none() {
             self.link = Some(connect().map_err(|cause| match cause.kind() {
-                std::io::ErrorKind::PermissionDenied => Error::new(ErrorCode::ConfigDatabases,
+                io::ErrorKind::PermissionDenied => Error::new(ErrorCode::ConfigDatabases,
                     "this user may not use the node's data directory: start `quorumlite run` as the \
                      user of the application, and do not let the application change its user",
                 ),
-                _ => node_gone(&cause),
+                _ => node_gone(cause, Effect::None),
             })?);
         }
         Ok(())
@@ -57,20 +58,16 @@ impl Client {
         let commits = matches!(&call, Call::Commit(it) if it.change.iter().any(|it| !it.is_chunk));
         let reply = self.send(call, timeout)?.receive().map_err(|cause| {
             self.link = None;
-            match commits {
-                true => node_gone(&cause)
-                    .context("the commit may still take effect")
-                    .with_effect(Effect::Unknown),
-                false => node_gone(&cause),
-            }
+            node_gone(cause, if commits { Effect::Unknown } else { Effect::None })
         })?;
         reply.failure.clone().map_or(Ok(reply), |failure| Err(failure.into()))
     }
 
     fn send(&mut self, call: Call, timeout: Duration) -> Result<&mut Box<dyn Link>> {
-        let mut link = self.link.take().ok_or_else(|| node_gone(&"the connection was lost"))?;
+        let lost = || node_gone(io::Error::other("the connection was lost"), Effect::None);
+        let mut link = self.link.take().ok_or_else(lost)?;
         let request = Request { timeout_ms: timeout.as_millis() as u64, call: Some(call) };
-        link.send(request).map_err(|cause| node_gone(&cause))?;
+        link.send(request).map_err(|cause| node_gone(cause, Effect::None))?;
         Ok(self.link.insert(link))
     }
 }
@@ -91,10 +88,16 @@ pub(crate) fn should_retry(
     retries
 }
 
-fn node_gone(cause: &dyn std::fmt::Display) -> Error {
+fn node_gone(cause: io::Error, effect: Effect) -> Error {
+    let code = match (cause.kind(), effect) {
+        (io::ErrorKind::TimedOut, Effect::None) => ErrorCode::Timeout,
+        (io::ErrorKind::TimedOut, _) => ErrorCode::TimeoutMaybeApplied,
+        _ => ErrorCode::NodeUnreachable,
+    };
+    let outcome = if effect == Effect::None { "" } else { "the commit may still take effect: " };
     let message = format!(
-        "cannot reach the node that replicates this database ({cause}): check that its process, \
-         such as `quorumlite run`, is running"
+        "{outcome}cannot reach the node that replicates this database ({cause}): check that its \
+         process, such as `quorumlite run`, is running"
     );
-    Error::new(ErrorCode::NodeUnreachable, message)
+    Error::new(code, message).with_effect(effect)
 }

@@ -1,51 +1,98 @@
 //! [`Link`]: the channel between one connection and the node.
 
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
+use quorumlite_base::env::acceptor::{BLOCKING_TIME, CONNECT_ATTEMPTS};
 use quorumlite_base::env::local_socket::{SyncStream, WakeSocket, connect_blocking};
-use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Empty, Reply, Request, SOCKET, frame, receive_more, take_frame};
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all that
 /// the connection held.
 pub trait Link: Send {
     /// # Errors
-    /// The node is gone, and has not received `request`.
+    /// The node is gone or suspended (`TimedOut`), and has not received `request`.
     fn send(&mut self, request: Request) -> io::Result<()>;
 
     /// Waits for the next reply.
     ///
     /// # Errors
-    /// The node is gone.
+    /// The node is gone or suspended (`TimedOut`).
     fn receive(&mut self) -> io::Result<Reply>;
 }
 
 /// Opens a link.
 pub type Connector = Box<dyn Fn() -> io::Result<Box<dyn Link>> + Send + Sync>;
 
+/// How long after a request's timeout the node may still show that it runs.
+const GRACE_TIME: Duration = Duration::from_millis(500);
+
 /// Connects to the process that owns the data directory `dir`.
 pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
+    let (stream, dir) = (connect(dir)?, dir.to_owned());
+    Ok(Box::new(Socket { stream, dir, received: Vec::new(), timeout: Duration::ZERO }))
+}
+
+fn connect(dir: &Path) -> io::Result<SyncStream> {
     let (mut attempts, pause) = CONNECT_ATTEMPTS;
     loop {
         let was_woken = WakeSocket::wake(dir, SOCKET);
         match connect_blocking(dir, SOCKET) {
             Err(_) if was_woken && attempts > 1 => attempts -= 1,
-            stream => return Ok(Box::new(Socket { stream: stream?, received: Vec::new() })),
+            stream => return stream,
         }
         env::block_for(pause);
     }
 }
 
+/// Fails unless the node answers on a new connection.
+fn probe(dir: &Path) -> io::Result<()> {
+    let mut stream = connect(dir)?;
+    stream
+        .write_all(&frame(&Request { timeout_ms: 0, call: Some(Call::IsLockWanted(Empty {})) }))?;
+    stream.read_exact(&mut [0])
+}
+
 struct Socket {
     stream: SyncStream,
+    dir: PathBuf,
     received: Vec<u8>,
+    /// That of the last request that had one.
+    timeout: Duration,
+}
+
+impl Socket {
+    /// Repeats a read or write until it makes progress. The node enforces timeouts, and may exceed them to
+    /// apply a large commit, so this gives up only if the node does not run, as when its process is suspended.
+    fn wait_for<T>(&mut self, mut step: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        let mut silence = Duration::ZERO;
+        while silence < self.timeout + GRACE_TIME {
+            match step(self) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => silence += BLOCKING_TIME,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                result => return result,
+            }
+            if silence >= self.timeout && probe(&self.dir).is_ok() {
+                silence = Duration::ZERO;
+            }
+        }
+        Err(io::Error::new(ErrorKind::TimedOut, "it does not answer, and may be suspended"))
+    }
 }
 
 impl Link for Socket {
     fn send(&mut self, request: Request) -> io::Result<()> {
-        self.stream.write_all(&frame(&request))
+        if request.timeout_ms > 0 {
+            self.timeout = Duration::from_millis(request.timeout_ms);
+        }
+        let (frame, mut sent) = (frame(&request), 0);
+        while sent < frame.len() {
+            sent += self.wait_for(|it| it.stream.write(&frame[sent..]))?;
+        }
+        Ok(())
     }
 
     fn receive(&mut self) -> io::Result<Reply> {
@@ -53,10 +100,7 @@ impl Link for Socket {
             if let Some(reply) = take_frame(&mut self.received)? {
                 return Ok(reply);
             }
-            match receive_more(&mut self.received, |buffer| self.stream.read(buffer)) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                received => received?,
-            }
+            self.wait_for(|it| receive_more(&mut it.received, |buffer| it.stream.read(buffer)))?;
         }
     }
 }

@@ -88,27 +88,14 @@ pub(crate) fn register(api: Api, using: Use) -> c_int {
             Some(own) => (own, false),
             None if using == Use::InPlaceOfDefault => {
                 let own = create(api, Box::leak(Box::new(*default)));
-                let sqlite3_vfs {
-                    pAppData,
-                    szOsFile,
-                    xOpen,
-                    xDelete,
-                    xAccess,
-                    xFullPathname,
-                    xSleep,
-                    ..
-                } = *own;
                 // The other methods of the Unix VFS do not use its data.
-                *default = sqlite3_vfs {
-                    pAppData,
-                    szOsFile,
-                    xOpen,
-                    xDelete,
-                    xAccess,
-                    xFullPathname,
-                    xSleep,
-                    ..*default
-                };
+                default.pAppData = (*own).pAppData;
+                default.szOsFile = (*own).szOsFile;
+                default.xOpen = (*own).xOpen;
+                default.xDelete = (*own).xDelete;
+                default.xAccess = (*own).xAccess;
+                default.xFullPathname = (*own).xFullPathname;
+                default.xSleep = (*own).xSleep;
                 (own, true)
             }
             None => (create(api, default), true),

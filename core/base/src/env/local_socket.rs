@@ -90,24 +90,22 @@ pub fn remove_stale(dir: &Path, name: &str) -> io::Result<()> {
 
 /// Connects to the socket `name` in `dir`, and fails if its backlog is full. Needs a runtime.
 pub fn connect(dir: &Path, name: &str) -> io::Result<Stream> {
-    let folder = Folder::open(dir)?;
-    let short = SocketPath::to(&folder, name)?;
-    let _no_fork = ForkGuard::new();
-    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    socket.set_nonblocking(true)?;
-    socket.connect(&SockAddr::unix(&short.path)?)?;
-    Stream::new(UnixStream::from_std(socket.into())?)
+    connect_as(dir, name, |socket| Stream::new(UnixStream::from_std(socket.into())?))
 }
 
 /// As [`connect`], for a thread that has no runtime.
 pub fn connect_blocking(dir: &Path, name: &str) -> io::Result<SyncStream> {
+    connect_as(dir, name, SyncStream::new)
+}
+
+fn connect_as<T>(dir: &Path, name: &str, wrap: fn(Socket) -> io::Result<T>) -> io::Result<T> {
     let folder = Folder::open(dir)?;
     let short = SocketPath::to(&folder, name)?;
     let _no_fork = ForkGuard::new();
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(&short.path)?)?;
-    SyncStream::new(socket)
+    wrap(socket)
 }
 
 /// A path to a file in a directory that is short enough for a socket address. Valid while this value and the

@@ -9,6 +9,7 @@ use socket2::{SockRef, Socket};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
+use super::acceptor::BLOCKING_TIME;
 use crate::host::fork::CloseOnFork;
 
 #[cfg(not(target_vendor = "apple"))]
@@ -69,6 +70,8 @@ impl SyncStream {
         #[cfg(target_vendor = "apple")]
         socket.set_nosigpipe(true)?;
         socket.set_nonblocking(false)?;
+        socket.set_read_timeout(Some(BLOCKING_TIME))?;
+        socket.set_write_timeout(Some(BLOCKING_TIME))?;
         CloseOnFork::new(socket).map(SyncStream)
     }
 }

@@ -32,14 +32,6 @@ impl From<String> for NodeId {
     }
 }
 
-// openraft's storage test suite names its nodes by numbers.
-#[cfg(test)]
-impl From<u64> for NodeId {
-    fn from(n: u64) -> Self {
-        NodeId(n.to_string().into())
-    }
-}
-
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)

@@ -62,12 +62,6 @@ impl ForwardedReads {
         }
     }
 
-    /// The number of running reads.
-    #[cfg(test)]
-    pub(crate) fn running(&self) -> usize {
-        self.reads.lock().running.len()
-    }
-
     /// Cancels all current and future reads.
     pub(crate) fn close(&self) {
         self.closing.close();
@@ -101,7 +95,7 @@ mod tests {
         all.cancel(8);
         assert!(other.is_cancelled());
         drop(registered);
-        assert_eq!(all.running(), 1);
+        assert_eq!(all.reads.lock().running.len(), 1);
         // Only the newest cancellations are kept.
         (100..100 + 2 * MAX_EARLY_CANCELS as u64).for_each(|read| all.cancel(read));
         assert!(all.reads.lock().early.len() <= MAX_EARLY_CANCELS);

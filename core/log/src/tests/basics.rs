@@ -69,7 +69,7 @@ fn the_cache_stays_within_its_limit_once_written() {
     let disk = Disk::default();
     let log = open(&disk);
     append(&log, records(1, 1..=200));
-    assert!(log.0.shared.core.lock().cache.bytes() <= SMALL.cache_bytes);
+    assert!(log.0.shared.core.lock().cache.bytes <= SMALL.cache_bytes);
     assert_eq!(all(&log), records(1, 1..=200));
 }
 

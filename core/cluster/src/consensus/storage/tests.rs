@@ -50,3 +50,10 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
 async fn openraft_storage_suite() {
     Suite::test_all(Builder).await.expect("the suite passes");
 }
+
+// openraft's storage test suite names its nodes by numbers.
+impl From<u64> for crate::consensus::types::NodeId {
+    fn from(n: u64) -> Self {
+        n.to_string().into()
+    }
+}
