@@ -51,9 +51,8 @@ fn connect(dir: &Path) -> io::Result<SyncStream> {
 /// Fails unless the node answers on a new connection.
 fn probe(dir: &Path) -> io::Result<()> {
     let mut stream = connect(dir)?;
-    stream
-        .write_all(&frame(&Request { timeout_ms: 0, call: Some(Call::IsLockWanted(Empty {})) }))?;
-    stream.read_exact(&mut [0])
+    let request = Request { timeout_ms: 0, call: Some(Call::IsLockWanted(Empty {})) };
+    stream.write_all(&frame(&request)).and_then(|()| stream.read(&mut [0])).map(drop)
 }
 
 struct Socket {
@@ -70,11 +69,13 @@ impl Socket {
     fn wait_for<T>(&mut self, mut step: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let mut silence = Duration::ZERO;
         while silence < self.timeout + GRACE_TIME {
+            let start = env::now();
             match step(self) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => silence += BLOCKING_TIME,
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 result => return result,
             }
+            // The time during which this process was suspended itself does not count.
+            silence += env::since(start).min(BLOCKING_TIME);
             if silence >= self.timeout && probe(&self.dir).is_ok() {
                 silence = Duration::ZERO;
             }

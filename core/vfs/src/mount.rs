@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::fork::{self, ForkGuard};
 use quorumlite_base::host::per_process::PerProcess;
@@ -324,7 +325,7 @@ impl Supervision {
 
     fn send(&mut self, is_active: bool, is_first: bool) -> Result<()> {
         self.1.connect(|| self.0.connect())?;
-        let Options { fence, timeout, .. } = self.2;
-        self.1.call(Call::Supervise(Supervise { is_active, fence, is_first }), timeout).map(drop)
+        let call = Call::Supervise(Supervise { is_active, fence: self.2.fence, is_first });
+        self.1.call(call, env::FOREVER).map(drop)
     }
 }

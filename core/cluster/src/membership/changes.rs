@@ -76,7 +76,7 @@ impl MembershipService {
             force,
         };
         let local = || self.handle_change(method, &request);
-        self.router.member_change(deadline, method, codec::encode(&request), local).await
+        self.router.index_from_leader(deadline, method, codec::encode(&request), local).await
     }
 
     /// The members as the leader lists them.
@@ -166,7 +166,7 @@ impl MembershipService {
     pub async fn reset_clock(&self, deadline: Instant) -> Result<u64> {
         let request = codec::encode(&proto::BarrierRequest { timeout_ms: remaining_ms(deadline) });
         let local = || self.consensus.reset_clock();
-        self.router.member_change(deadline, Method::ResetClock, request, local).await
+        self.router.index_from_leader(deadline, Method::ResetClock, request, local).await
     }
 
     /// Sets the voter policy through the leader.
@@ -177,7 +177,7 @@ impl MembershipService {
         };
         let local = || self.handle_keep_voters(&request);
         self.router
-            .member_change(deadline, Method::KeepVoters, codec::encode(&request), local)
+            .index_from_leader(deadline, Method::KeepVoters, codec::encode(&request), local)
             .await
     }
 

@@ -28,8 +28,10 @@ impl MembershipService {
         };
         let local = || self.handle_transfer(node_id);
         let body = codec::encode(&request);
-        let term =
-            self.router.member_change(deadline, Method::TransferLeadership, body, local).await?;
+        let term = self
+            .router
+            .index_from_leader(deadline, Method::TransferLeadership, body, local)
+            .await?;
         let mut watch = self.consensus.leadership.watch_leader();
         loop {
             let now = self.consensus.leadership.term();

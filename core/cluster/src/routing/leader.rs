@@ -225,7 +225,8 @@ impl Router {
         outcome(leader, sent, decode)
     }
 
-    pub(super) async fn index_from_leader<Fut>(
+    /// Makes a call whose response has a log index as its first field, and returns that.
+    pub(crate) async fn index_from_leader<Fut>(
         &self,
         deadline: Instant,
         method: Method,
@@ -236,20 +237,6 @@ impl Router {
         Fut: Future<Output = Result<u64>>,
     {
         let local = move || local().map_ok(|index| proto::BarrierResponse { index });
-        Ok(self.call_leader(deadline, method, body, local).await?.index)
-    }
-
-    pub(crate) async fn member_change<Fut>(
-        &self,
-        deadline: Instant,
-        method: Method,
-        body: Bytes,
-        local: impl Fn() -> Fut,
-    ) -> Result<u64>
-    where
-        Fut: Future<Output = Result<u64>>,
-    {
-        let local = move || local().map_ok(|index| proto::MemberResponse { index, listed: None });
         Ok(self.call_leader(deadline, method, body, local).await?.index)
     }
 
