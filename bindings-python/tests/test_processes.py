@@ -59,7 +59,7 @@ def test_a_busy_owner_serves_clients_which_take_over_from_it(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("before", "during", "code", "rows"),
     [
-        ([], "INSERT INTO t VALUES (1)", "TIMEOUT", 0),
+        (["INSERT INTO t VALUES (0)"], "INSERT INTO t VALUES (1)", "TIMEOUT", 1),
         (["BEGIN", "INSERT INTO t VALUES (1)"], "COMMIT", "TIMEOUT_MAYBE_APPLIED", 1),
         # More than the socket's buffer holds, so the owner never gets the whole commit.
         (["BEGIN", "INSERT INTO t VALUES (randomblob(900000))"], "COMMIT", "TIMEOUT", 0),
