@@ -1,9 +1,11 @@
 /** `ClosableIterator`: the part of the async iterator protocol that our streams share. */
 
 /** An async iterator that releases what it holds however a `for await` loop ends. */
-export abstract class ClosableIterator<T>
-  implements AsyncIterableIterator<T, undefined, undefined>
-{
+export abstract class ClosableIterator<T> implements AsyncIterableIterator<
+  T,
+  undefined,
+  undefined
+> {
   /** The next item. */
   abstract next(): Promise<IteratorResult<T, undefined>>;
 

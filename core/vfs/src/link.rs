@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::env::acceptor::{BLOCKING_TIME, CONNECT_ATTEMPTS};
-use quorumlite_base::env::local_socket::{SyncStream, WakeSocket, connect_blocking};
+use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
+use quorumlite_base::env::local_socket::{BLOCKING_TIME, SyncStream, WakeSocket, connect_blocking};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Empty, Reply, Request, SOCKET, frame, receive_more, take_frame};
 

@@ -23,8 +23,6 @@ const BIND_ATTEMPTS: u32 = 20;
 
 /// How often, and at what interval, a client looks for the socket after it has sent a wake-up.
 pub const CONNECT_ATTEMPTS: (u32, Duration) = (25, Duration::from_millis(1));
-/// How long a read or write of a `SyncStream` blocks before it fails with `WouldBlock`, except on Windows.
-pub const BLOCKING_TIME: Duration = Duration::from_millis(100);
 
 /// Failures are only logged, since a node works without other processes.
 pub struct Acceptor {

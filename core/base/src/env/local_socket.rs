@@ -11,7 +11,7 @@ use rustix::fs::Mode;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
-pub use super::local_stream::{Stream, SyncStream};
+pub use super::local_stream::{BLOCKING_TIME, Stream, SyncStream};
 use crate::host::folder::Folder;
 use crate::host::fork::{CloseOnFork, ForkGuard};
 use crate::host::{owner, private};

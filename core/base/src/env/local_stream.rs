@@ -3,15 +3,17 @@
 //! Forked children inherit neither, and writing raises no `SIGPIPE`.
 
 use std::io::{self, Read};
+use std::time::Duration;
 
 use rustix::process::geteuid;
 use socket2::{SockRef, Socket};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
-use super::acceptor::BLOCKING_TIME;
 use crate::host::fork::CloseOnFork;
 
+/// How long a read or write of a [`SyncStream`] blocks before it fails with `WouldBlock`.
+pub const BLOCKING_TIME: Duration = Duration::from_millis(100);
 #[cfg(not(target_vendor = "apple"))]
 const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
 /// `SO_NOSIGPIPE` is set instead.

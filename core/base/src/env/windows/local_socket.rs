@@ -74,6 +74,8 @@ pub fn connect(dir: &Path, name: &str) -> io::Result<Stream> {
 
 /// A connection whose reads and writes block.
 pub type SyncStream = std::fs::File;
+/// A pipe has no timeout.
+pub const BLOCKING_TIME: std::time::Duration = std::time::Duration::MAX;
 
 /// As [`connect`], for a thread that has no runtime.
 pub fn connect_blocking(dir: &Path, name: &str) -> io::Result<SyncStream> {
