@@ -11,7 +11,8 @@ TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 BIN := $(CURDIR)/.venv/bin
 STAMPS := .venv/stamps
 TOOLS := $(TARGET)/tools/bin
-PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+DOWNLOAD := $(CURDIR)/.ci/download
+PIP := $(DOWNLOAD) $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # The test build compiles our crates with Clippy's driver. `cargo clippy` would check every dependency once more.
 LINTED := RUSTC_WORKSPACE_WRAPPER=clippy-driver
 BUILD := $(LINTED) cargo build $(CARGO_FLAGS) --workspace --lib --bins --tests --examples
@@ -83,7 +84,8 @@ demo-build: $(STAMPS)/venv
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
 	python-test,$(CLIENT_STAGE)+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),docs-test
 CLIENT_STAGE := python-test:SUITE=client
-SLOW_STAGES = rust-test:SUITE=slow \
+SLOW_STAGES = python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
+	rust-test:SUITE=slow \
 	$(if $(filter Linux,$(shell uname)),long-test:NAME=sqlite-upgrade $(call with,GO,docs-test:SUITE=extension)) \
 	instructions example-test:NAME=python docs-test:SUITE=guides python-test:SUITE=django \
 	$(call with,NODE,example-test:NAME=node console-test) \
@@ -91,15 +93,16 @@ SLOW_STAGES = rust-test:SUITE=slow \
 		$(call with,NODE,example-test:NAME=mixed)) \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,package-check:NAME=mobile:PARTS=classes)) \
 	$(call with,SWIFT,check:NAME=swift-format swift-test example-test:NAME=swift docs-test:SUITE=swift) \
-	python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
-	$(call with,MINGW,package-check:NAME=targets:TARGETS=x86_64-pc-windows-gnu) \
-	$(addprefix check:NAME=,rust-doc minimal orms dependencies proto tools benchmarks) sim-bugs
+	$(addprefix check:NAME=,rust-doc minimal tools benchmarks)
+# These share no build folder and no port with the slow stages. They get the processor time that those leave.
+IDLE_STAGES = sim-bugs $(addprefix check:NAME=,orms dependencies proto) \
+	$(call with,MINGW,package-check:NAME=targets:TARGETS=x86_64-pc-windows-gnu)
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
 
 test-full: $(STAMPS)/venv ## Run make test and then the slow stages
-	@MAKE=$(MAKE) .ci/stages $(STAGES) $(SLOW_STAGES)
+	@MAKE=$(MAKE) .ci/stages $(STAGES) '$(strip $(SLOW_STAGES))+$(addprefix ~,$(IDLE_STAGES))'
 
 # With a rule for each language, make -k reports the problems of all. Cargo repeats the warnings of a build that is up to date.
 lint:: rust-build ## Check formatting, lints, types, links and generated files
@@ -194,7 +197,7 @@ $(STAMPS)/demo-data: $(STAMPS)/wheel-tools
 	@touch $@
 
 $(STAMPS)/node-tools: bindings-node/package-lock.json $(STAMPS)/venv
-	cd bindings-node && npm ci --silent --ignore-scripts
+	cd bindings-node && $(DOWNLOAD) npm ci --silent --ignore-scripts
 	@touch $@
 
 # ---- Rust

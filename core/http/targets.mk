@@ -1,7 +1,7 @@
 # The web console (docs/console.md). Its build is committed, so only these targets and `lint` need Node.js.
 
 $(CONSOLE_TOOLS): $(CONSOLE)/package-lock.json
-	cd $(CONSOLE) && npm ci --silent --ignore-scripts
+	cd $(CONSOLE) && $(DOWNLOAD) npm ci --silent --ignore-scripts
 
 console: $(CONSOLE_TOOLS) ## Rebuild the web console
 	cd $(CONSOLE) && npm run --silent format && npm run --silent build

@@ -5,8 +5,11 @@ PACKAGE_FLAGS = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KI
 
 $(PACKAGING)/stamp: tools/packaging/requirements.txt
 	$(PYTHON) -m venv $(PACKAGING)
-	$(PACKAGING)/bin/python -m pip install --quiet --requirement $<
+	$(DOWNLOAD) $(PACKAGING)/bin/python -m pip install --quiet --requirement $<
 	touch $@
+
+# Two of its stages need this, and may run at the same time.
+test-full: $(PACKAGING)/stamp
 
 packages: $(PACKAGING)/stamp $(STAMPS)/node-tools ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
 	$(PACKAGING)/bin/python tools/packaging/build.py $(PACKAGE_FLAGS)

@@ -23,7 +23,7 @@ mod entity {
     impl ActiveModelBehavior for ActiveModel {}
 }
 
-const ADDRESS: &str = "127.0.0.1:7001";
+const ADDRESS: &str = "127.0.0.1:7011";
 const SECRET: &str = "the secret of this example";
 
 #[tokio::main]
@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     rusqlite::Connection::open("app.db")?.execute("INSERT INTO visit(library) VALUES ('rusqlite')", ())?;
 
-    let replica = Node::open(Config::new("replica").listen("127.0.0.1:7002").join([ADDRESS]).secret(SECRET)).await?;
+    let replica = Node::open(Config::new("replica").listen("127.0.0.1:7012").join([ADDRESS]).secret(SECRET)).await?;
     let latest = ReadOptions { consistency: Some(Consistency::Linearizable), ..Default::default() };
     let rows = replica.query_with("SELECT * FROM visit".into(), latest).await?;
     for visit in rows.deserialize::<entity::Model>()? {
