@@ -75,7 +75,7 @@ export const ErrorCode = {
   NOT_READY: "NOT_READY",
   /** A file is locked by another program, cannot be opened, or is being copied. */
   DATABASE_UNAVAILABLE: "DATABASE_UNAVAILABLE",
-  /** The process that holds the node is gone. */
+  /** The process that holds the node is gone, or does not accept a connection. */
   NODE_UNREACHABLE: "NODE_UNREACHABLE",
   /** This node stopped after a local error, to protect its data. */
   NODE_STOPPED: "NODE_STOPPED",

@@ -64,7 +64,7 @@ class ErrorCode:
     DATABASE_UNAVAILABLE: Final = "DATABASE_UNAVAILABLE"
     """A file is locked by another program, cannot be opened, or is being copied."""
     NODE_UNREACHABLE: Final = "NODE_UNREACHABLE"
-    """The process that holds the node is gone."""
+    """The process that holds the node is gone, or does not accept a connection."""
     NODE_STOPPED: Final = "NODE_STOPPED"
     """This node stopped after a local error, to protect its data."""
     REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"

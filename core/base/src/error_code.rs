@@ -60,7 +60,7 @@ pub enum ErrorCode {
     NotReady,
     /// A file is locked by another program, cannot be opened, or is being copied.
     DatabaseUnavailable,
-    /// The process that holds the node is gone.
+    /// The process that holds the node is gone, or does not accept a connection.
     NodeUnreachable,
     /// This node stopped after a local error, to protect its data.
     NodeStopped,

@@ -222,7 +222,7 @@ impl ClusterCore {
         );
         if config.takeover.is_none() {
             // The last run may have had another history.
-            replica.session_index().store(0, Ordering::Release);
+            replica.memory().session_index.store(0, Ordering::Release);
         }
         let counters = Arc::<Counters>::default();
         let peers = Peers::new(&replica, http_url, LeaderOptions::of(config));
@@ -392,7 +392,7 @@ impl ClusterCore {
         self.consensus.leadership.step_down().await;
         // A write returns before this node has applied it, and local reads would wait for it until `resume`.
         if !self.replica.client.is_suspended() {
-            let written = self.replica.session_index().load(Ordering::Acquire);
+            let written = self.replica.memory().session_index.load(Ordering::Acquire);
             _ = self.replica.wait_applied(written, deadline).await;
         }
         self.announcement.lock().take();
@@ -462,7 +462,7 @@ impl ClusterCore {
         self.writes.executor.stop().await;
         self.databases.stop().await;
         let _no_lease = self.read_lease.give_up().await;
-        self.replica.read_lease().clear();
+        self.replica.memory().read_lease.clear();
         if !self.replica.mark_closed() {
             return;
         }
@@ -479,6 +479,7 @@ impl ClusterCore {
         }
         self.consensus.shutdown().await;
         self.replica.client.shutdown().await;
+        self.consensus.store().close_memory();
         self.replica.identity.release();
     }
 

@@ -53,7 +53,7 @@ mod writes;
 
 pub use bootstrap::boot::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
-pub use databases::{Channel, Databases, load_receipt, transaction_receipt};
+pub use databases::{Channel, Databases, load_receipt, transaction_receipt, write_all};
 pub use devices::Tokens;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use lock_file::LockFile;

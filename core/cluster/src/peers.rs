@@ -373,7 +373,7 @@ impl Peers {
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             options: self.options(self.replica.node_id()),
             backups,
-            has_read_lease: self.replica.read_lease().index().is_some(),
+            has_read_lease: self.replica.memory().read_lease.index().is_some(),
             is_adopting: self.adoption.lock().strong_count() > 0,
             ..pong
         }))

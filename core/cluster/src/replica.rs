@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
-use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
+use quorumlite_pages::MemoryGuard;
 use quorumlite_transport::{Client, Server};
 
 use crate::consensus::{Consensus, codec};
@@ -72,17 +72,9 @@ impl Replica {
         })
     }
 
-    /// While it is valid, reads at `acknowledged` need not ask the leader, in any process.
-    #[inline]
-    pub fn read_lease(&self) -> &ReadLease {
-        &self.consensus.store().memory().read_lease
-    }
-
-    /// The index that `session` reads wait for: the highest that any handle has written or read, in any
-    /// process. Handles share it because connections to one SQLite file see each other's commits.
-    #[inline]
-    pub fn session_index(&self) -> &AtomicU64 {
-        &self.consensus.store().memory().session_index
+    /// What the node shares with its connections in all processes, such as the read lease.
+    pub fn memory(&self) -> MemoryGuard {
+        self.consensus.store().memory()
     }
 
     /// The unacknowledged commits of the feed `name` after the position `after`: as many as fit into
@@ -316,7 +308,7 @@ impl Replica {
 
     fn delay_reads_until(&self, index: u64) {
         self.replay_target.store(index, Ordering::Release);
-        self.session_index().fetch_max(index, Ordering::AcqRel);
+        self.memory().session_index.fetch_max(index, Ordering::AcqRel);
     }
 
     /// Whether this node is still replaying the entries that it had when it opened.

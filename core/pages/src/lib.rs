@@ -65,6 +65,6 @@ pub use page::{
 };
 pub use places::{FOLDER, MAIN, Places, check_name, resolve};
 pub use reader::Reader;
-pub use shared_memory::{Shared, SharedMemory};
+pub use shared_memory::{ClosableMemory, MemoryGuard, Shared, SharedMemory};
 pub use wal_index::empty_index_header;
 pub use writer::{Transaction, Writer};

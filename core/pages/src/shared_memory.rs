@@ -2,10 +2,12 @@
 
 use std::ops::Deref;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
-use memmap2::MmapRaw;
+use arc_swap::ArcSwap;
+use memmap2::{MmapMut, MmapRaw};
 use quorumlite_base::env;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::read_lease::ReadLease;
@@ -19,11 +21,12 @@ const EARLY_LOCKS: usize = 256;
 /// The content of the memory. All zeros are a valid state, in which nothing may be read.
 #[repr(C)]
 pub struct Shared {
-    /// The node's right to read without asking the leader.
+    /// While it is valid, reads at `acknowledged` need not ask the leader.
     pub read_lease: ReadLease,
     owner: AtomicU64,
     applied: AtomicU64,
-    /// The highest log index that a handle of the node has written or read, in any process.
+    /// The highest log index that a handle of the node has written or read, in any process. `session`
+    /// reads wait for it. Handles share it because connections to one SQLite file see each other's commits.
     pub session_index: AtomicU64,
     /// No file has shown a commit beyond this log index.
     pub visible_index: AtomicU64,
@@ -36,6 +39,13 @@ pub struct Shared {
 
 /// A [`Shared`] in a file of the data directory.
 pub struct SharedMemory(MmapRaw);
+
+/// A [`SharedMemory`] that can be unmapped while its holder lives on. Windows cannot delete a mapped file,
+/// and a closed node may stay in memory until a garbage collector frees it.
+pub struct ClosableMemory(ArcSwap<SharedMemory>);
+
+/// Keeps the memory of a [`ClosableMemory`] mapped.
+pub type MemoryGuard = arc_swap::Guard<Arc<SharedMemory>>;
 
 impl SharedMemory {
     /// Takes over the memory of the data directory `dir`, and ends all that the last owner allowed.
@@ -69,6 +79,28 @@ impl SharedMemory {
             true => Ok(SharedMemory(file.map(size_of::<Shared>())?)),
             false => Err(Error::NotOpen),
         }
+    }
+}
+
+impl ClosableMemory {
+    /// Keeps `memory` mapped until it is closed or dropped.
+    pub fn new(memory: SharedMemory) -> ClosableMemory {
+        ClosableMemory(ArcSwap::from_pointee(memory))
+    }
+
+    /// The memory. This does not block.
+    #[inline]
+    pub fn get(&self) -> MemoryGuard {
+        self.0.load()
+    }
+
+    /// Continues with private memory, which allows no read and keeps only the session's position.
+    pub fn close(&self) {
+        let Ok(private) = MmapMut::map_anon(size_of::<Shared>()) else { return };
+        let (old, new) = (self.get(), SharedMemory(private.into()));
+        new.session_index.store(old.session_index.load(SeqCst), SeqCst);
+        new.visible_index.store(old.visible_index.load(SeqCst), SeqCst);
+        self.0.store(new.into());
     }
 }
 

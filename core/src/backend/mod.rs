@@ -13,7 +13,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::settings::ConnectionSettings;
-use quorumlite_pages::Shared;
+use quorumlite_pages::MemoryGuard;
 use quorumlite_sqlite::{Origin, Pool};
 use quorumlite_system::Fence;
 use quorumlite_vfs::Options;
@@ -183,7 +183,7 @@ impl Backend {
         both!(self, node => node.consistency())
     }
 
-    fn shared(&self) -> &Shared {
+    fn shared(&self) -> MemoryGuard {
         both!(self, node => node.shared())
     }
 

@@ -22,7 +22,7 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, Slot};
-use quorumlite_pages::Shared;
+use quorumlite_pages::MemoryGuard;
 use quorumlite_sqlite::Pool;
 
 pub(crate) use supervisor::MOVE_PREFIX;
@@ -136,7 +136,7 @@ impl LocalNode {
         &self.handle.core.reads.pool
     }
 
-    pub(crate) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> MemoryGuard {
         self.handle.core.consensus.store().memory()
     }
 
@@ -160,11 +160,6 @@ impl LocalNode {
     /// The runtime on which the node was opened.
     pub(crate) fn runtime(&self) -> &env::Spawner {
         &self.handle.runtime
-    }
-
-    #[cfg(test)]
-    pub(crate) fn core_for_test(&self) -> &Arc<ClusterCore> {
-        &self.handle.core
     }
 
     pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {

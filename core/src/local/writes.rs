@@ -51,7 +51,7 @@ impl GroupSender for Arc<ClusterCore> {
             self.counters.write_latency.record(env::since(started));
             results.iter().for_each(|result| self.counters.wrote(result));
             let index = results.iter().map(log_index).max().unwrap_or(0);
-            self.replica.session_index().fetch_max(index, Ordering::SeqCst);
+            self.replica.memory().session_index.fetch_max(index, Ordering::SeqCst);
             results
         })
     }

@@ -39,18 +39,6 @@ fn begin_frame(message: &impl Message, more_bytes: usize) -> Vec<u8> {
     frame
 }
 
-/// Writes all of `bytes`.
-pub(crate) async fn write_all(stream: &Stream, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        stream.ready(Interest::WRITABLE).await?;
-        match stream.try_write(bytes) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            written => bytes = &bytes[written?..],
-        }
-    }
-    Ok(())
-}
-
 /// Decodes the messages of one connection. Its buffer grows only as bytes arrive.
 ///
 /// The error `InvalidData` means that the peer violated the protocol.

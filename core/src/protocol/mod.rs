@@ -15,11 +15,10 @@ mod writes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-pub(crate) use frames::{
-    FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, frame, request_frame, write_all,
-};
+pub(crate) use frames::{FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, frame, request_frame};
 pub use messages::SupervisorView;
 pub(crate) use messages::*;
+pub(crate) use quorumlite_cluster::write_all;
 pub(crate) use send_queue::SendQueue;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};

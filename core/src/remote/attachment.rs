@@ -25,7 +25,7 @@ pub(crate) struct Dialer {
     pub(super) timeout: Duration,
     pub(super) consistency: Consistency,
     pub(super) request_ids: Arc<RequestIds>,
-    pub(super) claims: ClaimSet,
+    pub(crate) claims: ClaimSet,
     keeps_open: bool,
     pub(crate) fence: Option<Fence>,
     promoted: OnceLock<LocalNode>,

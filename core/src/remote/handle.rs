@@ -10,7 +10,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::{Shared, SharedMemory};
+use quorumlite_pages::{ClosableMemory, MemoryGuard, SharedMemory};
 use quorumlite_sqlite::Pool;
 use quorumlite_vfs::Mount;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +40,7 @@ struct Handle {
     /// With `Config::through_socket`, the handle that keeps the owner open.
     host: Option<LocalNode>,
     pool: Arc<Pool>,
-    memory: Arc<SharedMemory>,
+    memory: Arc<ClosableMemory>,
     queue: Arc<WriteQueues>,
     status_cache: StatusCache,
     closed: AtomicBool,
@@ -57,12 +57,11 @@ impl RemoteNode {
         host: Option<LocalNode>,
         dir: &Path,
     ) -> Result<RemoteNode> {
-        let mount = Mount::open(dir)?;
         let handle = Handle {
             attachment,
             host,
-            memory: mount.shared_memory()?,
-            pool: Pool::new(mount),
+            memory: ClosableMemory::new(SharedMemory::open(dir)?).into(),
+            pool: Pool::new(Mount::open(dir)?),
             queue: Arc::default(),
             status_cache: StatusCache::default(),
             closed: AtomicBool::new(false),
@@ -152,8 +151,8 @@ impl RemoteNode {
     }
 
     /// The memory that each owner in turn shares with its clients.
-    pub(crate) fn shared(&self) -> &Shared {
-        &self.handle.memory
+    pub(crate) fn shared(&self) -> MemoryGuard {
+        self.handle.memory.get()
     }
 
     /// The default consistency level.
@@ -173,13 +172,8 @@ impl RemoteNode {
         &self.handle.writes
     }
 
-    pub(super) fn dialer(&self) -> &Dialer {
+    pub(crate) fn dialer(&self) -> &Dialer {
         &self.handle.attachment.dialer
-    }
-
-    #[cfg(test)]
-    pub(crate) fn claims(&self) -> Vec<quorumlite_system::leases::Claim> {
-        self.dialer().claims.to_vec()
     }
 
     pub(crate) fn queue(&self) -> &Arc<WriteQueues> {
@@ -213,7 +207,8 @@ impl Handle {
         // Also fires if the runtime drops the task.
         let ended = self.ended.clone().drop_guard();
         let (attachment, host) = (self.attachment.clone(), self.host.clone());
-        let (queue, writes) = (self.queue.clone(), self.writes.clone());
+        let (queue, writes, memory) =
+            (self.queue.clone(), self.writes.clone(), self.memory.clone());
         self.closing.close();
         self.pool.close();
         if let Some(promoted) = attachment.dialer.promoted() {
@@ -231,6 +226,7 @@ impl Handle {
                 // Closing can fail only if writes are queued, and its own queue is unused.
                 _ = local.close().await;
             }
+            memory.close();
             drop((attachment, ended));
         });
     }

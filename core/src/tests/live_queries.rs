@@ -38,6 +38,10 @@ async fn open(config: Config) -> Node {
     node
 }
 
+fn is_dispatching(node: &Node) -> bool {
+    node.dispatcher.0.try_lock().is_ok_and(|current| current.strong_count() > 0)
+}
+
 async fn in_memory() -> Node {
     open(Config::new(":memory:")).await
 }
@@ -141,7 +145,7 @@ async fn invalid_statements_are_refused() {
         "FORBIDDEN_WRITE_IN_QUERY"
     );
     assert_eq!(node.watch("SELECT * FROM missing", ()).await.unwrap_err().kind(), ErrorKind::Sql);
-    assert!(!node.dispatcher.is_running());
+    assert!(!is_dispatching(&node));
     let watch = node.watch(COUNT, ()).await.unwrap();
     assert_eq!(next_integer(&watch).await, 1);
     node.close().await.unwrap();
@@ -227,9 +231,9 @@ async fn closing_ends_pending_calls_and_the_last_one_stops_the_dispatcher() {
     node.execute(INSERT, ()).await.unwrap();
     assert!(watch.is_closed() && watch.next(None).await.unwrap().is_none());
     assert_eq!(next_integer(&other).await, 2);
-    assert!(node.dispatcher.is_running());
+    assert!(is_dispatching(&node));
     drop(other);
-    assert!(!node.dispatcher.is_running());
+    assert!(!is_dispatching(&node));
     node.close().await.unwrap();
 }
 

@@ -300,6 +300,6 @@ impl Node {
     }
 
     pub(crate) fn core_for_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {
-        self.local_for_test().core_for_test()
+        self.local_for_test().core().expect("the node is open")
     }
 }

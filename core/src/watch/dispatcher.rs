@@ -35,7 +35,7 @@ pub(super) enum Dependency {
 
 /// The dispatcher of a handle on one database, which exists only while that has live queries.
 #[derive(Default)]
-pub(crate) struct LazyDispatcher(tokio::sync::Mutex<Weak<Dispatcher>>);
+pub(crate) struct LazyDispatcher(pub(crate) tokio::sync::Mutex<Weak<Dispatcher>>);
 
 impl LazyDispatcher {
     pub(super) async fn get_or_start(&self, node: &Backend) -> Result<Arc<Dispatcher>> {
@@ -55,15 +55,10 @@ impl LazyDispatcher {
         *current = Arc::downgrade(&dispatcher);
         Ok(dispatcher)
     }
-
-    #[cfg(test)]
-    pub(crate) fn is_running(&self) -> bool {
-        self.0.try_lock().is_ok_and(|current| current.strong_count() > 0)
-    }
 }
 
 /// Dropping this stops the task.
-pub(super) struct Dispatcher {
+pub(crate) struct Dispatcher {
     channels: Channels,
     /// Cancelled, with the cause, when the node closes or fails.
     pub(super) stopped: Cancel,

@@ -120,6 +120,28 @@ async fn memory_and_descriptors_do_not_leak() {
     node.close().await.expect("it closes");
 }
 
+/// Windows cannot delete a file that is open or mapped, and most languages free a closed handle only later.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_node_holds_no_file_while_its_handles_live() {
+    for is_client in [false, true] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().canonicalize().expect("its path").display().to_string();
+        let held = || {
+            let maps = std::fs::read_to_string("/proc/self/maps").expect("/proc");
+            let open = std::fs::read_dir("/proc/self/fd").expect("/proc").flatten();
+            let open = open.flat_map(|it| it.path().read_link()).map(|it| it.display().to_string());
+            let all = maps.lines().map(str::to_owned).chain(open);
+            all.filter(|it| it.contains(&format!("{path}/"))).collect::<Vec<_>>()
+        };
+        let node = Node::open(Config::new(dir.path()).through_socket(is_client)).await.unwrap();
+        node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
+        node.query("SELECT * FROM t", ()).await.expect("a read");
+        assert!(held().iter().any(|it| it.ends_with("quorumlite-shm")));
+        node.close().await.expect("it closes");
+        assert_eq!(held(), [""; 0], "is_client: {is_client}");
+    }
+}
+
 /// Their callers are aborted during or between statements. They must not leak memory or block checkpoints or writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_transactions_leave_nothing_behind() {

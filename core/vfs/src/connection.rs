@@ -610,6 +610,7 @@ impl Connection {
     /// Copies the real WAL into the real database file, and empties it if `truncates`. Returns whether
     /// that is complete.
     pub(crate) fn checkpoint(&mut self, truncates: bool) -> Result<bool> {
+        // Unlike a read, which can do without the node, this must connect again.
         self.opened.take_if(|_| !self.client.is_connected());
         self.peek(0, &mut [])?;
         match self.call(Call::Checkpoint(truncates)) {

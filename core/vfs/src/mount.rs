@@ -136,7 +136,9 @@ impl Mount {
 
     /// Undoes one [`Mount::open`], so that a closed node's files are plain ones for this process again.
     pub fn close(&self) {
-        self.users.fetch_sub(1, SeqCst);
+        if self.users.fetch_sub(1, SeqCst) == 1 {
+            self.cache.get().lock().memory = None;
+        }
     }
 
     /// Whether the VFS uses this.
@@ -183,14 +185,6 @@ impl Mount {
     /// The node's data directory.
     pub fn dir(&self) -> &Path {
         self.places.dir()
-    }
-
-    /// The memory of the node's current or last owner.
-    ///
-    /// # Errors
-    /// No node has run in the directory.
-    pub fn shared_memory(&self) -> Result<Arc<SharedMemory>> {
-        Ok(Arc::new(SharedMemory::open(self.dir())?))
     }
 
     /// The environment variables with which the extension opens this mount in another process.
@@ -292,7 +286,7 @@ impl Mount {
         if let Some(memory) = known.filter(|memory| memory.owner() == opened.owner) {
             return Ok(memory);
         }
-        let memory = self.shared_memory()?;
+        let memory = Arc::new(SharedMemory::open(self.dir())?);
         self.cache.get().lock().memory = Some(memory.clone());
         Ok(memory)
     }

@@ -58,7 +58,7 @@ public enum ErrorCode {
     public static let `notReady` = "NOT_READY"
     /// A file is locked by another program, cannot be opened, or is being copied.
     public static let `databaseUnavailable` = "DATABASE_UNAVAILABLE"
-    /// The process that holds the node is gone.
+    /// The process that holds the node is gone, or does not accept a connection.
     public static let `nodeUnreachable` = "NODE_UNREACHABLE"
     /// This node stopped after a local error, to protect its data.
     public static let `nodeStopped` = "NODE_STOPPED"

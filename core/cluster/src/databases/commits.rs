@@ -241,7 +241,7 @@ impl Databases {
         let index = response.as_ref().map_or(0, |response| response.index);
         let is_accepted = response.as_ref().is_ok_and(|response| response.refusal.is_none());
         if is_accepted {
-            self.replica.read_lease().require(index);
+            self.replica.memory().read_lease.require(index);
         }
         if applied.is_none() {
             // After a refusal, this shows whether an earlier attempt has committed.

@@ -102,7 +102,7 @@ impl Databases {
             node_id: self.replica.node_id().to_owned(),
             instance: self.lease_table.instance,
             sequence: self.locks.next_number(),
-            index: self.replica.read_lease().required().max(self.store.applied()),
+            index: self.replica.memory().read_lease.required().max(self.store.applied()),
             leases: leases.collect(),
         }
     }

@@ -59,7 +59,7 @@ use tracing::Instrument;
 pub(crate) use self::decider::Decider;
 pub(crate) use self::lease_table::LeaseTable;
 use self::locks::Locks;
-pub use self::socket::Channel;
+pub use self::socket::{Channel, write_all};
 use crate::config::Config;
 use crate::peers::Peers;
 use crate::replica::Replica;
@@ -170,7 +170,7 @@ impl Databases {
         if !self.locks.needs_lease {
             // No other node can commit, so connections may read even while this process is gone.
             let index = self.replica.consensus.commit_index();
-            self.replica.read_lease().renew(index, ReadLease::now() + env::FOREVER);
+            self.replica.memory().read_lease.renew(index, ReadLease::now() + env::FOREVER);
         }
         self.connect_mount();
         if config.socket {

@@ -379,7 +379,7 @@ impl Session {
         let outcome = with_stack(|| databases.commit_tasks().help(submit))?;
         let result = result_of(&outcome).await;
         let index = result.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
-        databases.replica.session_index().fetch_max(index, Ordering::AcqRel);
+        databases.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
         result
     }
 

@@ -123,14 +123,18 @@ impl Channel for Socket {
     }
 
     async fn send(&mut self, reply: Reply) {
-        let frame = frame(&reply);
-        let mut rest = &frame[..];
-        while !rest.is_empty() && self.stream.ready(Interest::WRITABLE).await.is_ok() {
-            match self.stream.try_write(rest) {
-                Ok(bytes) => rest = &rest[bytes..],
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(_) => return,
-            }
+        _ = write_all(&self.stream, &frame(&reply)).await;
+    }
+}
+
+/// Writes all of `bytes` to a local socket.
+pub async fn write_all(stream: &Stream, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        stream.ready(Interest::WRITABLE).await?;
+        match stream.try_write(bytes) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            written => bytes = &bytes[written?..],
         }
     }
+    Ok(())
 }

@@ -85,10 +85,10 @@ impl Databases {
             if !wait || tables.as_ref().is_none_or(|tables| !tables.is_empty()) {
                 let last = known.state.unwrap_or_default().index;
                 // The store has a state just before its file.
-                let (index, in_files) = (applied.max(last).max(known.since), &self.store.memory());
+                let index = applied.max(last).max(known.since);
                 drop(known);
                 if index <= self.store.applied() {
-                    let is_written = |_: &u64| in_files.applied() >= index;
+                    let is_written = |_: &u64| self.store.memory().applied() >= index;
                     changes.wait_for(is_written).await.map_err(|_| Error::closed())?;
                 }
                 return Ok((index, tables));

@@ -77,8 +77,7 @@ impl DeviceAccess {
     /// token was revoked, or after its database was dropped and another one got the name.
     pub(crate) async fn confirm(&self, device: &Device, method: Method, body: Bytes) -> Result<()> {
         if method == Method::FetchDatabase {
-            let index =
-                self.replica.consensus.store().memory().visible_index.load(Ordering::SeqCst);
+            let index = self.replica.memory().visible_index.load(Ordering::SeqCst);
             let applied = self.replica.wait_applied(index, env::now() + CONFIRM_TIMEOUT).await;
             applied.map_err(|_| not_ready("the member is still applying its log"))?;
         }

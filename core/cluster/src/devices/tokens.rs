@@ -101,7 +101,7 @@ impl Tokens {
             .await?
             .pop()
             .unwrap_or_default();
-        self.replica.session_index().fetch_max(result.index, Ordering::AcqRel);
+        self.replica.memory().session_index.fetch_max(result.index, Ordering::AcqRel);
         Ok(result)
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn enter(
     }
     if replica.identity.token().is_some() {
         // After a crash, the files have commits that no log applies again.
-        replica.session_index().fetch_min(database.applied_index(), Ordering::AcqRel);
+        replica.memory().session_index.fetch_min(database.applied_index(), Ordering::AcqRel);
     }
     let has_data = has_its_databases(replica);
     let follower = Follower {

@@ -94,7 +94,7 @@ impl Reporter {
                 && !problems.get(id).is_some_and(|problem| problem.slows_replication())
         });
         let is_dial_out = self.replica.is_dial_out();
-        let (local, remote) = self.replica.read_lease().reads();
+        let (local, remote) = self.replica.memory().read_lease.reads();
         let (write_lock_holder, held, write_lock_waiters) = self.databases.write_locks();
         Status {
             write_lock_holder,
@@ -237,7 +237,7 @@ impl Reporter {
             Member {
                 application: application.map(str::to_owned),
                 has_read_lease: match me {
-                    true => self.replica.read_lease().index().is_some(),
+                    true => self.replica.memory().read_lease.index().is_some(),
                     false => answer.is_some_and(|a| a.has_read_lease),
                 },
                 reachable: if me { Some(true) } else { asked.map(Option::is_some) },
@@ -310,7 +310,7 @@ impl Reporter {
     fn counted(&self) -> Totals<'_> {
         let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
-        let (local_reads, remote_reads) = self.replica.read_lease().reads();
+        let (local_reads, remote_reads) = self.replica.memory().read_lease.reads();
         Totals {
             local_reads,
             remote_reads,

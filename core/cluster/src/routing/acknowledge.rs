@@ -29,7 +29,7 @@ impl Acknowledger {
     /// # Errors
     /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`) if no leader answers before `deadline`.
     pub(crate) async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
-        self.router.replica.read_lease().require(index);
+        self.router.replica.memory().read_lease.require(index);
         let (read_lease, timeout_ms) = (self.read_lease.id(), remaining_ms(deadline));
         let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
         let (body, local) = (codec::encode(&request), || self.handle(request, deadline));

@@ -99,7 +99,7 @@ impl ReadLeaseKeeper {
                     () = self.keep_reporting() => {}
                     () = self.keep_renewing() => {}
                 }
-                self.replica.read_lease().clear();
+                self.replica.memory().read_lease.clear();
                 // If this request is lost, the lease expires.
                 _ = self.send(ReadLeaseAction::Release).await;
                 self.id.store(0, Ordering::Relaxed);
@@ -112,7 +112,7 @@ impl ReadLeaseKeeper {
 
     /// Returns when the leader refuses a renewal, or this node no longer reads.
     async fn keep_renewing(&self) {
-        let mut last_read = (self.replica.read_lease().reads(), env::now());
+        let mut last_read = (self.replica.memory().read_lease.reads(), env::now());
         while env::since(last_read.1) < IDLE_TIMEOUT && self.replica.stopped().is_none() {
             let (next, mut start) = (env::now() + RENEW_INTERVAL, ReadLease::now());
             match self.send(ReadLeaseAction::Renew).await {
@@ -130,14 +130,14 @@ impl ReadLeaseKeeper {
                     if InjectedBug::IgnoreReadLeaseIndex.is_active() {
                         index = 0;
                     }
-                    self.replica.read_lease().renew(index, start + READ_LEASE_TIME);
+                    self.replica.memory().read_lease.renew(index, start + READ_LEASE_TIME);
                 }
                 Ok(_) => {}
                 Err(error) => tracing::debug!(%error, "the read lease was not renewed"),
             }
             env::sleep_until(next).await;
-            if self.replica.read_lease().reads() != last_read.0 {
-                last_read = (self.replica.read_lease().reads(), env::now());
+            if self.replica.memory().read_lease.reads() != last_read.0 {
+                last_read = (self.replica.memory().read_lease.reads(), env::now());
             }
         }
     }
@@ -177,7 +177,7 @@ impl ReadLeaseKeeper {
         };
         let applied = self.consensus.database().applied_index();
         // The leader relies on this from now on, even if a repair should install an older state.
-        self.replica.read_lease().require(applied);
+        self.replica.memory().read_lease.require(applied);
         let is_renewal = action == ReadLeaseAction::Renew;
         let follower_ack = is_renewal.then(|| self.consensus.reads.follower_ack()).flatten();
         let request = ReadLeaseRequest {

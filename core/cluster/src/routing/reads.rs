@@ -162,12 +162,12 @@ impl Reads {
 
     /// The index that a read at `level`, `Acknowledged` or `Linearizable`, must wait for.
     pub async fn shared_read_index(&self, level: Consistency, deadline: Instant) -> Result<u64> {
-        let session = self.replica.session_index().load(Ordering::Acquire);
+        let session = self.replica.memory().session_index.load(Ordering::Acquire);
         if level != Consistency::Acknowledged {
             return Ok(self.shared_round(deadline).await?.committed);
         }
-        let (leased, asked) = (self.replica.read_lease().index(), env::now());
-        self.replica.read_lease().count_read(leased.is_some());
+        let (leased, asked) = (self.replica.memory().read_lease.index(), env::now());
+        self.replica.memory().read_lease.count_read(leased.is_some());
         if let Some(index) = leased {
             return self.replica.check_running().map(|()| index.max(session));
         }

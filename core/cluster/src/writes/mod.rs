@@ -151,7 +151,7 @@ impl Writes {
             |body| codec::results_from_proto(codec::decode(body, "the result of a write")?);
         let router = &self.acknowledger.router;
         let result = router.on_leader(caller.is_resent(), deadline, remote, local, decode).await;
-        self.replica.read_lease().require(log_index(&result));
+        self.replica.memory().read_lease.require(log_index(&result));
         result
     }
 
@@ -192,7 +192,7 @@ impl Writes {
             Ok(_) => vec![Err(codec::malformed("the results of writes")); writes.len()],
             Err(error) => return vec![Err(error); writes.len()],
         };
-        self.replica.read_lease().require(results.iter().map(log_index).max().unwrap_or(0));
+        self.replica.memory().read_lease.require(results.iter().map(log_index).max().unwrap_or(0));
         for error in results.iter_mut().filter_map(|result| result.as_mut().err()) {
             if unknown && error.index().is_none() {
                 *error = maybe_applied(error.message());

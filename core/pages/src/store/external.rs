@@ -48,7 +48,7 @@ impl Store {
         self.check_available(&file)?;
         self.notice_changes(name, &mut file);
         // A replacement that is recorded after the update changes the epoch after this.
-        let (epoch, owner) = (self.memory.epoch(), self.memory.owner());
+        let (epoch, owner) = (self.memory().epoch(), self.memory().owner());
         let updated = self.update(&database, &mut file, &[]);
         let (state, stamp) = (database.history.lock().state, stamp_at(&paths.database));
         let position = file.writer.as_ref().and_then(|writer| writer.position());
@@ -202,7 +202,7 @@ impl Store {
         let touch =
             file.writer.take().map_or(Touch::Whole, |writer| self.release(name, &paths, writer));
         (file.touched, file.is_damaged) = (file.touched.max(Some(touch)), false);
-        self.memory.next_epoch();
+        self.memory().next_epoch();
     }
 
     /// Closes a writer whose files were touched, without losing the commits in its WAL.

@@ -93,6 +93,15 @@ impl Store {
         self.open.lock().clear();
     }
 
+    /// Unmaps the shared memory, unless the store may still change a file and must announce that.
+    pub fn close_memory(&self) {
+        // A loan can outlive closing, but cannot begin after it.
+        if self.is_closed.load(SeqCst) && !self.all().iter().any(|it| it.history.lock().is_fetching)
+        {
+            self.memory.close();
+        }
+    }
+
     /// Syncs and closes the database `name`, until it is needed again.
     pub(super) fn close_file(&self, name: &str) {
         self.sync_database(&self.database(name), Duration::ZERO);

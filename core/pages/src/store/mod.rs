@@ -41,7 +41,7 @@ use self::transfer::Served;
 use crate::checksum_file::Stamp;
 use crate::places::Places;
 use crate::proto::{Change, State};
-use crate::shared_memory::SharedMemory;
+use crate::shared_memory::{ClosableMemory, MemoryGuard, SharedMemory};
 use crate::writer::Writer;
 
 /// The changes in the log entry with an index. They all belong to one database.
@@ -52,7 +52,7 @@ pub type ReadEntry = Box<dyn Fn(u64) -> Result<Vec<Change>> + Send + Sync>;
 /// The databases of one node.
 pub struct Store {
     places: Places,
-    memory: Arc<SharedMemory>,
+    memory: ClosableMemory,
     read_entry: ReadEntry,
     databases: Mutex<BTreeMap<String, Arc<Database>>>,
     /// Those that may have a writer, in the order in which they are closed if there are too many.
@@ -140,10 +140,9 @@ impl Store {
         (purged, applied, logged): (u64, u64, u64),
         read_entry: ReadEntry,
     ) -> Result<Store> {
-        let memory = SharedMemory::create(places.dir())?;
         let store = Store {
+            memory: ClosableMemory::new(SharedMemory::create(places.dir())?),
             places,
-            memory: memory.into(),
             read_entry,
             databases: Mutex::default(),
             open: Mutex::default(),
@@ -169,8 +168,8 @@ impl Store {
             let state = states.get(&database.name).copied().unwrap_or_default();
             database.history.lock().skip_to(state, synced);
         }
-        store.memory.visible_index.store(applied, SeqCst);
-        store.memory.set_applied(applied);
+        store.memory().visible_index.store(applied, SeqCst);
+        store.memory().set_applied(applied);
         Ok(store)
     }
 
@@ -180,8 +179,8 @@ impl Store {
     }
 
     /// The memory that the node shares with connections. This does not block.
-    pub fn memory(&self) -> &Arc<SharedMemory> {
-        &self.memory
+    pub fn memory(&self) -> MemoryGuard {
+        self.memory.get()
     }
 
     /// Applies the log up to the index `last`, of which `entries` are those with changes. Entries that
@@ -197,12 +196,12 @@ impl Store {
             self.note_use();
             let mut file = database.file.lock();
             if file.is_lent {
-                self.memory.next_epoch();
+                self.memory().next_epoch();
             } else if applied < self.logged || database.history.lock().may_be_updated() {
                 _ = self.update(database, &mut file, entries);
             }
         }
-        self.memory.set_applied(applied.max(last));
+        self.memory().set_applied(applied.max(last));
     }
 
     /// Continues from the `catalog` at the log index `applied`, without the entries before it. The
@@ -219,11 +218,11 @@ impl Store {
         if applied >= self.applied.load(SeqCst) {
             let changed: Vec<_> = self.all().into_iter().filter(skip).collect();
             self.applied.store(applied, SeqCst);
-            self.memory.next_epoch();
+            self.memory().next_epoch();
             for database in changed {
                 self.update_if_needed(&database, &mut database.file.lock());
             }
-            self.memory.set_applied(applied);
+            self.memory().set_applied(applied);
         }
     }
 
@@ -318,7 +317,7 @@ impl Store {
         let mut history = database.history.lock();
         for (slot, change) in changes.iter().enumerate() {
             if history.record((index, slot), change, index <= self.logged) {
-                self.memory.next_epoch();
+                self.memory().next_epoch();
             }
         }
         drop(history);
@@ -362,7 +361,7 @@ impl Store {
         if is_new {
             self.failed.lock().insert(database.name.clone(), database.clone());
             tracing::warn!(%error, "a database cannot be used on this node");
-            self.memory.next_epoch();
+            self.memory().next_epoch();
         }
         error
     }

@@ -82,7 +82,7 @@ impl Store {
             self.open_writer(database, file)?;
         }
         let position = file.writer.as_ref().and_then(|writer| writer.position());
-        self.memory.visible_index.fetch_max(position.map_or(0, |at| at.index), SeqCst);
+        self.memory().visible_index.fetch_max(position.map_or(0, |at| at.index), SeqCst);
         let (state, commits) = {
             let history = database.history.lock();
             let is_present = |it: &Commit| position.is_some_and(|at| it.state.index <= at.index);
@@ -144,7 +144,7 @@ impl Store {
             file.is_damaged = false;
         }
         let Some(writer) = &mut file.writer else { return Err(Error::NotOpen.into()) };
-        self.memory.visible_index.fetch_max(state.index, SeqCst);
+        self.memory().visible_index.fetch_max(state.index, SeqCst);
         let written = self.write(writer, commits, state, recent);
         match &written {
             Err(error) if error.code() == ErrorCode::CorruptionPages => file.is_damaged = true,

@@ -112,8 +112,8 @@ impl Store {
         let file = database.file.lock();
         file.readable.map(|id| Opened {
             id,
-            epoch: self.memory.epoch(),
-            owner: self.memory.owner(),
+            epoch: self.memory().epoch(),
+            owner: self.memory().owner(),
         })
     }
 
@@ -199,7 +199,7 @@ impl Store {
         };
         let mut response = call(request(&checksums, 0, 1))?;
         let Some(state) = response.state else { return Ok(()) };
-        self.memory.visible_index.fetch_max(state.index, SeqCst);
+        self.memory().visible_index.fetch_max(state.index, SeqCst);
         let is_newer = position.is_some_and(|at| at.index > state.index);
         if let Some(writer) = loan.writer.as_mut().filter(|_| !is_damaged)
             && (is_newer || writer.identify(state.position())?)
@@ -214,7 +214,7 @@ impl Store {
         if readable != Some(state.id) || page_size != Some(state.page_size) {
             loan.database.file.lock().readable = None;
         }
-        self.memory.next_epoch();
+        self.memory().next_epoch();
         let own = loan.writer.take().filter(|_| position.is_some());
         let paths = self.places.paths(name);
         if own.is_none() && response.next_page > state.page_count && !paths.database.exists() {

@@ -203,7 +203,7 @@ async fn an_abandoned_handshake_releases_no_lock() {
     let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
     let lock = client.lock("job", Default::default()).await.unwrap();
     let Route::Remote(remote) = client.backend.route() else { panic!("not a client") };
-    let hello = Hello { claims: remote.claims(), ..hello() };
+    let hello = Hello { claims: remote.dialer().claims.to_vec(), ..hello() };
     drop(Raw::greet(dir.path(), hello.clone()).await);
     tokio::time::sleep(Duration::from_millis(200)).await;
     node.execute(lock.guard(), ()).await.expect("the token is still valid");

@@ -79,7 +79,7 @@ public object ErrorCode {
     public const val NOT_READY: String = "NOT_READY"
     /** A file is locked by another program, cannot be opened, or is being copied. */
     public const val DATABASE_UNAVAILABLE: String = "DATABASE_UNAVAILABLE"
-    /** The process that holds the node is gone. */
+    /** The process that holds the node is gone, or does not accept a connection. */
     public const val NODE_UNREACHABLE: String = "NODE_UNREACHABLE"
     /** This node stopped after a local error, to protect its data. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
