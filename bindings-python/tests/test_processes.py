@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
 import time
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,7 @@ from conftest import RunPython, check
 from quorumlite import dbapi2
 
 needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
+needs_sigstop = pytest.mark.skipif(sys.platform == "win32", reason="this system has no SIGSTOP")
 # Python 3.12 and later warn of every fork in a process with threads.
 QUIET = ("-W", "ignore::DeprecationWarning")
 
@@ -55,7 +58,27 @@ def test_a_busy_owner_serves_clients_which_take_over_from_it(tmp_path: Path) -> 
             owner.kill()
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="this system has no SIGSTOP")
+@pytest.fixture
+def owner(tmp_path: Path) -> Iterator[int]:
+    """The ID of an idle process that owns ``tmp_path``."""
+    command = [sys.executable, "-c", BUSY_OWNER.replace("while True: pass", "input()"), tmp_path]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout
+        yield int(process.stdout.readline())
+        process.kill()
+
+
+@contextmanager
+def suspended(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
+    os.waitpid(pid, os.WUNTRACED)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+@needs_sigstop
 @pytest.mark.parametrize(
     ("before", "during", "code", "rows"),
     [
@@ -66,27 +89,28 @@ def test_a_busy_owner_serves_clients_which_take_over_from_it(tmp_path: Path) -> 
     ],
 )
 def test_a_session_times_out_while_the_owner_is_suspended(
-    tmp_path: Path, before: list[str], during: str, code: str, rows: int
+    tmp_path: Path, owner: int, before: list[str], during: str, code: str, rows: int
 ) -> None:
-    script = BUSY_OWNER.replace("while True: pass", "input()")
-    command = [sys.executable, "-c", script, tmp_path]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
-        try:
-            assert owner.stdout
-            owner.stdout.readline()
-            with quorumlite.open(tmp_path, timeout=1) as node, node.session() as session:
-                for sql in before:
-                    session.execute(sql)
-                owner.send_signal(signal.SIGSTOP)
-                os.waitpid(owner.pid, os.WUNTRACED)
-                with pytest.raises(quorumlite.Error) as failed:
-                    session.execute(during)
-                assert failed.value.code == code
-                owner.send_signal(signal.SIGCONT)
-                session.execute("INSERT INTO t VALUES (2)")
-                assert node.query("SELECT count(*) FROM t") == [(rows + 1,)]
-        finally:
-            owner.kill()
+    with quorumlite.open(tmp_path, timeout=1) as node, node.session() as session:
+        for sql in before:
+            session.execute(sql)
+        with suspended(owner), pytest.raises(quorumlite.Error) as failed:
+            session.execute(during)
+        assert failed.value.code == code
+        session.execute("INSERT INTO t VALUES (2)")
+        assert node.query("SELECT count(*) FROM t") == [(rows + 1,)]
+
+
+@needs_sigstop
+def test_a_driver_times_out_while_the_owner_is_suspended(tmp_path: Path, owner: int) -> None:
+    with closing(dbapi2.connect(tmp_path, isolation_level=None, node_timeout=1)) as db:
+        db.execute("PRAGMA journal_mode = WAL")
+        db.execute("INSERT INTO t VALUES (0)")
+        with suspended(owner), pytest.raises(sqlite3.OperationalError):
+            db.execute("INSERT INTO t VALUES (1)")
+        assert db.execute("PRAGMA wal_checkpoint").fetchone()[0] == 0
+        db.execute("INSERT INTO t VALUES (2)")
+        assert db.execute("SELECT a FROM t").fetchall() == [(0,), (2,)]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="an owner does not linger there")
