@@ -52,8 +52,11 @@ impl Header {
         let WalState { shape, frames, salt: [s0, s1, s2, s3, s4, s5, s6, s7], .. } = *state;
         let [size0, size1] = pack_page_size(shape.page_size).to_ne_bytes();
         let flags = u32::from_ne_bytes([1, state.is_big_endian.into(), size0, size1]);
+        // Without frames, SQLite must take the size from the file, which the application may overwrite.
+        // Our readers find it in the second word, which SQLite does not use.
         let mut words = [0; HEADER_WORDS];
-        words[..6].copy_from_slice(&[FORMAT_VERSION, 0, change, flags, frames, shape.page_count]);
+        words[..5].copy_from_slice(&[FORMAT_VERSION, shape.page_count, change, flags, frames]);
+        words[5] = if frames == 0 { 0 } else { shape.page_count };
         words[6..8].copy_from_slice(&state.checksum);
         words[8..10].copy_from_slice(&[[s0, s1, s2, s3], [s4, s5, s6, s7]].map(u32::from_ne_bytes));
         [words[10], words[11]] = Header(words).checksum();
@@ -66,12 +69,12 @@ impl Header {
 
     /// The shape has zeros if SQLite has built the index from an empty WAL.
     pub(crate) fn state(&self) -> WalState {
-        let [_, _, _, flags, frames, page_count, a, b, salt0, salt1, ..] = self.0;
+        let [_, own_size, _, flags, frames, size, a, b, salt0, salt1, ..] = self.0;
         let [_, is_big_endian, size0, size1] = flags.to_ne_bytes();
         let page_size = unpack_page_size(u16::from_ne_bytes([size0, size1]));
         let salt = [salt0, salt1].map(u32::to_ne_bytes);
         WalState {
-            shape: Shape { page_size, page_count },
+            shape: Shape { page_size, page_count: own_size.max(size) },
             frames,
             salt: std::array::from_fn(|i| salt.as_flattened()[i]),
             is_big_endian: is_big_endian != 0,

@@ -96,6 +96,19 @@ fn a_sync_fails_once_the_file_is_overwritten_but_not_if_it_is_only_touched() {
 }
 
 #[test]
+fn sqlite_reads_a_larger_file_that_was_copied_over_a_checkpointed_one() {
+    let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
+    let size = |index: &u64| history.image(*index).bytes.len();
+    let (small, large) = ((1..=9).min_by_key(size).unwrap(), (1..=9).max_by_key(size).unwrap());
+    assert!(size(&small) < size(&large));
+    let paths = paths(dir.path());
+    let mut writer = history.create(&paths, small);
+    assert!(writer.truncate_wal().unwrap());
+    fs::write(&paths.database, &history.image(large).bytes).unwrap();
+    assert_eq!(rows(&connect(&paths)), history.rows(large));
+}
+
+#[test]
 fn sqlite_recovers_the_wal_and_its_checkpoint_is_no_change() {
     let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
     let paths = paths(dir.path());
