@@ -21,6 +21,15 @@ linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux tracks de
 
 RUN = [*TOOL, "run", "--database", "app.db"]
 IDLE = "import os, time; print('started', os.getpid()); time.sleep(600)"
+READER = """
+import os, sqlite3, time
+db = sqlite3.connect("app.db", isolation_level=None)
+db.execute("CREATE TABLE IF NOT EXISTS event(id)")
+print("started", os.getpid())
+while True:
+    db.execute("SELECT * FROM event")
+    time.sleep(0.001)
+"""
 # Like Synapse, it allocates IDs in memory, so a second instance would break the primary key.
 WRITER = """
 import itertools, os, sqlite3, time
@@ -438,9 +447,20 @@ time.sleep(600)
     assert "".join(machine.output() for machine in machines).count("started") == 1
 
 
+def is_killed(pid: str) -> bool:
+    """Whether the process has ended, or will once it is no longer blocked by a frozen disk."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return True
+    # A fatal signal stays pending for the process, and the kernel then discards later ones.
+    pending = int(status.split("ShdPnd:")[1].split()[0], 16)
+    return any(pending >> (number - 1) & 1 for number in (signal.SIGTERM, signal.SIGKILL))
+
+
 @linux
 @pytest.mark.slow
-@pytest.mark.parametrize("program", [IDLE, WRITER], ids=["idle", "writing"])
+@pytest.mark.parametrize("program", [IDLE, READER, WRITER], ids=["idle", "reading", "writing"])
 def test_an_instance_moves_when_its_disk_hangs(machines: list[Machine], program: str) -> None:
     first = machines[0]
     image, disk = first.folder / "image", first.folder / "app.db.quorumlite"
@@ -452,9 +472,12 @@ def test_an_instance_moves_when_its_disk_hangs(machines: list[Machine], program:
         start(machines, program)
         eventually(lambda: first.call(*TOOL, "move", str(disk), first.name).returncode == 0)
         eventually(first.is_active)
+        pid = eventually(lambda: re.findall(r"started (\d+)", first.output()))[-1]
         subprocess.run(["fsfreeze", "--freeze", disk], check=True)
         find_active(machines[1:])
         assert not first.is_active()
+        eventually(lambda: is_killed(pid))
+        subprocess.run(["fsfreeze", "--unfreeze", disk], check=True)
         # If the node's threads block on its shared memory, the watchdog kills the command instead.
         reports = ("ending the command", "blocked by its disk")
         eventually(lambda: any(report in first.output() for report in reports))
