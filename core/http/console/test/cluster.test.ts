@@ -98,7 +98,10 @@ scenario("reports a leader without backups, and links to the runbook", "admin", 
   await cluster.serve("n3", false);
   await tab.open("cluster");
   await tab.sees("backups is not set on n3");
-  if (await tab.button("Make leader", tab.row("n3")).count()) await act(tab, "Make leader", "n3");
+  // The write waits for the election that the restart can cause. Either voter may have won it.
+  await cluster.sql("DELETE FROM customer WHERE id = 248");
+  await cluster.spawn("transfer", ["transfer", "n1", "n3"]);
+  await tab.sees("n3", tab.labelled("Leader"));
   await cluster.sql("DELETE FROM customer WHERE id = 249");
   await tab.sees("behind", tab.labelled("Backups"));
   await tab.review("no-backups");
