@@ -93,11 +93,11 @@ SLOW_STAGES = python-test:SUITE=release $(call with,NODE,node-test:SUITE=release
 		$(call with,NODE,example-test:NAME=mixed)) \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,package-check:NAME=mobile:PARTS=classes)) \
 	$(call with,SWIFT,check:NAME=swift-format swift-test example-test:NAME=swift docs-test:SUITE=swift) \
-	$(addprefix check:NAME=,rust-doc minimal tools benchmarks) sim-bugs
+	$(addprefix check:NAME=,rust-doc minimal tools benchmarks orms)
 # These get only the processor time that the slow stages leave, so they must not have a time limit.
 # They share no build folder and no port with those.
-IDLE_STAGES = $(addprefix check:NAME=,orms dependencies proto) \
-	$(call with,MINGW,package-check:NAME=targets:TARGETS=x86_64-pc-windows-gnu)
+IDLE_STAGES = $(addprefix check:NAME=,dependencies proto) \
+	$(call with,MINGW,package-check:NAME=targets:TARGETS=x86_64-pc-windows-gnu) sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)

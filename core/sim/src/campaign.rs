@@ -1,7 +1,6 @@
 //! [`Campaign`]: many seeds, each in a process of its own, on all cores.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -15,9 +14,10 @@ use tracing::Level;
 
 use crate::lock::Locked;
 use crate::trace::{FAILED, PASSED};
+use crate::watchdog::Watchdog;
 
-/// A seed only takes this long if a thread spins or blocks outside the simulated kernel.
-const HANG_TIMEOUT: Duration = Duration::from_secs(300);
+const WATCHDOG: Watchdog =
+    Watchdog { max_cpu_time: Duration::from_secs(300), max_blocked: Duration::from_secs(60) };
 
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=8388608:\
     glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824";
@@ -137,18 +137,9 @@ fn has_free_space(folder: &str) -> bool {
 pub fn verdict(seed: u64, core: usize, bug: Option<InjectedBug>) -> Result<String, String> {
     let (mut command, root) = process(seed, core, bug);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("this program starts");
-    let mut output = child.stdout.take().expect("it is piped");
-    let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || {
-        let mut text = String::new();
-        _ = output.read_to_string(&mut text);
-        _ = sender.send(text);
-    });
-    let text = receiver.recv_timeout(HANG_TIMEOUT).inspect_err(|_| _ = child.kill());
+    let text = WATCHDOG.read_output(&mut child);
     let status = child.wait().expect("it has started");
-    let text =
-        text.map_err(|_| format!("hang: still running after {HANG_TIMEOUT:?} of real time"))?;
-    let text = text.replace(&root.path().display().to_string(), "");
+    let text = text?.replace(&root.path().display().to_string(), "");
     match text.lines().last().and_then(|line| line.split_once(' ')) {
         Some((PASSED, summary)) if status.success() => Ok(summary.to_owned()),
         Some((FAILED, reason)) => Err(reason.to_owned()),

@@ -34,6 +34,7 @@ mod rng;
 mod run;
 mod supervisor;
 mod trace;
+mod watchdog;
 mod workloads;
 mod world;
 
