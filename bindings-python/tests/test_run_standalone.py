@@ -67,6 +67,22 @@ def test_a_backup_command_that_locks_and_copies_the_file_gets_every_commit() -> 
         assert copy.execute("SELECT v FROM t").fetchall() == [(1,)]
 
 
+@pytest.mark.parametrize("journal_mode", ["delete", "wal"])
+def test_a_backup_is_copied_back_after_a_commit_that_filled_the_wal(journal_mode: str) -> None:
+    application = f"""
+import shutil, sqlite3
+def execute(script):
+    sqlite3.connect("app.db").executescript(script).connection.close()
+execute("PRAGMA journal_mode = {journal_mode}; CREATE TABLE t(v); INSERT INTO t VALUES (1)")
+execute("VACUUM INTO 'backup'")
+execute("INSERT INTO t VALUES (randomblob(10000000))")
+shutil.copyfile("backup", "app.db")
+execute("INSERT INTO t VALUES (2)")
+"""
+    call(*RUN, sys.executable, "-c", application)
+    assert plain_count() == 2
+
+
 def test_a_misspelled_variable_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORUMLITE_PORT", "set by Kubernetes")
     call(*RUN, sys.executable, "-c", "")

@@ -1,5 +1,6 @@
 //! The four files of a database: [`Paths`] names them, and [`Files`] has them open.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -137,7 +138,5 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
 }
 
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut path = path.as_os_str().to_owned();
-    path.push(suffix);
-    path.into()
+    OsString::from_iter([path.as_os_str(), suffix.as_ref()]).into()
 }

@@ -146,8 +146,10 @@ impl Store {
     pub fn checkpoint(&self, name: &str, truncates: bool) -> Result<bool> {
         let database = self.database(name);
         let mut file = database.file.lock();
-        let is_due =
-            |it: &Writer| if truncates { it.wal_bytes() > 0 } else { it.has_unmerged_frames() };
+        let is_due = |it: &Writer| match truncates {
+            true => it.wal_bytes() + it.spare_wal_bytes() > 0,
+            false => it.has_unmerged_frames(),
+        };
         if !file.writer.as_deref().is_some_and(is_due) {
             return Ok(true);
         }

@@ -109,6 +109,18 @@ fn sqlite_reads_a_larger_file_that_was_copied_over_a_checkpointed_one() {
 }
 
 #[test]
+fn a_rewound_wal_is_not_applied_to_a_file_that_was_copied_over_the_database() {
+    let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
+    let paths = paths(dir.path());
+    let mut writer = history.create(&paths, 9);
+    assert!(writer.wal_bytes() > 0 && writer.rewind_wal().unwrap());
+    fs::write(&paths.database, &history.image(2).bytes).unwrap();
+    drop(writer);
+    let mut writer = Writer::open(&paths, None).unwrap();
+    assert!(writer.identify(history.position(2)).unwrap());
+}
+
+#[test]
 fn sqlite_recovers_the_wal_and_its_checkpoint_is_no_change() {
     let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
     let paths = paths(dir.path());

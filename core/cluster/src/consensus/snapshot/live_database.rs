@@ -24,14 +24,10 @@ impl LiveDatabase {
         LiveDatabase { database, log, index, request: None }
     }
 
-    /// Retains the log that the receiver needs next. `None` if it was purged meanwhile.
-    pub(crate) fn retain_log(&self) -> Option<RetentionGuard> {
-        self.log.retain_after(self.index)
-    }
-
-    /// Retains the log after `image`, which may predate the index reported to openraft.
-    pub(crate) fn retain_log_for(&self, image: &Image) -> Option<RetentionGuard> {
-        self.log.retain_after(image.applied().index())
+    /// Retains the log after the index reported to openraft, or after `image`, which may predate it.
+    /// `None` if it was purged meanwhile.
+    pub(crate) fn retain_log(&self, image: Option<&Image>) -> Option<RetentionGuard> {
+        self.log.retain_after(image.map_or(self.index, |image| image.applied().index()))
     }
 
     /// # Errors

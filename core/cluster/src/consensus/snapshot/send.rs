@@ -59,9 +59,9 @@ pub(crate) async fn send(
     let ping = Method::Ping as u32;
     client.call(address, Some(target), Lane::Bulk, ping, Bytes::new(), ANSWER_TIMEOUT).await?;
     // The log may have been purged during the ping. The receiver would then need a second snapshot.
-    let _retained = live.retain_log().ok_or_else(not_ready)?;
+    let _retained = live.retain_log(None).ok_or_else(not_ready)?;
     let image = live.image().await.map_err(CallError::NotSent)?;
-    let _retained_for_image = live.retain_log_for(&image);
+    let _retained_for_image = live.retain_log(Some(&image));
     let requested = live.request.as_ref().map(|request| request.transfer);
     let transfer = requested.map_or_else(random_u64, Ok).map_err(CallError::NotSent)?;
     let begin = proto::SnapshotBegin {
