@@ -7,8 +7,8 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_pages::Places;
 use quorumlite_pages::store::file_index;
+use quorumlite_pages::{MAIN, Places};
 use quorumlite_system::Database;
 
 use crate::archive::TimelineFile;
@@ -33,8 +33,7 @@ pub struct Recovery {
 
 /// See `quorumlite::recover_lost_quorum`.
 pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
-    let path = path.as_ref();
-    let directory = DataDirectory::open_existing(path)?;
+    let directory = DataDirectory::open_existing(path.as_ref())?;
     let path = directory.path();
     let Some(identity) = directory.identity()? else { return Err(nothing_to_recover(path)) };
     quorumlite_sqlite::initialize()?;
@@ -53,21 +52,23 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     };
     startup_check::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
     let summary = repair::summarize(&log, Some(&applied));
-    if let Some(problem) = summary.problems.into_iter().next() {
+    let never_joined = summary.members.is_empty().then(|| nothing_to_recover(path));
+    if let Some(problem) = summary.problems.into_iter().next().or(never_joined) {
         return Err(refuse(problem));
-    }
-    if summary.members.is_empty() {
-        return Err(refuse(nothing_to_recover(path)));
     }
     let me = &identity.node_id;
     let last_log_index = summary.last.map_or(0, |last| last.index);
     let (places, last) = (Places::load(path).map_err(refuse)?, last_log_index.max(applied.index()));
-    if let Some((name, _)) = catalog.iter().find(|(name, _)| file_index(&places, name) > Some(last))
-    {
+    // A log that ends before the catalog is purged below, and can then no longer complete a file.
+    let needed = |index| (last_log_index < last).then_some(index);
+    let known = catalog.into_iter().map(|(name, state)| (name, needed(state.index)));
+    let new = summary.renewed.into_keys().chain([MAIN.to_owned()]).map(|name| (name, None));
+    let fits = |name: &str, first| (first..=Some(last)).contains(&file_index(&places, name));
+    if let Some((name, _)) = known.chain(new).find(|(name, first)| !fits(name, *first)) {
         let message = format!(
-            "the node was still catching up, and its log lacks commits that {} has. Recover \
-             another directory, or load that file into a new cluster",
-            places.paths(name).database.display()
+            "the node was still catching up, and {} does not match its log. Recover another \
+             directory, or load that file into a new cluster",
+            places.paths(&name).database.display()
         );
         return Err(refuse(Error::new(ErrorCode::ConfigRecovery, message)));
     }
@@ -109,12 +110,10 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
 }
 
 fn nothing_to_recover(path: &Path) -> Error {
-    Error::new(
-        ErrorCode::ConfigRecovery,
-        format!(
-            "{} does not belong to a cluster member: its node never finished starting or joining, \
-             so there is nothing to recover",
-            path.display()
-        ),
-    )
+    let message = format!(
+        "{} does not belong to a cluster member: its node never finished starting or joining, so \
+         there is nothing to recover",
+        path.display()
+    );
+    Error::new(ErrorCode::ConfigRecovery, message)
 }

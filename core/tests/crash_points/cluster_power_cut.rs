@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, ErrorKind, Node, Role, Value, params};
+use quorumlite::{
+    CheckReport, Config, Consistency, ErrorKind, Node, Role, Severity, Value, params,
+};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -82,6 +84,16 @@ fn begun(root: &Path) -> Vec<usize> {
     (0..NAMES.len()).filter(|i| root.join(NAMES[*i]).join("node").exists()).collect()
 }
 
+/// A node applies a committed entry without waiting for its own log to sync it. After a power cut,
+/// its file can then have content that this log does not know, until the cluster repairs it. A majority
+/// has that entry, so another directory has a longer log, and this one does not count as a copy.
+fn may_be_ahead_of_its_log(report: &CheckReport, longest_log: u64) -> bool {
+    let mut errors = report.findings.iter().filter(|it| it.severity == Severity::Error);
+    !report.ok
+        && report.last_log_index < longest_log
+        && errors.all(|it| it.message.contains("main.db: the file is damaged, or another program"))
+}
+
 /// Opens each directory as a single-node cluster.
 async fn verify_each_node(
     root: tempfile::TempDir,
@@ -91,17 +103,22 @@ async fn verify_each_node(
     tally: Arc<Tally>,
 ) {
     let mut copies = 0;
-    for i in begun(root.path()) {
+    let check = |i: usize| (i, quorumlite::check(root.path().join(NAMES[i])));
+    let reports: Vec<_> = begun(root.path()).into_iter().map(check).collect();
+    let logs = reports.iter().filter_map(|(_, report)| Some(report.as_ref().ok()?.last_log_index));
+    let longest_log = logs.max().unwrap_or(0);
+    for (i, report) in reports {
         let dir = root.path().join(NAMES[i]);
         let state = format!("{}, {state}", NAMES[i]);
-        match quorumlite::check(&dir) {
+        match report {
+            Ok(report) if may_be_ahead_of_its_log(&report, longest_log) => continue,
             Ok(report) if report.ok => {}
             Ok(report) => tally.fail(&state, format!("the check says {:?}", report.findings)),
             Err(e) => tally.fail(&state, format!("the check fails: {e}")),
         }
         match quorumlite::recover_lost_quorum(&dir) {
             Ok(_) => {}
-            // It had not joined yet.
+            // It had not joined yet, or it had applied entries that its log has lost.
             Err(e) if e.code().as_str() == "CONFIG_RECOVERY" => continue,
             Err(e) if e.kind() == ErrorKind::Corruption => {
                 tally.refused.lock().expect("no panic").push(format!("{state}: {e}"));

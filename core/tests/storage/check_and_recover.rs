@@ -154,19 +154,35 @@ async fn a_database_that_the_log_does_not_follow_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recovery_refuses_a_database_that_is_ahead_of_the_log() {
+async fn recovery_refuses_a_database_that_does_not_match_the_log() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, early) = (dir.path().join("node"), dir.path().join("early"));
+    let (path, at) = (dir.path().join("node"), |time: &str| dir.path().join(time));
+    Node::open(Config::new(&path)).await.unwrap().close().await.unwrap();
+    copy_directory(&path, &at("empty"));
     standalone(&path).await;
-    copy_directory(&path, &early);
+    copy_directory(&path, &at("early"));
     let node = Node::open(Config::new(&path)).await.unwrap();
+    copy_directory(&path.join("log"), &at("not closed").join("log"));
     node.execute("CREATE TABLE later(a)", ()).await.unwrap();
     node.close().await.unwrap();
-    for folder in ["log", "state"] {
-        fs::remove_dir_all(path.join(folder)).unwrap();
-        copy_directory(&early.join(folder), &path.join(folder));
+    copy_directory(&path, &at("late"));
+    // What a power cut may leave of the database, the log and the system database.
+    for times @ [database, log, state] in [
+        ["late", "early", "early"],
+        ["late", "early", "empty"],
+        ["late", "empty", "empty"],
+        ["early", "not closed", "late"],
+    ] {
+        fs::remove_dir_all(&path).unwrap();
+        copy_directory(&at(database), &path);
+        for (time, folder) in [(log, "log"), (state, "state")] {
+            fs::remove_dir_all(path.join(folder)).unwrap();
+            copy_directory(&at(time).join(folder), &path.join(folder));
+        }
+        let refused = recover_lost_quorum(&path).expect_err(&format!("{times:?}"));
+        assert_eq!(refused.code().as_str(), "CONFIG_RECOVERY");
+        assert!(refused.message().contains("does not match its log"), "{times:?}: {refused}");
     }
-    assert_eq!(recover_lost_quorum(&path).unwrap_err().code().as_str(), "CONFIG_RECOVERY");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -212,7 +212,7 @@ fn the_wal_starts_again_only_after_syncs_of_all_files_and_of_its_new_header() {
     history.advance(&mut writer, 3).unwrap();
     let ops = &watch.recorded().1[before..];
     let is_header = |op: &Op| matches!(op, Op::Write(_, 0, bytes) if bytes.len() == 32);
-    let header = ops.iter().position(is_header).expect("the WAL starts again");
+    let header = ops.iter().rposition(is_header).expect("the WAL starts again");
     assert!(matches!(ops[header..], [Op::Write(wal, ..), Op::Sync(synced), ..] if wal == synced));
 }
 
