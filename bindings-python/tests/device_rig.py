@@ -158,6 +158,7 @@ def addresses(servers: list[Process]) -> list[str]:
 
 
 def serve() -> None:
+    quorumlite.start_logging("warning")
     node = quorumlite.open(sys.argv[1], timeout=120, **json.loads(sys.argv[2]))
     with contextlib.closing(node):
         for line in sys.stdin:

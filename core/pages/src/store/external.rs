@@ -49,7 +49,7 @@ impl Store {
         self.notice_changes(name, &mut file);
         // A replacement that is recorded after the update changes the epoch after this.
         let (epoch, owner) = (self.memory().epoch(), self.memory().owner());
-        let updated = self.update(&database, &mut file, &[]);
+        let updated = self.update(&database, &mut file);
         let (state, stamp) = (database.history.lock().state, stamp_at(&paths.database));
         let position = file.writer.as_ref().and_then(|writer| writer.position());
         match (updated, position) {
@@ -91,7 +91,7 @@ impl Store {
         let database = self.database(name);
         let mut file = database.file.lock();
         file.touched.take().and(file.seen.take()).is_some()
-            && self.update(&database, &mut file, &[]).is_ok()
+            && self.update(&database, &mut file).is_ok()
     }
 
     /// The names of the databases whose files may not be as this node has left them. Those that are closed

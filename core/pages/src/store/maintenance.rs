@@ -177,7 +177,7 @@ impl Store {
         }
         let (used, last) =
             (file.used, database.history.lock().unsynced.last().map(|it| it.state.index));
-        if self.update(database, &mut file, &[]).is_err() {
+        if self.update(database, &mut file).is_err() {
             return;
         }
         (file.used, file.is_evicted) = (used, false);

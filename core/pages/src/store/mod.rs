@@ -54,6 +54,9 @@ pub struct Store {
     places: Places,
     memory: ClosableMemory,
     read_entry: ReadEntry,
+    /// The entries that are being applied. Any thread may get to write them, and a device with a token
+    /// has no log to read them from.
+    recent: Mutex<Arc<[Entry]>>,
     databases: Mutex<BTreeMap<String, Arc<Database>>>,
     /// Those that may have a writer, in the order in which they are closed if there are too many.
     open: Mutex<VecDeque<Arc<Database>>>,
@@ -144,6 +147,7 @@ impl Store {
             memory: ClosableMemory::new(SharedMemory::create(places.dir())?),
             places,
             read_entry,
+            recent: Mutex::default(),
             databases: Mutex::default(),
             open: Mutex::default(),
             failed: Mutex::default(),
@@ -188,6 +192,7 @@ impl Store {
     pub fn apply(&self, entries: &[Entry], last: u64) {
         let applied = self.applied.load(SeqCst);
         let mut changed = BTreeMap::new();
+        *self.recent.lock() = entries.into();
         for (index, changes) in entries.iter().filter(|(index, _)| *index > applied) {
             changed.extend(self.record(*index, changes).map(|it| (it.name.clone(), it)));
         }
@@ -198,10 +203,11 @@ impl Store {
             if file.is_lent {
                 self.memory().next_epoch();
             } else if applied < self.logged || database.history.lock().may_be_updated() {
-                _ = self.update(database, &mut file, entries);
+                _ = self.update(database, &mut file);
             }
         }
         self.memory().set_applied(applied.max(last));
+        *self.recent.lock() = Arc::default();
     }
 
     /// Continues from the `catalog` at the log index `applied`, without the entries before it. The

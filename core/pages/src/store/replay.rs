@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_base::error::{ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
@@ -30,21 +30,15 @@ const MAX_OPEN: usize = 128;
 const MISSED: &str = "the file lacks commits that are no longer in this node's log";
 
 impl Store {
-    /// Applies what the file lacks, and records the outcome as the database's problem. `recent` are
-    /// entries that need not be read from the log.
-    pub(super) fn update(
-        &self,
-        database: &Arc<Database>,
-        file: &mut File,
-        recent: &[Entry],
-    ) -> Result<()> {
+    /// Applies what the file lacks, and records the outcome as the database's problem.
+    pub(super) fn update(&self, database: &Arc<Database>, file: &mut File) -> Result<()> {
         self.check_available(file)?;
         if InjectedBug::NeverResume.is_active() {
             let problem = database.history.lock().problem.clone();
             problem.filter(|error| error.code() == ErrorCode::SQLITE_FULL).map_or(Ok(()), Err)?;
         }
         file.used = Some(env::now());
-        match self.replay(database, file, recent) {
+        match self.replay(database, file) {
             Ok(()) => {
                 let seen = |it: &Writer| Some((it.stamp()?, it.position()?.version));
                 if file.seen.is_none() || file.touched.is_some() {
@@ -70,11 +64,11 @@ impl Store {
             && file.seen.is_some_and(is_current);
         drop(history);
         if !is_needless {
-            _ = self.update(database, file, &[]);
+            _ = self.update(database, file);
         }
     }
 
-    fn replay(&self, database: &Arc<Database>, file: &mut File, recent: &[Entry]) -> Result<()> {
+    fn replay(&self, database: &Arc<Database>, file: &mut File) -> Result<()> {
         // Read first, so that the history includes it.
         let applied = self.applied.load(SeqCst);
         if file.writer.is_none() {
@@ -145,9 +139,11 @@ impl Store {
         }
         let Some(writer) = &mut file.writer else { return Err(Error::NotOpen.into()) };
         self.memory().visible_index.fetch_max(state.index, SeqCst);
-        let written = self.write(writer, commits, state, recent);
+        let written = self.write(writer, commits, state);
         match &written {
             Err(error) if error.code() == ErrorCode::CorruptionPages => file.is_damaged = true,
+            // The log lacks an entry. A transfer needs the writer to ask for only the changed pages.
+            Err(error) if error.kind() == ErrorKind::Corruption => {}
             // After a failed sync, only a new writer can continue.
             Err(_) => file.writer = None,
             Ok(()) => {}
@@ -156,13 +152,7 @@ impl Store {
     }
 
     /// Applies `commits`, which lead to `state`, as one transaction.
-    fn write(
-        &self,
-        writer: &mut Writer,
-        commits: &[Commit],
-        state: State,
-        recent: &[Entry],
-    ) -> Result<()> {
+    fn write(&self, writer: &mut Writer, commits: &[Commit], state: State) -> Result<()> {
         let mut position = state.position();
         if commits.is_empty() {
             if InjectedBug::PublishUnverified.is_active() {
@@ -171,6 +161,7 @@ impl Store {
             return Ok(writer.identify(position).map(drop)?);
         }
         let (mut transaction, mut read) = (writer.begin()?, None::<Entry>);
+        let recent = self.recent.lock().clone();
         for commit in commits {
             if commit.state.is_independent() {
                 transaction.resize(Shape { page_count: 1, ..state.shape() })?;

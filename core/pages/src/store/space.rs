@@ -53,7 +53,7 @@ impl Store {
     fn growth_of_wal(&self, database: &Arc<Database>, changes: &[(u64, &Change)]) -> u64 {
         let mut file = database.file.lock();
         let is_sound = database.history.lock().problem.is_none();
-        if !is_sound || self.update(database, &mut file, &[]).is_err() {
+        if !is_sound || self.update(database, &mut file).is_err() {
             return 0;
         }
         let Some(writer) = &file.writer else { return wal_bytes(database, changes, 0) };

@@ -10,3 +10,4 @@ mod kills;
 mod other_programs;
 mod snapshots;
 mod transfers;
+mod without_log;
