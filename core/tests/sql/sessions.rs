@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use quorumlite::{Cancel, ErrorKind, Node, Session, SessionOptions, Value, params};
 
 use crate::support::{Cluster, equal_content};
@@ -461,7 +460,8 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
             run(&session, &[begin]).await;
         }
         let mut reads = Box::pin(session.execute(ENDLESS, ()));
-        assert!((&mut reads).now_or_never().is_none(), "it is under way");
+        // One poll is not enough to start it: the transaction's timer may briefly hold the connection.
+        assert!(tokio::time::timeout(Duration::from_millis(300), &mut reads).await.is_err());
         // The read would otherwise run until its ten-second timeout, or forever.
         let both = futures_util::future::join(reads, session.close());
         let (read, ()) = tokio::time::timeout(Duration::from_secs(5), both).await.expect("closed");

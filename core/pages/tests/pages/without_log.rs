@@ -1,7 +1,5 @@
 //! The store of a device with a token, which cannot read an entry again after it has applied it.
 
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-
 use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_pages::store::{Entry, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Places};
@@ -41,15 +39,9 @@ fn another_thread_can_use_the_file_while_entries_are_applied() {
     let (member, _dir) = transfers::open();
     let (device, _dir) = copy_of(&member);
     let entries: Vec<_> = (0..300).map(|_| commit(&member)).collect();
-    let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            for batch in entries.chunks(3) {
-                device.apply(batch, batch[2].0);
-            }
-            is_done.store(true, SeqCst);
-        });
-        while !is_done.load(SeqCst) {
+        let applying = scope.spawn(|| entries.chunks(3).for_each(|it| device.apply(it, it[2].0)));
+        while !applying.is_finished() {
             device.inspect(MAIN).unwrap();
         }
     });
