@@ -6,14 +6,19 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorumlite::{BackupOptions, Backups, LoadOptions, Node, Restore, WriteOptions, params};
+use quorumlite::pages::{Places, set_places};
+use quorumlite::{
+    BackupOptions, Backups, FeedOptions, LoadOptions, LockOptions, Node, Restore, Rights, Role,
+    Value, WriteOptions, params,
+};
 use tempfile::TempDir;
 
 use crate::stores::{backed_up, objects, patient, quick, run, url};
 use crate::support::files::contents;
-use crate::support::{copy_directory, eventually, integer};
+use crate::support::{TEST_TIMEOUT, copy_directory, eventually, free_address, integer};
 
 const KEY: &str = "the backup key of the fixtures";
+const SECRET: &str = "the cluster secret of the fixtures";
 
 /// The folder with the files of the last version whose log had SQL statements.
 const REFUSED: &str = "refused";
@@ -55,11 +60,37 @@ async fn verify(node: Node, dir: &Path) {
     node.close().await.unwrap();
 }
 
+/// The second database has a feed, of whose two commits only the first was acknowledged.
+async fn verify_feed(node: &Node) {
+    let ann = node.database("users/ann").await.unwrap();
+    assert_eq!(integer(&ann.query("SELECT count(*) FROM note", ()).await.unwrap()), 2);
+    let commits = ann.read_feed("audit", None, None).await.unwrap();
+    let rows: Vec<_> = commits.iter().flat_map(|it| &it.changes).map(|it| &it.after).collect();
+    assert_eq!(rows, [&Some(vec![Value::from("unread")])]);
+}
+
+/// A cluster's only voter. As under `quorumlite run`, its databases are the files in the folder `app`.
+async fn open_member(dir: &Path, address: &str) -> Node {
+    let config = patient(dir.join("app/.quorumlite")).node_id("n1").max_log_bytes(1 << 20);
+    Node::open(config.listen(address).secret(SECRET)).await.unwrap()
+}
+
+/// Returns the device, and a handle on the one database that its token allows.
+async fn open_device(dir: &Path, address: &str) -> (Node, Node) {
+    let token = fs::read_to_string(dir.join("token")).unwrap();
+    let config = patient(dir.join("device")).role(Role::Learner).join([address]).token(token);
+    let device = Node::open(config.max_log_bytes(1 << 20)).await.unwrap();
+    let notes = device.database("notes.db").await.unwrap();
+    (device, notes)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn old_data_directories_open() {
     for dir in fixtures() {
         let data = dir.path().join("node");
-        verify(Node::open(patient(&data)).await.unwrap(), dir.path()).await;
+        let node = Node::open(patient(&data)).await.unwrap();
+        verify_feed(&node).await;
+        verify(node, dir.path()).await;
         assert_eq!(quorumlite::check(&data).unwrap().findings, []);
     }
 }
@@ -78,7 +109,29 @@ async fn old_encrypted_archives_restore() {
     for dir in fixtures() {
         let restore = Restore { key: Some(KEY.into()), ..Restore::new(url(dir.path())) };
         let node = Node::open(patient(dir.path().join("new")).restore(restore)).await.unwrap();
+        verify_feed(&node).await;
         verify(node, dir.path()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_device_sends_its_outbox_to_the_application_file_of_an_old_member() {
+    for dir in fixtures() {
+        let (dir, address) = (dir.path(), free_address());
+        let member = open_member(dir, &address).await;
+        let lock = member.lock("job", LockOptions::default()).await.unwrap();
+        let (device, notes) = open_device(dir, &address).await;
+        device.outbox().flush(Some(TEST_TIMEOUT)).await.unwrap();
+        let sql = "SELECT count(*) FROM note";
+        assert_eq!(integer(&notes.query(sql, ()).await.unwrap()), 2);
+        let sql = "SELECT lock_token FROM note WHERE text = 'online'";
+        assert!(lock.token() > integer(&notes.query(sql, ()).await.unwrap()) as u64);
+        device.close().await.unwrap();
+        member.close().await.unwrap();
+
+        let file = rusqlite::Connection::open(dir.join("app/notes.db")).unwrap();
+        let sql = "SELECT group_concat(text ORDER BY rowid) FROM note";
+        assert_eq!(file.query_row(sql, [], |row| row.get(0)), Ok("online,offline".to_owned()));
     }
 }
 
@@ -116,11 +169,25 @@ async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_
 #[ignore = "changes the repository: make upgrade-fixtures"]
 async fn write() {
     let temporary = tempfile::tempdir().unwrap();
-    let dir = temporary.path();
+    write_standalone(temporary.path()).await;
+    write_member_and_device(temporary.path()).await;
+
+    let current = root().join(env!("CARGO_PKG_VERSION"));
+    if current.exists() {
+        fs::remove_dir_all(&current).unwrap();
+    }
+    copy_directory(temporary.path(), &current);
+}
+
+async fn write_standalone(dir: &Path) {
     let config = patient(dir.join("node")).node_id("n1").max_log_bytes(1 << 20);
     let node = Node::open(config.clone()).await.unwrap();
     run(&node, "CREATE TABLE t(id INTEGER PRIMARY KEY, v)").await;
     insert_once(&node).await;
+    let ann = node.create_database("users/ann", None).await.unwrap();
+    run(&ann, "CREATE TABLE note(text)").await;
+    ann.create_feed("audit", FeedOptions::default()).await.unwrap();
+    run(&ann, "INSERT INTO note VALUES ('read')").await;
     node.close().await.unwrap();
 
     let backups = Backups { key: Some(KEY.into()), ..quick(dir) };
@@ -137,15 +204,34 @@ async fn write() {
     .await
     .unwrap();
     run(&node, "CREATE INDEX by_value ON t(v)").await;
+    let ann = node.database("users/ann").await.unwrap();
+    let position = ann.read_feed("audit", None, None).await.unwrap()[0].position;
+    run(&ann, "INSERT INTO note VALUES ('unread')").await;
+    ann.ack_feed("audit", position).await.unwrap();
     backed_up(&node).await;
     fs::write(dir.join("values"), values(&node).await).unwrap();
     node.backup(dir.join("backup.db"), BackupOptions::default()).await.unwrap();
     node.close().await.unwrap();
     assert_eq!(objects(dir, "base-").len(), 1, "a later base would hide the archived log");
+}
 
-    let current = root().join(env!("CARGO_PKG_VERSION"));
-    if current.exists() {
-        fs::remove_dir_all(&current).unwrap();
-    }
-    copy_directory(dir, &current);
+async fn write_member_and_device(dir: &Path) {
+    set_places(Places::parse(&[dir.join("app/")]).unwrap()).unwrap();
+    // The device remembers this address and will dial it again, so it is one that no test listens on.
+    let address = "127.0.0.1:7009";
+    let member = open_member(dir, address).await;
+    let notes = member.create_database("notes.db", None).await.unwrap();
+    run(&notes, "CREATE TABLE note(text, lock_token)").await;
+    let lock = member.lock("job", LockOptions::default()).await.unwrap();
+    run(&notes, &format!("INSERT INTO note VALUES ('online', {})", lock.token())).await;
+    lock.release().await.unwrap();
+    let token = notes.issue_token("phone", Rights::Write, None, None).await.unwrap();
+    fs::write(dir.join("token"), token).unwrap();
+
+    let (device, notes) = open_device(dir, address).await;
+    assert_eq!(integer(&notes.query("SELECT count(*) FROM note", ()).await.unwrap()), 1);
+    device.suspend().await.unwrap();
+    notes.outbox().add("INSERT INTO note(text) VALUES ('offline')", ()).await.unwrap();
+    device.close().await.unwrap();
+    member.close().await.unwrap();
 }
