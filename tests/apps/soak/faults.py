@@ -179,6 +179,7 @@ def full_disk(run, victim):
     run.allow([victim], "", ["SQLITE_FULL", *NO_MAJORITY])
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])  # A driver's forms of those.
     run.allow([victim], "write", ["SQLITE_BUSY"])  # As during a partition.
+    allow_conflicts(run, victim)  # A full leader hands over to another voter.
     run.allow([victim], "standby", REPLACED)
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
