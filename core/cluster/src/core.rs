@@ -224,7 +224,6 @@ impl ClusterCore {
             // The last run may have had another history.
             replica.memory().session_index.store(0, Ordering::Release);
         }
-        let counters = Arc::<Counters>::default();
         let peers = Peers::new(&replica, http_url, LeaderOptions::of(config));
         let router = Router::new(&replica, &peers);
         let read_lease = ReadLeaseKeeper::new(&replica);
@@ -232,6 +231,7 @@ impl ClusterCore {
         let acknowledger =
             Arc::new(Acknowledger { router: router.clone(), read_lease: read_lease.clone() });
         let databases = Databases::new((&replica, &peers), &reads, &acknowledger, config);
+        let counters = databases.counters.clone();
         let writes = Writes::new(&replica, &databases, &acknowledger, request_ids);
         let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
         let membership = MembershipService::new(&replica, &peers, &router);

@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_cluster::{Caller, RequestId, Write, log_index};
@@ -164,14 +163,6 @@ impl Backend {
                 let check = CheckKey { database: database.to_owned(), key: key.to_bytes() };
                 node.look_up(Call::CheckKey(check)).await.map(drop)
             }
-        }
-    }
-
-    /// Adds a commit of pages to the metrics, which only the owner has.
-    pub(crate) fn count_write(&self, began: Instant, result: &Result<u64>) {
-        if let Route::Local(node) = self.route() {
-            node.counters().write_latency.record(env::since(began));
-            node.counters().wrote(result);
         }
     }
 }

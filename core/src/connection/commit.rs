@@ -1,7 +1,6 @@
 //! Commits a transaction: as pages if it holds the write lock, and otherwise through the leader.
 
 use bytes::Bytes;
-use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::params;
 use quorumlite_cluster::transaction_receipt;
@@ -29,18 +28,14 @@ impl State {
         {
             self.lock(limits)?;
         }
-        let (began, has_lock) = (env::now(), self.has_lock());
+        let has_lock = self.has_lock();
         let record = self.open.as_mut().and_then(|open| open.record.take());
-        let writes = has_lock || record.as_ref().is_some_and(|it| it.has_writes);
         let committed = match record {
             Some(record) if record.has_writes => self.send(record),
             _ if has_lock => self.commit_pages(),
             _ => self.end_locally().map(|index| index.max(self.node.position())),
         };
         _ = self.roll_back();
-        if writes {
-            self.node.count_write(began, &committed);
-        }
         let index =
             committed.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
         self.node.advance_to(index);

@@ -10,6 +10,7 @@ use metrics::{
 };
 use quorumlite::{Config, Event, EventKind, EventStream, Node, Role, params};
 
+use crate::support::files::driver;
 use crate::support::{Cluster, TEST_TIMEOUT, eventually, free_address, member};
 
 /// The next event of a kind about a node; others may come before.
@@ -150,6 +151,42 @@ fn metric(text: &str, name: &str) -> f64 {
     let line = text.lines().find(|line| line.starts_with(&format!("{name}{{")));
     let line = line.unwrap_or_else(|| panic!("no {name} in {text}"));
     line.rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_commit_is_counted_once_on_the_node_of_its_caller() {
+    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let leader = Node::open(member(dir.path(), "n1", &address, &[])).await.unwrap();
+    let config = member(dir.path(), "n2", &free_address(), &[&address]);
+    let owner = Node::open(config.clone()).await.unwrap();
+    let client = Node::open(config.through_socket(true)).await.unwrap();
+    let counts = |node: &Node| {
+        let text = node.metrics_text().unwrap();
+        ["quorumlite_writes_total", "quorumlite_write_seconds_count"].map(|it| metric(&text, it))
+    };
+    let mut expected = 0.0;
+    let mut check = |what: &str| {
+        expected += 1.0;
+        assert_eq!((counts(&owner), counts(&leader)), ([expected; 2], [0.0; 2]), "{what}");
+    };
+
+    owner.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    check("the first write");
+    for node in [&owner, &client] {
+        let insert = "INSERT INTO t VALUES (1)";
+        node.execute(insert, ()).await.unwrap();
+        check("a single write");
+        node.transaction(|tx| async move { tx.execute(insert, ()).await.map(drop) }).await.unwrap();
+        check("a transaction");
+        tokio::task::block_in_place(|| driver(node).execute(insert, ()).unwrap());
+        check("a driver's commit");
+        let large = "INSERT INTO t VALUES (randomblob(10000000))";
+        tokio::task::block_in_place(|| driver(node).execute(large, ()).unwrap());
+        check("a commit in several chunks");
+    }
+    for node in [client, owner, leader] {
+        node.close().await.unwrap();
+    }
 }
 
 #[derive(Default)]

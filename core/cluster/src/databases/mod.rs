@@ -49,6 +49,7 @@ use std::time::Instant;
 use tokio::sync::watch;
 
 use quorumlite_base::env;
+use quorumlite_base::metrics::Counters;
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::store::Store;
@@ -76,6 +77,7 @@ pub struct Databases {
     peers: Arc<Peers>,
     reads: Arc<Reads>,
     acknowledger: Arc<Acknowledger>,
+    pub(crate) counters: Arc<Counters>,
     pub(crate) mount: Arc<Mount>,
     store: Arc<Store>,
     locks: Arc<Locks>,
@@ -121,6 +123,7 @@ impl Databases {
             peers: peers.clone(),
             reads: reads.clone(),
             acknowledger: acknowledger.clone(),
+            counters: Arc::default(),
             mount: reads.pool.mount().clone(),
             locks: Locks::new(store.clone(), !is_alone),
             decider: Decider::new(replica, &lease_table),

@@ -16,6 +16,7 @@ use quorumlite_pages::proto::{
 use quorumlite_pages::store::User;
 use quorumlite_sqlite::with_stack;
 use quorumlite_system::Fence;
+use quorumlite_system::proto::Receipts;
 
 use super::Databases;
 use super::commits::result_of;
@@ -210,6 +211,13 @@ impl Databases {
     }
 }
 
+/// False for a chunk, and for the leader's batch of single writes, which their own nodes acknowledge and count.
+fn ends_transaction(commit: &Commit) -> bool {
+    let receipts = codec::decode::<Receipts>(commit.receipts.clone(), "a commit");
+    !commit.change.as_ref().is_some_and(|change| change.is_chunk)
+        && !receipts.is_ok_and(|receipts| receipts.skips_read_leases)
+}
+
 impl Session {
     /// Returns `None` if the request has no reply, or the node closes.
     pub(super) async fn handle(
@@ -224,8 +232,14 @@ impl Session {
                 return None;
             }
             Some(Call::Commit(commit)) => {
-                let committed = self.commit(databases, commit, Duration::from_millis(timeout_ms));
-                committed.await.map(|index| Reply { index, ..done })
+                let (began, is_transaction) = (env::now(), ends_transaction(&commit));
+                let timeout = Duration::from_millis(timeout_ms);
+                let committed = self.commit(databases, commit, timeout).await;
+                if is_transaction {
+                    databases.counters.write_latency.record(env::since(began));
+                    databases.counters.wrote(&committed);
+                }
+                committed.map(|index| Reply { index, ..done })
             }
             Some(Call::IsLockWanted(_)) => Ok(Reply {
                 is_lock_wanted: self.lock.as_ref().is_some_and(Ticket::is_wanted),

@@ -24,15 +24,12 @@ export function ClusterPage() {
         <Chart
           title={`Reads on ${status.node_id}`}
           unit="per second"
-          measure={(increase, seconds) => increase("reads_total") / seconds}
+          measure={(increase, seconds) => reads(increase) / seconds}
         />
         <Chart
           title="Local share of acknowledged reads"
           unit="%"
-          measure={(increase) =>
-            (100 * increase("local_reads_total")) /
-            (increase("local_reads_total") + increase("remote_reads_total"))
-          }
+          measure={(increase) => (100 * increase("local_reads_total")) / reads(increase)}
         />
         <Chart
           title="Mean write latency"
@@ -46,6 +43,10 @@ export function ClusterPage() {
     </>
   );
 }
+
+/** The reads at the default level, `acknowledged`. Unlike `reads_total`, they include drivers. */
+const reads = (increase: (counter: string) => number) =>
+  increase("local_reads_total") + increase("remote_reads_total");
 
 function Summary({ status }: { status: Status }) {
   const { voters, reachable, spare } = quorum(status);
