@@ -3,6 +3,7 @@
 import argparse
 import secrets
 import shutil
+import signal
 import sys
 from pathlib import Path
 
@@ -76,8 +77,10 @@ def check_proxies_ignore(standby, client):
 def shrink(machines, client):
     """Stops the standbys first, so that none takes over."""
     kept, standbys = faults.settle(machines)
-    for machine in *standbys, kept:
+    for machine in standbys:
         machine.stop()
+    # Without a majority, `run` kills an application that waits for a last commit.
+    kept.stop(statuses=(0, -signal.SIGKILL))
     kept.start_on_sqlite()
     client.server = kept.address, 8123
     client.confirm()

@@ -85,10 +85,10 @@ class Machine:
         command = self.inside(command[command.index("--") + 1 :])
         self.service = spawn(self.name, command, self.environment)
 
-    def stop(self):
+    def stop(self, statuses=(0,)):
         self.service.terminate()
         status = self.service.wait(45)
-        check(status == 0, f"the service ended with {status}: see {self.name}.log")
+        check(status in statuses, f"the service ended with {status}: see {self.name}.log")
 
     def shell(self, line):
         """Runs a command of the guide, and prints it with its output."""
