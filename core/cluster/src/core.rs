@@ -241,15 +241,7 @@ impl ClusterCore {
         let backups = BackupService::new(&replica, &peers, events);
         let webhooks = Webhooks::new(&replica, &writes, &config.webhooks);
         let reporter = Reporter::new(
-            &replica,
-            &peers,
-            &observer,
-            &repair,
-            &backups,
-            &writes,
-            &webhooks,
-            &databases,
-            counters.clone(),
+            &replica, &peers, &observer, &repair, &backups, &writes, &webhooks, &databases,
         );
         let bootstrap = Arc::new(Bootstrap {
             consensus: consensus.clone(),

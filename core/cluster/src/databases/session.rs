@@ -211,13 +211,6 @@ impl Databases {
     }
 }
 
-/// False for a chunk, and for the leader's batch of single writes, which their own nodes acknowledge and count.
-fn ends_transaction(commit: &Commit) -> bool {
-    let receipts = codec::decode::<Receipts>(commit.receipts.clone(), "a commit");
-    !commit.change.as_ref().is_some_and(|change| change.is_chunk)
-        && !receipts.is_ok_and(|receipts| receipts.skips_read_leases)
-}
-
 impl Session {
     /// Returns `None` if the request has no reply, or the node closes.
     pub(super) async fn handle(
@@ -232,10 +225,13 @@ impl Session {
                 return None;
             }
             Some(Call::Commit(commit)) => {
-                let (began, is_transaction) = (env::now(), ends_transaction(&commit));
-                let timeout = Duration::from_millis(timeout_ms);
+                let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
+                // In the leader's batch of single writes, each is counted by the node that sent it.
+                let is_batch = codec::decode::<Receipts>(commit.receipts.clone(), "a commit")
+                    .is_ok_and(|receipts| receipts.skips_read_leases);
+                let (began, timeout) = (env::now(), Duration::from_millis(timeout_ms));
                 let committed = self.commit(databases, commit, timeout).await;
-                if is_transaction {
+                if !is_batch && (!is_chunk || committed.is_err()) {
                     databases.counters.write_latency.record(env::since(began));
                     databases.counters.wrote(&committed);
                 }

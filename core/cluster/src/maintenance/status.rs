@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::ErrorKind;
-use quorumlite_base::metrics::{Counters, Exporter, Totals, samples, text};
+use quorumlite_base::metrics::{Exporter, Totals, samples, text};
 use quorumlite_base::role::Role;
 use quorumlite_base::status::{FeedInfo, Member, Status, VERSION};
 use quorumlite_base::sync::Mutex;
@@ -44,7 +44,6 @@ pub struct Reporter {
     webhooks: Arc<Webhooks>,
     databases: Arc<Databases>,
     replica: Arc<Replica>,
-    counters: Arc<Counters>,
     recorded: Mutex<Exporter>,
 }
 
@@ -59,7 +58,6 @@ impl Reporter {
         writes: &Arc<Writes>,
         webhooks: &Arc<Webhooks>,
         databases: &Arc<Databases>,
-        counters: Arc<Counters>,
     ) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
@@ -71,7 +69,6 @@ impl Reporter {
             writes: writes.clone(),
             webhooks: webhooks.clone(),
             databases: databases.clone(),
-            counters,
             recorded: Mutex::default(),
         })
     }
@@ -314,7 +311,7 @@ impl Reporter {
         Totals {
             local_reads,
             remote_reads,
-            counters: &self.counters,
+            counters: &self.databases.counters,
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),

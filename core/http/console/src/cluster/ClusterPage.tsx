@@ -24,12 +24,14 @@ export function ClusterPage() {
         <Chart
           title={`Reads on ${status.node_id}`}
           unit="per second"
-          measure={(increase, seconds) => reads(increase) / seconds}
+          measure={(increase, seconds) =>
+            Math.max(increase("reads_total"), acknowledged(increase)) / seconds
+          }
         />
         <Chart
           title="Local share of acknowledged reads"
           unit="%"
-          measure={(increase) => (100 * increase("local_reads_total")) / reads(increase)}
+          measure={(increase) => (100 * increase("local_reads_total")) / acknowledged(increase)}
         />
         <Chart
           title="Mean write latency"
@@ -44,8 +46,8 @@ export function ClusterPage() {
   );
 }
 
-/** The reads at the default level, `acknowledged`. Unlike `reads_total`, they include drivers. */
-const reads = (increase: (counter: string) => number) =>
+/** The reads at the level `acknowledged`. Unlike `reads_total`, they include those of drivers. */
+const acknowledged = (increase: (counter: string) => number) =>
   increase("local_reads_total") + increase("remote_reads_total");
 
 function Summary({ status }: { status: Status }) {
