@@ -278,7 +278,9 @@ def test_one_database_or_all_are_restored_to_an_earlier_point(site: Site, tmp_pa
 
     shutil.rmtree(site.node)
     del site.variables["QUORUMLITE_BACKUPS"]
-    site.tool("restore", backups, site.node, "--to-index", index)
+    site.variables["QUORUMLITE_NODE_ID"] = "restored"
+    command = [*TOOL, "restore", backups, site.node, "--to-index", str(index)]
+    subprocess.run(command, env=os.environ | site.variables, check=True)
     assert site.start().sql("INSERT INTO t VALUES (3); " + ROWS) == [[1], [2], [3]]
     assert site.sql(ROWS, "later.db") == [[1]]
     assert len(list(site.data.glob("app.db.kept-*.quorumlite"))) == 1

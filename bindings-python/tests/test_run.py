@@ -6,9 +6,11 @@ import json
 import os
 import re
 import signal
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from itertools import pairwise
 from pathlib import Path
 
@@ -77,6 +79,11 @@ def start(machines: list[Machine], program: str, *flags: str) -> tuple[Machine, 
 
 def command_pid(machine: Machine) -> int:
     return int(eventually(lambda: re.findall(r"started (\d+)", machine.output()))[-1])
+
+
+def applied_index(machine: Machine) -> int:
+    (index,) = re.findall(r"^quorumlite_applied_index.* (\d+)$", machine.get("/metrics")[1], re.M)
+    return int(index)
 
 
 def check_history(machines: list[Machine], survivor: Machine, instances: int) -> None:
@@ -208,6 +215,43 @@ if not db.execute("SELECT * FROM sqlite_schema").fetchall():
     last.start(IDLE, "--instances", "one")
     last.wait_for("runs on n1, n2 with --instances all")
     assert "started" not in last.output()
+
+
+@pytest.mark.parametrize("is_being_adopted", [False, True])
+def test_a_replaced_file_is_replicated_before_the_application_moves(
+    machines: list[Machine], is_being_adopted: bool
+) -> None:
+    create = "import sqlite3; sqlite3.connect('app.db').execute('CREATE TABLE IF NOT EXISTS event(id)')"
+    active, (standby, _) = start(machines, f"{create}; {IDLE}")
+    with closing(sqlite3.connect(active.folder / "restored.db")) as restored:
+        restored.execute("CREATE TABLE event(id, padding)")
+        rows = [(id,) for id in range(2000 if is_being_adopted else 1)]
+        restored.executemany("INSERT INTO event VALUES (?, randomblob(20000))", rows)
+        restored.commit()
+    before = applied_index(standby)
+    (active.folder / "restored.db").rename(active.folder / "app.db")
+    if is_being_adopted:
+        # Each chunk of the file is a log entry.
+        eventually(lambda: applied_index(standby) > before + 2)
+        os.kill(command_pid(active), signal.SIGTERM)
+        active.wait_for("standby: the command has ended")
+    else:
+        active.tool("move")
+    assert standby.query("SELECT count(*) FROM event") == [str(len(rows))]
+    assert not list(active.folder.glob("*.kept-*"))
+
+
+def test_a_load_on_a_standby_rolls_a_writing_application_back(machines: list[Machine]) -> None:
+    active, (standby, _) = start(machines, WRITER)
+    active.wait_for("acknowledged")
+    with closing(sqlite3.connect(standby.folder / "one.db")) as restored:
+        restored.execute("CREATE TABLE event(id INTEGER PRIMARY KEY, instance)")
+        restored.execute("INSERT INTO event VALUES (-1, 'restored')")
+        restored.commit()
+    standby.tool("load", "--replace", "one.db", "--database", "main")
+    standby.tool("move")
+    for machine in machines:
+        assert machine.query("SELECT instance FROM event WHERE id < 0") == ["restored"]
 
 
 def test_a_move_fails_if_the_hook_of_its_target_does(machines: list[Machine]) -> None:

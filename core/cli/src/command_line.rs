@@ -138,6 +138,7 @@ Examples:
     ///
     /// The result is a standalone database or the first node of a new cluster. Credentials and the
     /// key (QUORUMLITE_BACKUP_KEY) come from the environment. See docs/backups.md.
+    #[command(mut_arg("node_id", with_variable))]
     #[command(after_help = "\
 Examples:
   quorumlite restore s3://bucket/app

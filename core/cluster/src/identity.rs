@@ -1,6 +1,6 @@
 //! [`Identity`]: what this node presents in handshakes, and which peers it accepts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -347,6 +347,15 @@ impl Local for Identity {
     }
 }
 
+/// The error for opening `dir`, whose node is `actual`, with the `node_id` `wanted`.
+pub fn wrong_node_id(dir: &Path, actual: &str, wanted: &str) -> Error {
+    Error::invalid(format!(
+        "the data directory {} belongs to node {actual:?}, not {wanted:?}; leave node_id out or \
+         choose another directory",
+        dir.display()
+    ))
+}
+
 pub(crate) fn load_identity(
     config: &Config,
     directory: &Arc<DataDirectory>,
@@ -369,12 +378,7 @@ pub(crate) fn load_identity(
             return Err(directory.lost_log());
         }
         (Some(stored), Some(wanted)) if stored.node_id != *wanted => {
-            return Err(Error::invalid(format!(
-                "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out \
-                     or choose another directory",
-                directory.path().display(),
-                stored.node_id
-            )));
+            return Err(wrong_node_id(directory.path(), &stored.node_id, wanted));
         }
         (Some(stored), _) if stored.recovering => {
             return Err(Error::new(

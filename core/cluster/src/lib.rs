@@ -56,6 +56,7 @@ pub use bootstrap::probe::check_same_cluster;
 pub use databases::{Channel, Databases, load_receipt, transaction_receipt, write_all};
 pub use devices::Tokens;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
+pub use identity::wrong_node_id;
 pub use lock_file::LockFile;
 pub use plain_file::file_stamp;
 pub use registry::{Registry, Slot};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{check_import_file, check_same_cluster};
+use quorumlite_cluster::{check_import_file, check_same_cluster, wrong_node_id};
 
 use super::instance::Instance;
 use super::takeover::{self, Succession};
@@ -46,16 +46,8 @@ pub(super) async fn open(
 
 /// Fails if `config` describes another node or cluster, and warns about other differences.
 async fn compare(config: &Config, owner: &Owner) -> Result<()> {
-    if let Some(wanted) = &config.node_id
-        && *wanted != owner.node_id
-    {
-        let message = format!(
-            "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out or \
-             choose another directory",
-            config.dir().display(),
-            owner.node_id
-        );
-        return Err(Error::invalid(message));
+    if let Some(wanted) = config.node_id.as_ref().filter(|it| **it != owner.node_id) {
+        return Err(wrong_node_id(config.dir(), &owner.node_id, wanted));
     }
     check_import_file(config).await?;
     let differing = differing_options(config, owner);

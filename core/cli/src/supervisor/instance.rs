@@ -43,8 +43,8 @@ pub enum End {
     Failed { reason: String, status: i32 },
     /// `run` was told to stop before the command started, or while it supervised it.
     Stopped(Option<ExitStatus>),
-    /// It was ended, so that another machine can run it.
-    Yielded(String),
+    /// It was ended, so that another machine can run it. `is_move` is false if a fault is the reason.
+    Yielded { reason: String, is_move: bool },
 }
 
 /// The message and the exit status of a POSIX shell for a program that cannot start.
@@ -93,8 +93,9 @@ pub async fn run(
         }
     };
     monitor.intent.send_modify(|intent| intent.is_serving = false);
-    let time =
-        if matches!(end, End::Exited(_) | End::Stopped(_)) { STOP_TIME } else { Duration::ZERO };
+    // A file that the application has changed can be adopted only until the lock is released.
+    let waits = !matches!(end, End::Failed { .. } | End::Yielded { is_move: false, .. });
+    let time = if waits { STOP_TIME } else { Duration::ZERO };
     let end = match (writers.finish(time).await, end) {
         (Some(reason), End::Exited(_)) => End::Failed { reason, status: 1 },
         (_, end) => end,
@@ -139,7 +140,7 @@ impl Running {
                     if self.tree.watchdog_has_expired() && self.end.is_none() {
                         let reason = "`run` was suspended or blocked by its disk, and may have been replaced";
                         say(format!("standby: the command was killed, because {reason}")).await;
-                        self.end = Some(End::Yielded(reason.to_owned()));
+                        self.end = Some(End::Yielded { reason: reason.into(), is_move: false });
                     }
                     // A daemon's parent succeeds. Any other descendants have lost their master.
                     if self.kill_at.is_some() || is_terminated {
@@ -165,7 +166,7 @@ impl Running {
                     if let Some((reason, stop_time)) = self.reason_to_yield(&now, is_supervised) {
                         if self.end.is_none() {
                             say(format!("standby: ending the command, because {reason}")).await;
-                            self.end = Some(End::Yielded(reason));
+                            self.end = Some(End::Yielded { reason, is_move: stop_time == STOP_TIME });
                             self.tree.terminate();
                         }
                         self.kill_within(stop_time);

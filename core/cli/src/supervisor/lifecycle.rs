@@ -54,7 +54,9 @@ impl Supervisor<'_> {
                 End::Exited(status) => Ok(Some(status)),
                 End::Stopped(None) => Err(Failure::Interrupted),
                 End::Stopped(status) => Ok(status),
-                End::Yielded(reason) => Err(unavailable(ErrorCode::InstanceReplaced, reason)),
+                End::Yielded { reason, .. } => {
+                    Err(unavailable(ErrorCode::InstanceReplaced, reason))
+                }
             };
         };
         let mut backoff = Backoff { until: Instant::now(), failures: 0, has_hinted: false };
@@ -73,7 +75,7 @@ impl Supervisor<'_> {
             self.release(acquired).await;
             let reason = match end? {
                 End::Stopped(status) => return Ok(status),
-                End::Yielded(_) => continue,
+                End::Yielded { .. } => continue,
                 End::Exited(status) if status.success() => "the command has ended".to_owned(),
                 End::Exited(status) => format!("the command has ended ({status})"),
                 End::Failed { reason, .. } => reason,

@@ -128,8 +128,10 @@ impl WriterWatch {
 /// Lets the node record what the application has done to the files, for at most `timeout`.
 pub async fn finish(supervision: Supervision, timeout: Duration) {
     let finished = spawn_blocking(move || supervision.finish());
-    if let Ok(Ok(result)) = tokio::time::timeout(timeout, finished).await {
-        warn(result).await;
+    match tokio::time::timeout(timeout, finished).await {
+        Ok(result) => warn(result.unwrap_or(Ok(()))).await,
+        Err(_) if timeout.is_zero() => {}
+        Err(_) => say("warning: a changed file was not replicated in time: see `status`").await,
     }
 }
 

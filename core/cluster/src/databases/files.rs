@@ -108,6 +108,7 @@ impl Databases {
         self.refresh(Consistency::Linearizable, deadline).await?;
         let mut found = self.inspect(name).await;
         if self.action(&found).is_some() {
+            let _adoption = self.adoptions.read().await;
             let ticket = self.lock_settled(name, deadline).await?;
             found = self.inspect(name).await;
             if let Some((action, fence)) = self.action(&found) {
@@ -221,7 +222,7 @@ impl Databases {
                  backup. To continue with the files as they are, stop the application and move {} away",
                 self.store.places().dir().display()
             )),
-            (ErrorKind::Corruption, false) => error.with_advice("this node is fetching it from another"),
+            (ErrorKind::Corruption, false) => error.with_advice("this node will replicate the change or fetch a sound copy"),
             _ => error,
         }
     }
@@ -237,9 +238,10 @@ impl Databases {
             env::sleep(delay).await;
         }
         names.extend(self.store.problems().into_iter().map(|(name, _)| name));
+        let patience = if self.active.lock().is_empty() { CHECK_INTERVAL } else { self.timeout };
         for name in names {
             // The failure stays the database's problem.
-            _ = self.reconcile(&name, env::now() + CHECK_INTERVAL).await;
+            _ = self.reconcile(&name, env::now() + patience).await;
         }
         Ok(())
     }

@@ -25,34 +25,26 @@ mod session;
 mod socket;
 mod written;
 
-use self::written::Tracker;
-use crate::consensus::codec;
-use crate::identity::scoped_id;
-use crate::routing::ExternalId;
-use crate::routing::acknowledge::Acknowledger;
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::{InjectedBug, blocking};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Effect, Error, Result};
+use quorumlite_base::metrics::Counters;
+use quorumlite_base::read_lease::ReadLease;
+use quorumlite_base::sync::Mutex;
+use quorumlite_pages::store::Store;
 use quorumlite_system::proto::{Receipt, Receipts, RequestId};
 use quorumlite_system::{Fence, Key};
 use quorumlite_transport::hex;
 use quorumlite_vfs::Mount;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::Weak;
-use std::sync::atomic::AtomicU64;
-use std::thread::ThreadId;
-use std::time::Duration;
-use std::time::Instant;
-use tokio::sync::watch;
-
-use quorumlite_base::env;
-use quorumlite_base::metrics::Counters;
-use quorumlite_base::read_lease::ReadLease;
-use quorumlite_base::sync::Mutex;
-use quorumlite_pages::store::Store;
+use tokio::sync::{RwLock, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -61,9 +53,14 @@ pub(crate) use self::decider::Decider;
 pub(crate) use self::lease_table::LeaseTable;
 use self::locks::Locks;
 pub use self::socket::{Channel, write_all};
+use self::written::Tracker;
 use crate::config::Config;
+use crate::consensus::codec;
+use crate::identity::scoped_id;
 use crate::peers::Peers;
 use crate::replica::Replica;
+use crate::routing::ExternalId;
+use crate::routing::acknowledge::Acknowledger;
 use crate::routing::reads::Reads;
 
 /// If `quorumlite run` has not connected after this long, the node runs without it.
@@ -87,6 +84,8 @@ pub struct Databases {
     active: Mutex<Vec<Option<Fence>>>,
     /// Exists until `quorumlite run` has had time to adopt the files that were there at the start.
     first_adoption: Mutex<Option<Arc<()>>>,
+    /// Is read-locked while a file is being adopted.
+    adoptions: RwLock<()>,
     /// Why this node's last commit has failed, if it has.
     commit_error: Mutex<Option<Error>>,
     /// The timeout of work that no connection has asked for.
@@ -131,6 +130,7 @@ impl Databases {
             store,
             active: Mutex::default(),
             first_adoption: Mutex::new(first_adoption),
+            adoptions: RwLock::default(),
             commit_error: Mutex::default(),
             timeout: config.timeout,
             sessions: Default::default(),

@@ -289,6 +289,10 @@ impl Session {
                 let adoption = databases.first_adoption.lock().take();
                 // Whatever has happened until now is judged by who was active then.
                 let checked = databases.check_files(Duration::ZERO, true).await;
+                if self.active.is_some() {
+                    // An adoption that another task has begun needs the fence until it ends.
+                    drop(databases.adoptions.write().await);
+                }
                 self.set_active(databases, is_active.then_some(fence));
                 let adopted = databases.adopt_new_files(Duration::ZERO).await;
                 drop(adoption);
