@@ -217,15 +217,20 @@ if not db.execute("SELECT * FROM sqlite_schema").fetchall():
     assert "started" not in last.output()
 
 
-@pytest.mark.parametrize("is_being_adopted", [False, True])
+@pytest.mark.parametrize("is_being_adopted", [False, pytest.param(True, marks=pytest.mark.release)])
 def test_a_replaced_file_is_replicated_before_the_application_moves(
     machines: list[Machine], is_being_adopted: bool
 ) -> None:
-    create = "import sqlite3; sqlite3.connect('app.db').execute('CREATE TABLE IF NOT EXISTS event(id)')"
+    # On Linux, `run` also waits this long for a file that seems to have another writer.
+    for machine in machines:
+        machine.variables["QUORUMLITE_TIMEOUT"] = "2" if is_being_adopted else "30"
+    create = (
+        "import sqlite3; sqlite3.connect('app.db').execute('CREATE TABLE IF NOT EXISTS event(id)')"
+    )
     active, (standby, _) = start(machines, f"{create}; {IDLE}")
     with closing(sqlite3.connect(active.folder / "restored.db")) as restored:
         restored.execute("CREATE TABLE event(id, padding)")
-        rows = [(id,) for id in range(2000 if is_being_adopted else 1)]
+        rows = [(id,) for id in range(7500 if is_being_adopted else 1)]
         restored.executemany("INSERT INTO event VALUES (?, randomblob(20000))", rows)
         restored.commit()
     before = applied_index(standby)
