@@ -230,7 +230,7 @@ def test_a_replaced_file_is_replicated_before_the_application_moves(
     active, (standby, _) = start(machines, f"{create}; {IDLE}")
     with closing(sqlite3.connect(active.folder / "restored.db")) as restored:
         restored.execute("CREATE TABLE event(id, padding)")
-        rows = [(id,) for id in range(7500 if is_being_adopted else 1)]
+        rows = [(n,) for n in range(7500 if is_being_adopted else 1)]
         restored.executemany("INSERT INTO event VALUES (?, randomblob(20000))", rows)
         restored.commit()
     before = applied_index(standby)
