@@ -271,20 +271,7 @@ impl Bootstrap {
     /// Waits until this node leads and has applied everything that its log held, unless that takes
     /// longer than `deadline`.
     async fn wait_ready(&self, deadline: Instant) -> Result<()> {
-        let mut ready = self.lead_and_catch_up(deadline).await;
-        // A single node elects itself in milliseconds, so the process was suspended or starved. The
-        // second attempt is for a long replay that has ended just as the first timed out.
-        for _ in 0..2 {
-            if let Err(e) = &ready
-                && e.retryable()
-                && (e.code() == ErrorCode::NoLeader
-                    || !self.consensus.apply.is_applying()
-                    || !self.consensus.database().applied().has_feature_version())
-            {
-                ready = self.lead_and_catch_up(env::now() + GRACE).await;
-            }
-        }
-        match ready {
+        let or_while_replaying = |ready: Result<()>| match ready {
             // This is the only voter, so the whole log will be committed.
             Err(e)
                 if e.retryable() && self.consensus.database().applied().has_feature_version() =>
@@ -292,7 +279,19 @@ impl Bootstrap {
                 self.replica.open_while_replaying(self.consensus.last_log_index(), e)
             }
             result => result,
+        };
+        let mut ready = self.lead_and_catch_up(deadline).await;
+        // A single node elects itself in milliseconds, so the process was suspended or starved. The
+        // second attempt is for a long replay that has ended just as the first timed out.
+        for _ in 0..2 {
+            if ready.as_ref().is_err_and(|e| e.code() != ErrorCode::NoLeader) {
+                ready = or_while_replaying(ready);
+            }
+            if ready.as_ref().is_err_and(|e| e.retryable()) {
+                ready = self.lead_and_catch_up(env::now() + GRACE).await;
+            }
         }
+        or_while_replaying(ready)
     }
 
     async fn lead_and_catch_up(&self, deadline: Instant) -> Result<()> {
