@@ -253,10 +253,14 @@ def test_a_load_on_a_standby_rolls_a_writing_application_back(machines: list[Mac
         restored.execute("CREATE TABLE event(id INTEGER PRIMARY KEY, instance)")
         restored.execute("INSERT INTO event VALUES (-1, 'restored')")
         restored.commit()
+    first_row = f"1|{command_pid(active)}"
+    assert first_row in standby.query("SELECT * FROM event")
     standby.tool("load", "--replace", "one.db", "--database", "main")
     standby.tool("move")
     for machine in machines:
-        assert machine.query("SELECT instance FROM event WHERE id < 0") == ["restored"]
+        rows = machine.query("SELECT * FROM event")
+        assert rows[0] == "-1|restored"
+        assert first_row not in rows
 
 
 def test_a_move_fails_if_the_hook_of_its_target_does(machines: list[Machine]) -> None:

@@ -120,7 +120,7 @@ def main():
     parser.add_argument("--kinds", nargs="+", choices=KINDS, default=list(KINDS))
     parser.add_argument("--out", type=Path, default=ROOT / "dist")
     parser.add_argument(
-        "--jobs", type=int, default=os.cpu_count(), help="targets at a time; each needs 3 GB"
+        "--jobs", type=int, default=os.cpu_count(), help="targets at a time; each needs 2.3 GB"
     )
     args = parser.parse_args()
     if args.jobs < 1:
