@@ -185,6 +185,8 @@ pub enum Fault {
     Delays,
     /// Packets are lost.
     Drops,
+    /// The links of a machine lose large packets, so heartbeats pass and many entries do not.
+    SmallPackets,
     /// Messages arrive twice, up to 3 s apart.
     Duplicates,
     /// The links of a machine carry 64 kbit/s to 8 Mbit/s.
@@ -237,6 +239,7 @@ impl Fault {
             Bridge,
             Delays,
             Drops,
+            SmallPackets,
             Duplicates,
             SlowLink,
             Resets,

@@ -103,6 +103,37 @@ pub fn drop_packets() {
     degrade_some(what, |link| link.drops = Some(every), |link| link.drops = None);
 }
 
+/// Which of a machine's packets a fault affects.
+#[derive(Debug, Clone, Copy)]
+pub enum Direction {
+    Sent,
+    Received,
+    Both,
+}
+
+pub fn limit_packets() {
+    let direction = rng::pick(&[Direction::Sent, Direction::Received, Direction::Both]);
+    limit_packets_during(victim(), direction, rng::pick(&[200, 500, 1400]), wait);
+}
+
+/// The links of `machine` lose every packet of more than `bytes` bytes.
+pub fn limit_packets_during(
+    machine: usize,
+    direction: Direction,
+    bytes: usize,
+    meanwhile: impl FnOnce(),
+) {
+    let what = format!("{} loses packets above {bytes} bytes ({direction:?})", name(machine));
+    let hit = |from: usize, to: usize| match direction {
+        Direction::Sent => from == machine,
+        Direction::Received => to == machine,
+        Direction::Both => from == machine || to == machine,
+    };
+    let set = |max_packet: Option<usize>| move |link: &mut Link| link.max_packet = max_packet;
+    world().count("packet-limits");
+    degrade_links(what, meanwhile, hit, set(Some(bytes)), set(None));
+}
+
 pub fn duplicate() {
     let every = rng::pick(&[1, 3, 10]);
     let what = format!("one message in {every} arrives twice");

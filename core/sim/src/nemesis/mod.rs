@@ -38,6 +38,7 @@ impl Fault {
             Fault::Bridge => links::bridge(),
             Fault::Delays => links::delay(),
             Fault::Drops => links::drop_packets(),
+            Fault::SmallPackets => links::limit_packets(),
             Fault::Duplicates => links::duplicate(),
             Fault::SlowLink => links::slow_down(),
             Fault::Resets => links::reset(),

@@ -21,6 +21,9 @@ pub struct Link {
     pub delay: Duration,
     /// One packet in this many is dropped.
     pub drops: Option<usize>,
+    /// Packets with more bytes than this are dropped, as in a path MTU black hole (RFC 2923). A
+    /// connection stalls at its first such packet.
+    pub max_packet: Option<usize>,
     /// One message in this many is delivered again later.
     pub repeats: Option<usize>,
     /// The bandwidth in bytes per second, if throttled.
@@ -39,6 +42,7 @@ impl Link {
             lag,
             delay,
             drops: None,
+            max_packet: None,
             repeats: None,
             rate: None,
             busy_until,
@@ -53,8 +57,9 @@ impl Link {
         self.busy_until + self.latency + self.lag + rng::up_to(self.latency / 4 + self.delay)
     }
 
-    /// Decides whether to drop the next packet.
-    pub(super) fn drops_packet(&self) -> bool {
-        self.cuts > 0 || self.drops.is_some_and(rng::one_in)
+    /// Decides whether to drop the next packet, which has `bytes` bytes.
+    pub(super) fn drops_packet(&self, bytes: usize) -> bool {
+        let is_too_large = self.max_packet.is_some_and(|max| bytes > max);
+        self.cuts > 0 || is_too_large || self.drops.is_some_and(rng::one_in)
     }
 }

@@ -192,7 +192,8 @@ impl State {
         let pipe = &mut self.pipes[id];
         let to = pipe.to;
         let link = &self.links[pipe.from][to];
-        if !self.is_on[to] || link.blocks_outgoing && id < back(id) || link.drops_packet() {
+        let is_blocked = link.blocks_outgoing && id < back(id);
+        if !self.is_on[to] || is_blocked || link.drops_packet(pipe.first_packet_len()) {
             if let Some(again) = pipe.retransmit() {
                 self.due.push(Reverse((again, id)));
             }

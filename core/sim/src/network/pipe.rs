@@ -139,6 +139,11 @@ impl Pipe {
         self.in_flight.len() == 1
     }
 
+    /// The size in bytes of the packet that is delivered next.
+    pub(super) fn first_packet_len(&self) -> usize {
+        self.in_flight.front().map_or(0, |(_, packet)| packet.len())
+    }
+
     /// The first packet, and when the next one is due.
     pub(super) fn pop(&mut self) -> (Option<Packet>, Option<Duration>) {
         self.pause = PAUSES.0;

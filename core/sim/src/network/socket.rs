@@ -59,7 +59,7 @@ impl State {
         let mut round_trip = Duration::ZERO;
         for (from, to) in [(machine, other), (other, machine)] {
             let link = &mut self.links[from][to];
-            if link.drops_packet() {
+            if link.drops_packet(0) {
                 return None;
             }
             round_trip += link.arrival(0) - kernel::now();
