@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::identity::{self, name};
 use crate::invariants::{invariants, refused_reads, stays_up};
 use crate::machine::Running;
-use crate::plan::{Fault, MAX_LOG_BYTES};
+use crate::plan::{Fault, MAX_DATABASE_BYTES, MAX_LOG_BYTES, Workload};
 use crate::probes::{equal_state, live_query};
 use crate::trace::note;
 use crate::workloads::{self, pages};
@@ -130,6 +130,9 @@ fn config(machine: usize) -> Config {
         return config.role(Role::Learner).join(rng::order(plan.machines).into_iter().map(address));
     }
     config = config.listen(address(machine));
+    if plan.workloads.contains(&Workload::SizeLimit) {
+        config = config.max_database_bytes(MAX_DATABASE_BYTES);
+    }
     if plan.has_learner && machine == plan.machines - 1 {
         config = config.role(Role::Learner);
     }

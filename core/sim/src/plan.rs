@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use fastrand::Rng;
+use quorumlite::Consistency;
 
 /// The log size in bytes that triggers a purge: the smallest allowed value.
 pub const MAX_LOG_BYTES: u64 = 1 << 20;
+/// The size limit in runs with [`Workload::SizeLimit`]. A commit that exceeds it needs no chunks.
+pub const MAX_DATABASE_BYTES: u64 = 512 << 10;
 
 /// The cluster, its workloads and its faults.
 #[derive(Debug)]
@@ -56,6 +59,10 @@ pub struct Plan {
     pub checks_read_leases: bool,
     /// Besides the workloads, a driver's connections use two more databases, as under `quorumlite run`.
     pub has_places: bool,
+    /// After the other faults, [`Workload::Flags`] runs alone during network faults.
+    pub repeats_writes: bool,
+    /// The level at which that workload reads, which decides whether nodes hold read leases.
+    pub flag_reads: Consistency,
 }
 
 impl Plan {
@@ -101,6 +108,8 @@ impl Plan {
             sickness: one_in(random, 3).then(|| pick(random, Sickness::ALL)),
             checks_read_leases: one_in(random, 4),
             has_places: one_in(random, 4),
+            repeats_writes: voters >= 3 && one_in(random, 4),
+            flag_reads: pick(random, &[Consistency::Acknowledged, Consistency::Linearizable]),
         };
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
@@ -109,11 +118,24 @@ impl Plan {
         // The slowest links are too slow for leases.
         plan.checks_read_leases &= plan.latency.as_millis() <= 20;
         plan.has_places |= plan.workloads.contains(&Workload::Load);
+        plan.repeats_writes &= plan.latency.as_millis() <= 20;
+        if plan.has_small_databases() && (plan.checks_write_lock || one_in(random, 4)) {
+            plan.workloads.push(Workload::SizeLimit);
+        }
         if plan.removes_leader {
             // A second member that only joins does not vote.
             plan.initial_peers = 2;
         }
         plan
+    }
+
+    /// Whether no workload or fault writes large values, so that [`MAX_DATABASE_BYTES`] is enough.
+    fn has_small_databases(&self) -> bool {
+        let fills_log = self.faults.contains(&Fault::Purge)
+            || self.faults.contains(&Fault::Snapshot)
+            || self.devices > 0
+            || self.sickness.is_some();
+        !(fills_log || self.has_places || self.workloads.contains(&Workload::Feed))
     }
 
     /// Whether the first machine writes a long log as the only member, which it replays if it loses
@@ -158,6 +180,10 @@ pub enum Workload {
     Locks,
     Migrations,
     Load,
+    Flags,
+    Tenants,
+    /// It is not in [`Workload::ALL`], because only some plans can have it.
+    SizeLimit,
 }
 
 impl Workload {
@@ -165,7 +191,7 @@ impl Workload {
         use Workload::*;
         &[
             Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search, Feed, Unique,
-            Locks, Migrations, Load,
+            Locks, Migrations, Load, Flags, Tenants,
         ]
     };
 }

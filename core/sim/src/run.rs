@@ -61,6 +61,9 @@ impl Run {
         world.is_quiescing.store(true, Ordering::Relaxed);
         liveness::check_calls_end();
         liveness::check();
+        if world.plan.repeats_writes {
+            nemesis::disturb_repeated_writes();
+        }
         // A requested membership change can take effect at any later time.
         if world.plan.checks_write_lock && world.plan.member_fault.is_none() {
             std::thread::sleep(RECOVERY_TIME);

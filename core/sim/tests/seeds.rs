@@ -12,8 +12,8 @@ fn simulate(arguments: &str) -> (bool, String) {
 }
 
 #[test]
-fn four_seeds_pass() {
-    let (passed, report) = simulate("run --seeds 4");
+fn twelve_seeds_pass() {
+    let (passed, report) = simulate("run --seeds 12");
     assert!(passed, "{report}");
 }
 
@@ -48,6 +48,11 @@ fn two_hundred_seeds_pass_and_cover_rare_events() {
         "suspensions",
         "sicknesses",
         "read-leases",
+        "packet-limits",
+        "unchanged-writes",
+        "retried-writes",
+        "dropped-databases",
+        "oversized-writes",
     ] {
         assert!(report.contains(reached), "no seed has come to {reached}: {report}");
     }

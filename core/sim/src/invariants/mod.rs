@@ -7,6 +7,7 @@ mod applied;
 pub mod bank_total;
 pub mod bounds;
 mod committed;
+pub mod current_value;
 pub mod exactly_once;
 pub mod feed_replay;
 pub mod fresh_reads;

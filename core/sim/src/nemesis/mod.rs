@@ -8,6 +8,7 @@ mod links;
 mod members;
 mod processes;
 mod read_leases;
+mod repeated_writes;
 mod scenarios;
 mod sickness;
 mod snapshots;
@@ -21,6 +22,7 @@ pub use handover::lose_inherited_commit;
 pub use members::begin_alone;
 pub use processes::blackout;
 pub use read_leases::disturb_holder;
+pub use repeated_writes::disturb_repeated_writes;
 pub use scenarios::interrupt_holder;
 
 use crate::identity::name;

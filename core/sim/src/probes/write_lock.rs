@@ -11,7 +11,7 @@ use super::liveness::{self, BOUND};
 use crate::identity::name;
 use crate::plan::Workload;
 use crate::trace::{broken, note, require};
-use crate::workloads::{Client, counter, tally};
+use crate::workloads::{Client, counter, size_limit, tally};
 use crate::world::world;
 use crate::{kernel, rng};
 
@@ -48,8 +48,8 @@ pub fn check_runaway() {
     world().count("runaway-writes");
 }
 
-/// Runs two IMMEDIATE transactions and a single write on every node, all at once. No fault may be
-/// active or recent.
+/// Runs two IMMEDIATE transactions and a single write on every node, all at once, and a write that
+/// exceeds the size limit if there is one. No fault may be active or recent.
 pub fn check_commits() {
     note!("ALL NODES COMPETE FOR THE WRITE LOCK");
     scope(|threads| {
@@ -64,7 +64,13 @@ fn check_commits_on(machine: usize) {
     let result = world().call(machine, BOUND * 2, move |node| async move {
         let client = &Client::new(machine, node);
         let pause = || async { sleep(rng::millis(0..=50) + world().plan.latency * 2).await };
-        let (first, second, _) = tokio::join!(
+        let oversized = async {
+            if world().plan.workloads.contains(&Workload::SizeLimit) {
+                size_limit::exceed(client).await;
+            }
+        };
+        let ((), first, second, _) = tokio::join!(
+            oversized,
             counter::increment_with_lock(client, BOUND, pause()),
             counter::increment_with_lock(client, BOUND, pause()),
             async {

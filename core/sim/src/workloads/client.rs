@@ -66,6 +66,10 @@ impl Client {
         Client { expected, ..self.clone() }
     }
 
+    pub fn expects(&self, kind: ErrorKind) -> bool {
+        self.expected.contains(&kind)
+    }
+
     /// Awaits `call` and traces it as `what`.
     pub async fn call<T>(
         &self,

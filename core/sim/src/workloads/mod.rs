@@ -8,6 +8,8 @@ mod client;
 mod connection;
 pub mod counter;
 mod feed;
+pub mod flags;
+mod interface;
 mod list_append;
 mod load;
 mod locks;
@@ -21,7 +23,9 @@ mod registers;
 mod schema;
 mod search;
 mod set;
+pub mod size_limit;
 pub mod tally;
+mod tenants;
 mod unique;
 
 use std::collections::BTreeMap;
@@ -51,6 +55,8 @@ struct Histories {
     lists: list_append::History,
     queue: queue::Queue,
     names: names::Names,
+    flags: BTreeMap<&'static str, flags::Flags>,
+    tenants: tenants::Tenants,
     shapes: Ledger,
     documents: Ledger,
     tally: Ledger,
@@ -79,7 +85,8 @@ impl Workload {
             Workload::Bank => bank::SCHEMA,
             Workload::Queue => queue::SCHEMA,
             Workload::Names => names::SCHEMA,
-            Workload::Counter | Workload::Load => &[],
+            Workload::Counter | Workload::Load | Workload::Flags | Workload::Tenants => &[],
+            Workload::SizeLimit => size_limit::SCHEMA,
             Workload::Schema => schema::SCHEMA,
             Workload::Search => search::SCHEMA,
             Workload::Feed => feed::SCHEMA,
@@ -105,6 +112,9 @@ impl Workload {
             Workload::Locks => locks::step(client).await,
             Workload::Migrations => migrations::step(client).await,
             Workload::Load => load::step(client).await,
+            Workload::Flags => flags::step(client).await,
+            Workload::Tenants => tenants::step(client).await,
+            Workload::SizeLimit => size_limit::step(client).await,
         }
     }
 
@@ -124,6 +134,9 @@ impl Workload {
             Workload::Locks => locks::verify(client).await,
             Workload::Migrations => migrations::verify(client).await,
             Workload::Load => load::verify(client).await,
+            Workload::Flags => flags::verify(client.machine, client.node.clone()).await,
+            Workload::Tenants => tenants::verify(client).await,
+            Workload::SizeLimit => size_limit::verify(client).await,
         }
     }
 }

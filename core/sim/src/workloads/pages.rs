@@ -75,12 +75,13 @@ pub async fn run() {
     tokio::task::spawn_blocking(work).await.expect("it does not panic");
 }
 
-/// Checks that an error is one that faults may cause. A damaged database never is.
+/// Checks and discards an error.
 pub fn allow<T>(result: Result<T>) -> Option<T> {
-    let error = match result {
-        Ok(value) => return Some(value),
-        Err(error) => error,
-    };
+    result.inspect_err(check_error).ok()
+}
+
+/// Checks that `error` is one that faults may cause. A damaged database never is.
+pub fn check_error(error: &rusqlite::Error) {
     let is_allowed = match error.sqlite_error_code() {
         Some(
             rusqlite::ErrorCode::DatabaseBusy
@@ -92,7 +93,6 @@ pub fn allow<T>(result: Result<T>) -> Option<T> {
     };
     require!(is_allowed, "{} answers: {error:?}", current_node());
     note!("pages: {error:?}");
-    None
 }
 
 impl Client {
