@@ -335,6 +335,9 @@ pub struct SupervisorView {
     /// This node created its cluster.
     #[prost(bool, tag = "3")]
     pub is_founder: bool,
+    /// A failover has lost a commit with the reported fence. Its caller waits until the instance is ended.
+    #[prost(bool, tag = "4")]
+    pub has_lost_commit: bool,
 }
 /// Asks for the tables that were written after a log index.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,8 +8,8 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_cluster::DataDirectory;
 pub use quorumlite_pages::{FOLDER, MAIN, Places, names, resolve};
 pub use quorumlite_vfs::{
-    Mount, NAME as VFS_NAME, Options, SQLITE_FUNCTIONS, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision,
-    register_bundled, register_in,
+    Mount, NAME as VFS_NAME, OPTIONAL_SQLITE_FUNCTION, Options, SQLITE_FUNCTIONS,
+    SQLITE_IOERR_COMMIT_UNKNOWN, Supervision, register_bundled, register_in,
 };
 
 /// How long another process may take to save its places.

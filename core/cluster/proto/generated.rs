@@ -161,6 +161,17 @@ pub struct LeasesResponse {
     /// For the leases that this response grants, the last holder's commits that `index` may lack.
     #[prost(message, repeated, tag = "3")]
     pub inherited: ::prost::alloc::vec::Vec<AppendedCommits>,
+    #[prost(message, optional, tag = "4")]
+    pub limits: ::core::option::Option<SizeLimits>,
+}
+/// The sizes beyond which the leader refuses a commit, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SizeLimits {
+    #[prost(uint64, optional, tag = "1")]
+    pub max_database_bytes: ::core::option::Option<u64>,
+    /// The disk space that the leader and a majority of the voters had when it was last measured.
+    #[prost(uint64, optional, tag = "2")]
+    pub free_bytes: ::core::option::Option<u64>,
 }
 /// Commits that are in the log of a leader, which has not applied them yet. They may still be lost.
 #[derive(Clone, PartialEq, ::prost::Message)]

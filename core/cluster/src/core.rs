@@ -228,8 +228,7 @@ impl ClusterCore {
         let router = Router::new(&replica, &peers);
         let read_lease = ReadLeaseKeeper::new(&replica);
         let reads = Reads::new(&replica, &router, &read_lease, pool);
-        let acknowledger =
-            Arc::new(Acknowledger { router: router.clone(), read_lease: read_lease.clone() });
+        let acknowledger = Acknowledger::new(&router, &read_lease);
         let databases = Databases::new((&replica, &peers), &reads, &acknowledger, config);
         let counters = databases.counters.clone();
         let writes = Writes::new(&replica, &databases, &acknowledger, request_ids);

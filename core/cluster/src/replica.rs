@@ -106,6 +106,14 @@ impl Replica {
         })
     }
 
+    /// The limits that this node enforces while it leads. Does no I/O.
+    pub(crate) fn size_limits(&self) -> proto::SizeLimits {
+        proto::SizeLimits {
+            max_database_bytes: self.max_database_bytes,
+            free_bytes: self.consensus.space.free_bytes(self.consensus.database()),
+        }
+    }
+
     /// Marks the node as closed. Returns false if it was closed already.
     pub(crate) fn mark_closed(&self) -> bool {
         !self.closed.swap(true, Ordering::AcqRel)

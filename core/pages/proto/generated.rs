@@ -111,7 +111,10 @@ pub struct Request {
     /// The longest wait for other nodes, in milliseconds.
     #[prost(uint64, tag = "1")]
     pub timeout_ms: u64,
-    #[prost(oneof = "request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(
+        oneof = "request::Call",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
     pub call: ::core::option::Option<request::Call>,
 }
 /// Nested message and enum types in `Request`.
@@ -151,6 +154,9 @@ pub mod request {
         /// Waits until the files have the log up to this index.
         #[prost(uint64, tag = "13")]
         Reach(u64),
+        /// Finishes a commit whose write lock an earlier owner of the node has granted. It needs no `open`.
+        #[prost(message, tag = "14")]
+        Resume(super::Resume),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -188,6 +194,23 @@ pub struct Commit {
     /// The holder of the lock that makes this instance of the application the active one.
     #[prost(sfixed64, optional, tag = "5")]
     pub fence: ::core::option::Option<i64>,
+    /// A random ID for the log entry of a commit without pages. The others are known by their versions.
+    #[prost(fixed64, tag = "6")]
+    pub id: u64,
+    /// A commit without pages must not rely on a read lease.
+    #[prost(bool, tag = "7")]
+    pub is_linearizable: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Resume {
+    #[prost(message, optional, tag = "1")]
+    pub commit: ::core::option::Option<Commit>,
+    /// The write lock under which the transaction ran.
+    #[prost(message, optional, tag = "2")]
+    pub grant: ::core::option::Option<Grant>,
+    /// Set if an earlier owner may have received the commit. It is not in the log up to this index.
+    #[prost(uint64, optional, tag = "3")]
+    pub sent_after: ::core::option::Option<u64>,
 }
 /// What must hold for a commit to take effect.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -254,4 +277,10 @@ pub struct Grant {
     /// The number with which the holder of an early lock confirms it.
     #[prost(fixed64, tag = "3")]
     pub early: u64,
+    /// The other fields of the last commits in `pending`, which are those of this node.
+    #[prost(message, repeated, tag = "4")]
+    pub local_commits: ::prost::alloc::vec::Vec<Commit>,
+    /// `Shared::failed_commits` before the lock was granted.
+    #[prost(uint64, tag = "5")]
+    pub failed_commits: u64,
 }

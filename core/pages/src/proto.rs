@@ -88,6 +88,25 @@ impl Change {
     }
 }
 
+impl Commit {
+    /// Whether it has nothing for the log, and only asks whether the transaction saw current data.
+    pub fn is_confirmation(&self) -> bool {
+        let has_pages = self.change.as_ref().is_some_and(|change| change.state.is_some());
+        !has_pages && self.conditions.is_empty() && self.receipts.is_empty()
+    }
+
+    /// Whether it is a part of a large commit, and has no effect of its own.
+    pub fn is_chunk(&self) -> bool {
+        self.change.as_ref().is_some_and(|change| change.is_chunk)
+    }
+
+    /// The number by which it can be found in the log.
+    pub fn log_id(&self) -> u64 {
+        let state = self.change.as_ref().and_then(|change| change.state);
+        state.map_or(self.id, |state| state.version)
+    }
+}
+
 /// Encodes a message for the socket: its length as 4 little-endian bytes, and then the message.
 pub fn frame(message: &impl Message) -> Vec<u8> {
     let length = message.encoded_len();

@@ -35,6 +35,11 @@ pub struct Shared {
     has_failed: AtomicU64,
     /// The number of each early lock that is neither confirmed nor revoked, in the slot that it names.
     early_locks: [AtomicU64; EARLY_LOCKS],
+    /// How many connections of other processes have a write lock or wait for a commit. After a
+    /// crash, it tells the next owner how many commits to expect.
+    pub open_writes: AtomicU64,
+    /// How many callers were told that a pending commit has failed, by this owner and earlier ones.
+    pub failed_commits: AtomicU64,
 }
 
 /// A [`Shared`] in a file of the data directory.

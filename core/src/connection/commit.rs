@@ -59,7 +59,13 @@ impl State {
         let (request, key) = (self.node.begin_request(), self.key);
         let receipt =
             transaction_receipt(request.as_ref().map(|request| request.to_external()), key);
+        // A device is often offline, and libraries such as Room also take the write lock to read.
+        let has_only_read = self.open.as_ref().is_some_and(|open| !open.has_run_change);
+        let counts_as_read = has_only_read && self.node.is_dial_out();
         let connection = self.connection()?;
+        if counts_as_read {
+            connection.native().count_as_read();
+        }
         connection.native().attach(receipt, key.is_some());
         let committed =
             connection.run("COMMIT", &Limits::none()).map(|_| connection.native().index());

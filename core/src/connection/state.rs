@@ -66,6 +66,8 @@ pub(crate) struct Open {
     pub(super) record: Option<Record>,
     /// Whether it has caught up for its first statement, which probably takes the snapshot.
     has_snapshot: bool,
+    /// Whether it has run an INSERT, UPDATE or DELETE, with any result.
+    pub(super) has_run_change: bool,
     /// The names of its savepoints, for its user.
     pub(crate) savepoints: Vec<String>,
     /// Releasing the first savepoint commits.
@@ -289,6 +291,7 @@ impl State {
             mode,
             record,
             has_snapshot,
+            has_run_change: false,
             savepoints,
             is_savepoint,
             wants_keys_off,
@@ -382,6 +385,9 @@ impl State {
     ) -> Result<TransactionResult> {
         self.prepare(limits)?;
         let verb = Verb::of(&statement.sql);
+        if let Some(open) = &mut self.open {
+            open.has_run_change |= verb == Verb::Change;
+        }
         // A write whose rows were refused would have its effect anyway.
         let limits = &Limits {
             max_bytes: if verb == Verb::Read { limits.max_bytes } else { usize::MAX },

@@ -27,6 +27,9 @@ impl LocalNode {
                 .is_some_and(|fence| claims.all(|claim| claim.holder != fence)),
             move_target: moves.first().map(|claim| claim.name[MOVE_PREFIX.len()..].to_owned()),
             is_founder: core.is_founder(),
+            has_lost_commit: report
+                .fence
+                .is_some_and(|fence| core.databases.has_lost_commit(fence)),
         })
     }
 }

@@ -4,9 +4,11 @@
 
 pub mod authority;
 pub mod churn;
+pub mod driver;
 pub mod files;
 #[cfg(target_os = "linux")]
 pub mod freezable_disk;
+pub mod partitions;
 pub mod process;
 pub mod proxy;
 pub mod serializable;

@@ -47,6 +47,10 @@ pub const SQLITE_FUNCTIONS: [(&str, usize); 23] = [
     ("sqlite3_database_file_object", 251),
 ];
 
+/// A function that only newer versions have, with its position in `sqlite3_api_routines`.
+pub const OPTIONAL_SQLITE_FUNCTION: (&str, usize) = ("sqlite3_db_name", 264);
+const OPTIONAL_FUNCTION_VERSION: c_int = 3_039_000;
+
 /// A copy of the entries of `sqlite3_api_routines` that this crate uses.
 #[derive(Clone, Copy)]
 pub(crate) struct Api {
@@ -89,6 +93,7 @@ pub(crate) struct Api {
     stmt_readonly: unsafe extern "C" fn(*mut sqlite3_stmt) -> c_int,
     pub(crate) uri_boolean: unsafe extern "C" fn(*const c_char, *const c_char, c_int) -> c_int,
     pub(crate) database_file_object: unsafe extern "C" fn(*const c_char) -> *mut sqlite3_file,
+    db_name: Option<unsafe extern "C" fn(*mut sqlite3, c_int) -> *const c_char>,
 }
 
 /// A statement that has started and not finished.
@@ -106,7 +111,8 @@ impl Api {
     /// `table` must be the `sqlite3_api_routines` that SQLite has passed to an extension.
     pub(crate) unsafe fn from_table(table: *const *const c_void) -> Option<Api> {
         unsafe fn entry<F>(table: *const *const c_void, name: &str) -> Option<F> {
-            let (_, position) = SQLITE_FUNCTIONS.into_iter().find(|(known, _)| *known == name)?;
+            let mut all = SQLITE_FUNCTIONS.into_iter().chain([OPTIONAL_SQLITE_FUNCTION]);
+            let (_, position) = all.find(|(known, _)| *known == name)?;
             // SAFETY: the table has a pointer to a function of the type `F` there, or null.
             unsafe { table.add(position).cast::<Option<F>>().read() }
         }
@@ -116,7 +122,9 @@ impl Api {
             let version: unsafe extern "C" fn() -> c_int =
                 entry(table, "sqlite3_libversion_number")?;
             (version() >= MIN_VERSION).then_some(())?;
+            let has_db_name = version() >= OPTIONAL_FUNCTION_VERSION;
             Some(Api {
+                db_name: if has_db_name { entry(table, "sqlite3_db_name") } else { None },
                 get_autocommit: entry(table, "sqlite3_get_autocommit")?,
                 malloc: entry(table, "sqlite3_malloc")?,
                 declare_vtab: entry(table, "sqlite3_declare_vtab")?,
@@ -166,6 +174,15 @@ impl Api {
             })
         };
         std::iter::successors(next(null_mut()), move |after| next(*after)).filter_map(describe)
+    }
+
+    /// Whether `db` has a database besides `main` and `temp`. Always false before SQLite 3.39.
+    ///
+    /// # Safety
+    /// `db` must be a connection of this SQLite that is calling the VFS.
+    pub(crate) unsafe fn has_attached(&self, db: *mut sqlite3) -> bool {
+        // SAFETY: see above.
+        self.db_name.is_some_and(|db_name| unsafe { !db_name(db, 2).is_null() })
     }
 
     /// The bytes of `value` as text, or `None` for NULL.

@@ -10,7 +10,7 @@ use quorumlite_pages::proto::{Reply, Request};
 
 use crate::link::Link;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(crate) struct Client {
@@ -22,6 +22,10 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn is_connected(&self) -> bool {
         self.link.is_some()
+    }
+
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.is_in_process())
     }
 
     /// Opens a link unless there is one.
@@ -55,10 +59,10 @@ impl Client {
                 "the call would have to wait",
             ));
         }
-        let commits = matches!(&call, Call::Commit(it) if it.change.iter().any(|it| !it.is_chunk));
+        let effect = effect_of(&call);
         let reply = self.send(call, timeout)?.receive().map_err(|cause| {
             self.link = None;
-            node_gone(cause, if commits { Effect::Unknown } else { Effect::None })
+            node_gone(cause, effect)
         })?;
         reply.failure.clone().map_or(Ok(reply), |failure| Err(failure.into()))
     }
@@ -72,6 +76,22 @@ impl Client {
     }
 }
 
+/// What `call` may have done if its reply is lost.
+fn effect_of(call: &Call) -> Effect {
+    let commit = match call {
+        Call::Commit(commit) => Some(commit),
+        Call::Resume(resume) => resume.commit.as_ref(),
+        _ => None,
+    };
+    let writes = commit.is_some_and(|commit| !commit.is_chunk() && !commit.is_confirmation());
+    if writes { Effect::Unknown } else { Effect::None }
+}
+
+/// Whether `error` means that the node has no owner at the moment.
+pub(crate) fn is_node_gone(error: &Error) -> bool {
+    matches!(error.code(), ErrorCode::NodeUnreachable | ErrorCode::Closed)
+}
+
 /// Whether to try again after `error`, because another process may take the node over. If so, this
 /// pauses first. `deadline` is set at the first failure, to keep the clock off the common path.
 pub(crate) fn should_retry(
@@ -79,7 +99,7 @@ pub(crate) fn should_retry(
     deadline: &mut Option<Instant>,
     timeout: Duration,
 ) -> bool {
-    let retries = matches!(error.code(), ErrorCode::NodeUnreachable | ErrorCode::Closed)
+    let retries = is_node_gone(error)
         && error.effect() == Effect::None
         && env::now() < *deadline.get_or_insert_with(|| env::now() + timeout);
     if retries {

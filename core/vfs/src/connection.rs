@@ -5,6 +5,8 @@
 //! - Only a transaction that has asked for the write lock sees a pending page, other than the first
 //!   one. It does not end before the outcome of that commit is known.
 //! - A commit names the version on which it ran, so safety does not depend on the lock.
+//! - A write transaction that changes no page commits too, because it may have found its work done in
+//!   a version that is outdated or pending.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,20 +15,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{self, Change, Condition, Empty, Grant, Open};
+use quorumlite_pages::proto::{self, Change, Condition, Empty, Grant, Open, Resume};
 use quorumlite_pages::{
     ChangeEncoder, MAIN, Pages, Paths, Shape, SharedMemory, names, set_shows_wal,
 };
 
-use crate::client::{Client, should_retry};
+use crate::client::{Client, is_node_gone, should_retry};
 use crate::dirty_pages::split;
 use crate::errors::exclusive_mode;
 use crate::mount::{Mount, Options};
+use crate::resume::resume;
 use crate::snapshot::Snapshot;
 
 /// A transaction that has taken the write lock early this often begins without it.
@@ -68,10 +71,22 @@ pub(crate) struct Connection {
     /// The header of the database at a version. With a rollback journal, every transaction reads it.
     header: Option<(u64, [u8; HEADER_BYTES])>,
     lock: Lock,
-    is_writing: bool,
+    /// What came with the write lock. The node's next owner needs it to finish the commit.
+    grant: Grant,
+    phase: Phase,
     /// Whether the snapshot's pending commits are known to have succeeded.
     is_settled: bool,
+    /// SQLite's cache may have pages of a commit that is not known to have succeeded.
     has_read_pending: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// No write transaction is open.
+    Reading,
+    Writing,
+    /// The write transaction has tried to commit, and SQLite has yet to end it.
+    Ending,
 }
 
 /// What the next commit carries besides its pages.
@@ -81,6 +96,15 @@ pub(crate) struct Attachment {
     pub(crate) receipts: Bytes,
     /// The receipts must reach the log even without pages.
     pub(crate) is_required: bool,
+    /// Without pages or anything else for the log, the commit needs no confirmation.
+    pub(crate) counts_as_read: bool,
+}
+
+impl Attachment {
+    /// Whether it needs a log entry even if no page has changed.
+    pub(crate) fn is_logged(&self) -> bool {
+        self.is_required || !self.conditions.is_empty()
+    }
 }
 
 /// What SQLite's page cache may hold.
@@ -130,7 +154,8 @@ impl Connection {
             cache: Cache { version: None, pages: Box::new([0; CACHE_WORDS]) },
             header: None,
             lock: Lock::Free,
-            is_writing: false,
+            grant: Grant::default(),
+            phase: Phase::Reading,
             is_settled: false,
             has_read_pending: false,
         }
@@ -150,7 +175,7 @@ impl Connection {
     }
 
     pub(crate) fn is_writing(&self) -> bool {
-        self.is_writing
+        self.phase != Phase::Reading
     }
 
     pub(crate) fn index(&self) -> u64 {
@@ -162,6 +187,10 @@ impl Connection {
     pub(crate) fn begin_read(&mut self, writes: bool) -> Result<bool> {
         let writes = writes && !self.is_speculative && !InjectedBug::LockLate.is_active();
         self.begin(self.options.consistency, writes)?;
+        let has_pending_pages = std::mem::take(&mut self.has_read_pending);
+        if has_pending_pages && !InjectedBug::KeepPendingPagesInCache.is_active() {
+            self.invalidate_cache();
+        }
         let is_stale = self.cache.version.replace(self.version) != Some(self.version);
         if is_stale {
             self.cache.pages.fill(0);
@@ -230,8 +259,7 @@ impl Connection {
 
     /// Waits until the files have what a read at `consistency` must include.
     fn refresh(&mut self, consistency: Consistency) -> Result<()> {
-        let is_linearizable =
-            matches!(consistency, Consistency::Linearizable | Consistency::Strong);
+        let is_linearizable = is_linearizable(consistency);
         match &self.opened {
             _ if consistency == Consistency::None => {}
             Some((memory, ..)) if consistency == Consistency::Session => {
@@ -296,7 +324,7 @@ impl Connection {
     }
 
     pub(crate) fn end_read(&mut self) {
-        self.is_writing = false;
+        self.phase = Phase::Reading;
         self.unlock();
         self.snapshot.end();
     }
@@ -339,9 +367,10 @@ impl Connection {
         self.cache.add(number);
         // The first page has nothing of a pending commit but the size and the free list.
         if !self.is_settled && number != 1 && self.snapshot.is_pending(number) {
-            match self.is_writing || InjectedBug::ReadPendingPages.is_active() {
-                true => self.has_read_pending = self.is_writing,
-                false => self.await_pending()?,
+            if self.is_writing() {
+                self.has_read_pending = true;
+            } else if !InjectedBug::ReadPendingPages.is_active() {
+                self.await_pending()?;
             }
         }
         self.pin_again()?;
@@ -379,8 +408,10 @@ impl Connection {
 
     /// Waits for the outcome of the pending commits, if the transaction has read any of their pages.
     pub(crate) fn settle(&mut self) -> Result<()> {
-        let is_open = self.has_read_pending && self.snapshot.has_pending() && !self.is_settled;
-        if is_open { self.await_pending() } else { Ok(()) }
+        if self.phase == Phase::Writing && self.has_read_pending {
+            self.await_pending()?;
+        }
+        Ok(())
     }
 
     /// Fails unless `condition` holds at present.
@@ -392,23 +423,33 @@ impl Connection {
         self.attachment.conditions = conditions;
     }
 
-    /// Whether the transaction must go to the log, even if it has changed no page.
+    /// Whether the transaction has yet to send its commit, even if it has changed no page.
     pub(crate) fn must_commit(&self) -> bool {
-        let Attachment { conditions, is_required, .. } = &self.attachment;
-        self.is_writing && !self.is_speculative && (*is_required || !conditions.is_empty())
+        let is_unchecked = InjectedBug::SkipEmptyCommitCheck.is_active()
+            || InjectedBug::KeepPendingPagesInCache.is_active() && self.snapshot.has_pending();
+        let is_read = self.attachment.counts_as_read || is_unchecked;
+        let needs_node = self.attachment.is_logged() || !is_read;
+        self.phase == Phase::Writing && !self.is_speculative && needs_node
     }
 
-    /// Commits the attachment alone.
+    /// Has the node confirm the version that the transaction saw, and log the attachment if necessary.
     pub(crate) fn commit_without_pages(&mut self) -> Result<()> {
-        let (base_version, base_checksum) =
-            (self.snapshot.state.version, self.snapshot.state.checksum);
-        let database = self.name.clone();
-        self.has_read_pending = false;
-        let change = Change { database, base_version, base_checksum, ..Change::default() };
-        self.send_commit(change).inspect_err(|_| self.invalidate_cache())
+        if !self.attachment.is_logged() {
+            self.attachment.receipts.clear();
+        }
+        self.send_commit(Change {
+            database: self.name.clone(),
+            base_version: self.snapshot.state.version,
+            base_checksum: self.snapshot.state.checksum,
+            ..Change::default()
+        })
     }
 
-    fn await_pending(&mut self) -> Result<()> {
+    /// Waits until the pending commits in the snapshot have succeeded, if it has any.
+    pub(crate) fn await_pending(&mut self) -> Result<()> {
+        if self.is_settled || !self.snapshot.has_pending() {
+            return Ok(());
+        }
         let outcome = self.call(Call::AwaitPending(Empty {}));
         // This transaction has written nothing, whatever becomes of the other.
         outcome.map_err(|cause| {
@@ -420,6 +461,7 @@ impl Connection {
             Error::new(ErrorCode::CommitConflict, message)
         })?;
         self.is_settled = true;
+        self.has_read_pending = false;
         Ok(())
     }
 
@@ -451,7 +493,7 @@ impl Connection {
             }
         }
         self.lock = if self.is_speculative { Lock::Free } else { Lock::Held };
-        (self.is_writing, self.has_read_pending) = (true, false);
+        self.phase = Phase::Writing;
         Ok(Ok(()))
     }
 
@@ -492,10 +534,12 @@ impl Connection {
         self.lock = Lock::Free;
         let grant = self.client.call(Call::Lock(lock), timeout)?.grant;
         self.lock = grant.as_ref().map_or(Lock::Free, |grant| Lock::Early(grant.early));
+        self.grant = grant.clone().unwrap_or_default();
         Ok(grant)
     }
 
     fn unlock(&mut self) {
+        self.grant = Grant::default();
         if std::mem::replace(&mut self.lock, Lock::Free) != Lock::Free {
             self.client.notify(Call::Unlock(Empty {}));
         }
@@ -534,8 +578,8 @@ impl Connection {
             Ok(())
         };
         let send = |chunk| {
-            let call = commit_call(chunk, self.options, &Attachment::default());
-            self.client.call(call, timeout).map(drop)
+            let commit = new_commit(chunk, self.options, Attachment::default());
+            self.client.call(Call::Commit(commit), timeout).map(drop)
         };
         let old = (!replaces).then_some(&mut self.snapshot as &mut dyn Pages);
         let encoded =
@@ -548,19 +592,18 @@ impl Connection {
         let state = change.result();
         if state.checksum == base.checksum && change.chunks == 0 {
             // Any of its pages may be like the pending one that it overwrites.
-            self.has_read_pending |= self.is_writing;
+            self.has_read_pending |= self.is_writing() && self.snapshot.has_pending();
             return if self.must_commit() { self.commit_without_pages() } else { Ok(()) };
-        } else if !self.is_writing {
+        } else if !self.is_writing() {
             return Err(exclusive_mode());
         }
         if !keeps_reading || replaces {
             self.snapshot.end();
         }
-        self.has_read_pending = false;
-        // After a failure, the cache may have pending pages that a reader must not see.
-        self.send_commit(change).inspect_err(|_| self.invalidate_cache())?;
+        self.send_commit(change)?;
         self.cache.version = self.cache.version.map(|_| state.version);
-        (self.id, self.version, self.is_settled) = (state.id, state.version, true);
+        self.id = state.id;
+        self.version = state.version;
         if !self.snapshot.is_pinned() {
             self.snapshot.state = state;
         }
@@ -575,19 +618,37 @@ impl Connection {
         Ok(())
     }
 
-    /// If the node was gone before it received the commit, the next one gets it.
+    /// Waits until `change` and the attachment are acknowledged, and with them the pending commits.
     fn send_commit(&mut self, change: Change) -> Result<()> {
-        let (options, mut deadline) = (self.options, None);
-        let attachment = std::mem::take(&mut self.attachment);
-        loop {
-            self.lock = Lock::Free;
-            match self.call(commit_call(change.clone(), options, &attachment)) {
-                Err(e) if should_retry(&e, &mut deadline, options.timeout) => {
-                    self.lock_again(None)?.ok_or(e)?;
-                }
-                result => return result.map(|reply| self.committed = reply.index),
-            }
+        self.phase = Phase::Ending;
+        self.lock = Lock::Free;
+        let commit = new_commit(change, self.options, std::mem::take(&mut self.attachment));
+        let reply = self.deliver(commit).inspect_err(|_| self.invalidate_cache())?;
+        self.committed = reply.index;
+        self.is_settled = true;
+        self.has_read_pending = false;
+        Ok(())
+    }
+
+    /// Sends `commit` to the node's owner, or to the next one if that process ends.
+    fn deliver(&mut self, commit: proto::Commit) -> Result<proto::Reply> {
+        let applied = self.opened.as_ref().map_or(0, |(memory, ..)| memory.applied());
+        let is_owner = self.client.is_in_process();
+        let error = match self.call(Call::Commit(commit.clone())) {
+            Err(error) if is_node_gone(&error) => error,
+            result => return result,
+        };
+        let was_sent = error.effect() == Effect::Unknown;
+        if was_sent && is_owner {
+            // This process has closed the node, and may be waiting for this thread to exit.
+            return Err(error);
         }
+        let request = Resume {
+            commit: Some(commit),
+            grant: Some(std::mem::take(&mut self.grant)),
+            sent_after: was_sent.then_some(applied),
+        };
+        resume(&self.mount, request, applied, self.options.timeout)
     }
 
     /// Releases the write lock.
@@ -595,10 +656,10 @@ impl Connection {
     /// # Errors
     /// The transaction has read pending pages and not committed, and their commit has failed.
     pub(crate) fn end_write(&mut self) -> Result<()> {
-        self.is_writing = false;
         self.unlock();
         let settled = self.settle();
-        self.has_read_pending = false;
+        self.phase = Phase::Reading;
+        self.attachment.counts_as_read = false;
         settled
     }
 
@@ -652,8 +713,19 @@ impl Cache {
     }
 }
 
-fn commit_call(change: Change, options: Options, attachment: &Attachment) -> Call {
-    let (keeps_lock, fence) = (change.is_chunk || !options.early_unlock, options.fence);
-    let (conditions, receipts) = (attachment.conditions.clone(), attachment.receipts.clone());
-    Call::Commit(proto::Commit { change: Some(change), keeps_lock, conditions, receipts, fence })
+fn new_commit(change: Change, options: Options, attachment: Attachment) -> proto::Commit {
+    let needs_id = change.state.is_none() && attachment.is_logged();
+    proto::Commit {
+        keeps_lock: change.is_chunk || !options.early_unlock,
+        change: Some(change),
+        conditions: attachment.conditions,
+        receipts: attachment.receipts,
+        fence: options.fence,
+        id: if needs_id { env::random::u64().unwrap_or(0) } else { 0 },
+        is_linearizable: is_linearizable(options.consistency),
+    }
+}
+
+fn is_linearizable(consistency: Consistency) -> bool {
+    matches!(consistency, Consistency::Linearizable | Consistency::Strong)
 }

@@ -5,6 +5,7 @@
 //! | read transaction | a shared lock on a read mark | the `SHARED` lock |
 //! | write transaction | the WAL's write lock | the `RESERVED` lock |
 //! | commit | the write of a commit frame | `SQLITE_FCNTL_SYNC` |
+//! | commit without pages | `SQLITE_FCNTL_COMMIT_PHASETWO` | the same |
 //! | drop the page cache | another header of the index | another change counter |
 //!
 //! The real file is always in WAL mode. A connection sees the journal mode that the application has
@@ -40,6 +41,10 @@ pub(crate) trait Caller {
     fn predict(&self) -> Prediction;
     /// Whether the read transaction may continue after the commit.
     fn keeps_reading(&self) -> bool;
+    /// Whether a `ROLLBACK` statement is running. Errors roll back without one.
+    fn is_rolling_back(&self) -> bool;
+    /// Whether the connection is known to have attached another database.
+    fn has_attached(&self) -> bool;
     /// Runs the busy handler. Returns how long it wants to wait, or `None` if it gives up.
     fn busy(&self) -> Option<Duration>;
 }
@@ -291,10 +296,28 @@ impl DatabaseFile {
             }
             WRITE_LOCK if self.is_checkpointing && takes => self.checkpoint(true)?,
             WRITE_LOCK if takes => self.begin_write(caller)?,
-            WRITE_LOCK => self.end_write(),
+            WRITE_LOCK => self.unlock_wal(caller),
             _ => {}
         }
         Ok(())
+    }
+
+    /// SQLite releases the WAL's write lock in the same way for a rollback and for a commit without
+    /// pages. The commit is then followed by [`DatabaseFile::finish_commit`], and the rollback only by
+    /// the end of the read transaction, which an open cursor can delay for any time.
+    fn unlock_wal(&mut self, caller: &impl Caller) {
+        if !self.connection.must_commit() || self.has_committed {
+            self.end_write();
+        } else if self.connection.attachment.is_logged() || !caller.keeps_reading() {
+            self.is_unlock_delayed = true;
+        } else if caller.is_rolling_back() {
+            self.end_write();
+        } else {
+            // A confirmation changes nothing, so it does no harm if this is a rollback after all.
+            let confirmed = self.connection.commit_without_pages();
+            self.end_write();
+            self.outcome = self.outcome.and(self.check(confirmed, ffi::SQLITE_IOERR_WRITE));
+        }
     }
 
     /// With a rollback journal, SQLite does nothing for `PRAGMA wal_checkpoint`, but the real file has a WAL.
@@ -322,6 +345,9 @@ impl DatabaseFile {
     }
 
     fn end_read(&mut self) {
+        if self.is_unlock_delayed {
+            self.end_write();
+        }
         self.prediction.learn(false);
         self.is_reading = false;
         self.connection.end_read();
@@ -337,7 +363,14 @@ impl DatabaseFile {
             Refusal::Busy => ffi::SQLITE_BUSY,
             Refusal::Stale => ffi::SQLITE_BUSY_SNAPSHOT,
         })?;
-        (self.outcome, self.is_unlock_delayed) = (Ok(()), false);
+        if caller.has_attached() {
+            // When SQLite commits several files, it ignores the result of `finish_commit`.
+            let settled = self.connection.await_pending();
+            let settled = settled.inspect_err(|_| _ = self.connection.end_write());
+            self.check(settled, ffi::SQLITE_IOERR_LOCK)?;
+        }
+        self.outcome = Ok(());
+        self.is_unlock_delayed = false;
         if let Some(wal) = &mut self.wal {
             wal.begin_write();
             self.last_frame = wal.last_frame();
@@ -353,9 +386,8 @@ impl DatabaseFile {
         if !std::mem::take(&mut self.dirty.uncommitted).is_empty() {
             self.connection.invalidate_cache();
         }
-        // Only `SQLITE_FCNTL_COMMIT_PHASETWO` tells a commit without pages from a rollback.
-        self.is_unlock_delayed = self.connection.must_commit();
-        if !self.connection.is_writing() || self.is_unlock_delayed {
+        self.is_unlock_delayed = false;
+        if !self.connection.is_writing() {
             return;
         }
         let ended = self.connection.end_write();

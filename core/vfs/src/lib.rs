@@ -34,11 +34,12 @@ mod native;
 mod prediction;
 mod private_wal;
 mod recorded;
+mod resume;
 mod snapshot;
 mod spool;
 mod vfs;
 
-pub use api::SQLITE_FUNCTIONS;
+pub use api::{OPTIONAL_SQLITE_FUNCTION, SQLITE_FUNCTIONS};
 pub use conditions::{CONDITIONS_TABLE, condition_statement};
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_at_start, register_bundled, register_in};

@@ -22,6 +22,11 @@ pub trait Link: Send {
     /// # Errors
     /// The node is gone or suspended (`TimedOut`).
     fn receive(&mut self) -> io::Result<Reply>;
+
+    /// Whether the node runs in the process of the connection.
+    fn is_in_process(&self) -> bool {
+        false
+    }
 }
 
 /// Opens a link.

@@ -9,6 +9,7 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use quorumlite_base::sql::{after_blanks, starts_with};
 use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_io_methods};
 
 use crate::api::{Api, FileControl};
@@ -80,6 +81,16 @@ impl Caller for Sqlite {
 
     fn keeps_reading(&self) -> bool {
         self.has_shared_cache || self.running().nth(1).is_some()
+    }
+
+    fn is_rolling_back(&self) -> bool {
+        let mut statements = self.running().filter_map(|running| str::from_utf8(running.sql).ok());
+        statements.any(|sql| starts_with(after_blanks(sql), "ROLLBACK"))
+    }
+
+    fn has_attached(&self) -> bool {
+        // SAFETY: SQLite has provided the pointer, and `self` is borrowed only during its calls.
+        unsafe { self.db.as_ref().is_some_and(|db| self.api.has_attached(*db)) }
     }
 
     fn busy(&self) -> Option<Duration> {

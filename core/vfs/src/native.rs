@@ -83,6 +83,11 @@ impl Native {
         (attachment.receipts, attachment.is_required) = (receipts, are_required);
     }
 
+    /// Lets the open write transaction end like a read if it has changed nothing.
+    pub fn count_as_read(&mut self) {
+        self.connection().attachment.counts_as_read = true;
+    }
+
     /// The log index of the last commit that the connection has made or read.
     pub fn index(&mut self) -> u64 {
         self.connection().index()

@@ -188,6 +188,12 @@ AcceptLostBase,
     MoveStaleSnapshot,
     /// A reader sees pending pages.
     ReadPendingPages,
+    /// A transaction trusts the pending pages that an earlier one has left in SQLite's cache.
+    KeepPendingPagesInCache,
+    /// A transaction that changes no page commits without a check of its version.
+    SkipEmptyCommitCheck,
+    /// A transaction that changes no page returns before its version is acknowledged.
+    EmptyCommitIgnoresReadLeases,
 }
 
 impl InjectedBug {

@@ -219,6 +219,9 @@ impl Running {
         } else if now.is_replaced(self.fence) {
             let reason = "the cluster has not heard from this machine, and has replaced it";
             return Some((reason.to_owned(), Duration::ZERO));
+        } else if now.lost_commit == self.fence {
+            let reason = "a failover has lost one of its commits, which some drivers do not report";
+            return Some((reason.to_owned(), Duration::ZERO));
         }
         match (&now.outage, &now.move_target) {
             (Some((_, since)), _)

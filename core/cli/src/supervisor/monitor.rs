@@ -50,6 +50,8 @@ pub struct Condition {
     is_verified: bool,
     /// The fence that has lost its lock, if one has.
     pub replaced: Option<Fence>,
+    /// The fence of the instance of which a failover has lost a commit, if there is one.
+    pub lost_commit: Option<Fence>,
     /// Why the node has stopped for good.
     pub stopped: Option<String>,
     /// False if the node cannot reach a majority, and its disk is not the reason.
@@ -111,6 +113,7 @@ impl Condition {
             outage: None,
             is_verified: false,
             replaced: None,
+            lost_commit: None,
             stopped: None,
             has_leader: true,
             node_id: String::new(),
@@ -186,6 +189,7 @@ impl Checker {
         }
         if self.is_member {
             now.replaced = fence.filter(|_| view.is_replaced);
+            now.lost_commit = fence.filter(|_| view.has_lost_commit);
             now.has_leader = status.leader_id.is_some();
             let others = || status.members.iter().filter(|it| it.node_id != status.node_id);
             now.has_standby = others().any(is_standby);

@@ -6,6 +6,7 @@ mod apply;
 
 mod clock;
 pub mod codec;
+mod commit_search;
 mod compaction;
 mod failure;
 mod follow;

@@ -76,6 +76,14 @@ impl SpaceCheck {
         Ok(())
     }
 
+    /// The bytes that this node and a majority of the voters can write, as last measured.
+    pub(crate) fn free_bytes(&self, database: &Database) -> Option<u64> {
+        let own = database.usage().writable()?;
+        let voters = self.voters.lock();
+        let candidates = voters.others.iter().flatten().copied().chain([own]);
+        candidates.filter(|bytes| *bytes <= own && voters.majority_has(*bytes, own)).max()
+    }
+
     pub(crate) fn answered(&self, bytes: u64) {
         self.in_flight.fetch_sub(bytes, Ordering::Relaxed);
     }

@@ -1,25 +1,25 @@
 //! Takes the pending commits of a database to the leader, and finds out what has become of them.
 //!
 //! One group is on its way at a time, and the commits that arrive meanwhile form the next. If a group
-//! fails, so do all later commits, because they have built on it.
+//! fails, so do all later commits, because they have built on it. So a commit that the leader may refuse keeps
+//! the write lock, and a caller's deadline ends only its own wait.
 //!
 //! While another node waits for the write lock, a node's time slice should take one round trip. So the commits of
 //! that turn wait for each other and form one group, which also returns the lease to the leader.
 
 use std::convert::Infallible;
-use std::iter::once;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use quorumlite_base::env::{self, TaskGroup};
+use quorumlite_base::env::{self, InjectedBug, TaskGroup};
 use quorumlite_base::error::{Effect, Error, Result};
-use quorumlite_base::host::disk::Space;
 use quorumlite_pages::proto::{CHUNK_BYTES, Change, Commit, Condition};
+use quorumlite_system::Fence;
 use quorumlite_system::proto::{Receipt, Receipts};
-use quorumlite_system::{Fence, no_space};
+use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::Databases;
@@ -28,13 +28,13 @@ use super::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
 use crate::consensus::codec;
 use crate::proto::{CommitRequest, CommitResponse, LeaseId, Method};
 use crate::random::random_u64;
-use crate::routing::deadline::remaining_ms;
+use crate::routing::deadline::{deadline_exceeded, remaining_ms};
 use crate::routing::leader::{Request, is_transient, maybe_applied};
 
 /// The timeout of a large commit grows by this much for each of its chunks, which it must apply.
 const CHUNK_TIME: Duration = Duration::from_secs(1);
-/// The free space is measured only for a commit that makes the file cross a multiple of this.
-const MEASURE_BYTES: u64 = 256 << 10;
+/// A caller waits a tenth of its timeout longer, up to this, so that it learns why its commit has failed.
+const MAX_ANSWER_TIME: Duration = Duration::from_millis(250);
 
 /// How long other nodes wait for this one to apply a commit on which it has built.
 pub(super) const APPLY_PATIENCE: Duration = Duration::from_secs(1);
@@ -51,15 +51,31 @@ struct Group {
     receipts: Bytes,
     skips_read_leases: bool,
     ends_lease: Option<LeaseId>,
+    /// See `Commit.id`. A commit that needs it is conditional, and so alone in its group.
+    id: u64,
+    may_use_read_lease: bool,
+    sent: Instant,
+    /// The last deadline of its callers.
     deadline: Instant,
     outcomes: Vec<Outcome>,
+}
+
+impl Group {
+    fn is_chunk(&self) -> bool {
+        self.changes.iter().any(|change| change.is_chunk)
+    }
+
+    /// The version of the database after the group, unless it changes no page.
+    fn version(&self) -> Option<u64> {
+        self.changes.iter().rev().find_map(|change| Some(change.state?.version))
+    }
 }
 
 impl Databases {
     /// Queues a commit of the holder of `ticket`, who may then release the lock.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if the change does not continue the pending commits.
+    /// `COMMIT_CONFLICT` if the change does not continue the pending commits; `SQLITE_FULL`.
     pub(super) fn submit(
         self: &Arc<Self>,
         ticket: &Ticket,
@@ -67,19 +83,22 @@ impl Databases {
         timeout: Duration,
     ) -> Result<Outcome> {
         self.replica.check_not_claimed()?;
-        let Commit { change, keeps_lock, conditions, receipts, fence } = commit;
+        let deadline = env::now() + commit_timeout(&commit, timeout);
+        let is_confirmation = commit.is_confirmation();
+        let Commit { change, keeps_lock, conditions, receipts, fence, id, is_linearizable } =
+            commit;
         let change = codec::present(change, "a commit")?;
 
         let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
-        let is_conditional =
-            !conditions.is_empty() || decoded.receipts.iter().any(Receipt::has_conditions);
+        let is_fenced_out = self.replica.consensus.database().leases().check_fence(fence).is_err();
+        let has_conditions = is_fenced_out
+            || !conditions.is_empty()
+            || decoded.receipts.iter().any(Receipt::has_conditions);
         let keeps_lock = keeps_lock
-            || is_conditional
             || change.is_chunk
             || change.chunks > 0
             || change.state.is_some() && change.changes_header();
-        let timeout =
-            timeout + if change.is_chunk { Duration::ZERO } else { CHUNK_TIME * change.chunks };
+        let limits = self.size_limits();
         self.locks.change(&ticket.name, |lock| {
             let head = lock.head().unwrap_or_else(|| self.store.state(&ticket.name));
             if !ticket.confirm_in(lock)
@@ -88,6 +107,9 @@ impl Databases {
             {
                 return Err(conflict());
             }
+            let growth = limits.check_growth(head, change.result())?;
+            let is_conditional =
+                has_conditions || !is_confirmation && limits.may_lack_space(growth);
             let outcome = Outcome::default();
             lock.pending.push_back(Pending {
                 change,
@@ -96,8 +118,10 @@ impl Databases {
                 receipts,
                 skips_read_leases: decoded.skips_read_leases,
                 is_conditional,
-                keeps_lock,
-                timeout,
+                keeps_lock: keeps_lock || is_conditional,
+                id,
+                may_use_read_lease: is_confirmation && !is_linearizable,
+                deadline,
                 outcome: outcome.clone(),
             });
             match self.locks.rest_of_time_slice(lock) {
@@ -124,42 +148,11 @@ impl Databases {
         self.locks.change(name, |lock| self.send_next(name, lock, false));
     }
 
-    /// Refuses a commit before it is submitted. The leader knows only the space in the data directories, and
-    /// a place may be on another volume.
-    ///
-    /// # Errors
-    /// `SQLITE_FULL`.
-    pub(super) fn check_space(&self, commit: &Commit) -> Result<()> {
-        let Some(change) = &commit.change else { return Ok(()) };
-        // The only node would pause, and then refuse even deletions.
-        let is_low = self.replica.consensus.database().usage().is_low();
-        if self.replica.has_only_copy() && !self.store.has_space(once((u64::MAX, change)), is_low) {
-            return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
-        }
-        let (old, new) =
-            (self.store.state(&change.database).shape().bytes(), change.result().shape().bytes());
-        if new / MEASURE_BYTES <= old / MEASURE_BYTES {
-            return Ok(());
-        }
-        let path = self.store.places().paths(&change.database).database;
-        // The leader's own check hands over to a voter that has the space.
-        if path.starts_with(self.store.places().dir()) && self.leads_other_voters() {
-            return Ok(());
-        }
-        // New pages are written to the WAL first.
-        match path.parent().and_then(Space::at) {
-            Some(space) if space.free < 2 * (new - old) + space.reserve() => {
-                Err(no_space(&format!("free space on the disk of {}", path.display())))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// `has_committed` says that the holder of the lock, if any, will add no commit.
     fn send_next(self: &Arc<Self>, name: &str, lock: &mut Lock, has_committed: bool) {
         let Some(first) = lock.pending.front().filter(|_| lock.in_flight == 0) else { return };
-        let (fence, deadline, mut bytes) =
-            (first.fence, env::now() + first.timeout, first.change.delta.len());
+        let Pending { fence, id, .. } = *first;
+        let mut bytes = first.change.delta.len();
         let conditions = first.conditions.clone();
         let joins = |next: &&Pending| {
             bytes += next.change.delta.len();
@@ -180,6 +173,9 @@ impl Databases {
             _ => members.clone().flat_map(|it| &it.receipts).copied().collect(),
         };
         let skips_read_leases = members.clone().all(|it| it.skips_read_leases);
+        let may_use_read_lease = members.clone().all(|commit| commit.may_use_read_lease);
+        let sent = env::now();
+        let deadline = members.clone().map(|commit| commit.deadline).fold(sent, Instant::max);
         let (changes, outcomes) = members.map(|it| (it.change.clone(), it.outcome.clone())).unzip();
         let (this, group) = (
             self.clone(),
@@ -191,6 +187,9 @@ impl Databases {
                 receipts,
                 skips_read_leases,
                 ends_lease,
+                id,
+                may_use_read_lease,
+                sent,
                 deadline,
                 outcomes,
             },
@@ -205,7 +204,10 @@ impl Databases {
             if let Some(error) = &fault {
                 tracing::warn!(database = group.name, %error, "a commit has failed");
             }
-            *this.commit_error.lock() = fault.map(|error| error.context(&group.name));
+            // A confirmation does not show that commits work again.
+            if !group.may_use_read_lease {
+                *this.commit_error.lock() = fault.map(|error| error.context(&group.name));
+            }
             group.outcomes.iter().for_each(|it| _ = it.send_replace(Some(outcome.clone())));
         };
         // A panic must not reach the thread that happens to run the group.
@@ -216,16 +218,48 @@ impl Databases {
         &self.replica.consensus.pages.commit_tasks
     }
 
+    /// Waits for the log index of a commit, for a caller with that `timeout`. The commit itself continues
+    /// afterwards. The timer runs in the task group, so the result may be polled outside the runtime.
+    pub(super) fn result_within(
+        &self,
+        outcome: Outcome,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<u64>> + use<> {
+        let limit = env::now() + timeout + MAX_ANSWER_TIME.min(timeout / 10);
+        let (sender, receiver) = oneshot::channel();
+        let wait = async move {
+            let result = env::timeout_at(limit, result_of(&outcome)).await;
+            _ = sender.send(result.unwrap_or_else(|_| Err(deadline_exceeded())));
+        };
+        self.commit_tasks().spawn(AssertUnwindSafe(wait).catch_unwind().map(drop));
+        let closed = |_| Err(Error::closed().with_effect(Effect::Unknown));
+        receiver.map(move |received| received.unwrap_or_else(closed))
+    }
+
     /// Returns the log index once the group is acknowledged. The next one leaves as soon as it is applied here.
     async fn commit(self: &Arc<Self>, group: &Group) -> Result<u64> {
-        let is_chunk = group.changes.iter().any(|change| change.is_chunk);
-        let version = group.changes.iter().rev().find_map(|change| Some(change.state?.version));
-        let id = version.map_or_else(random_u64, Ok).map(|id| id.max(1));
+        if group.may_use_read_lease
+            && let Some(index) = self.confirm_with_read_lease(&group.changes[0], group.fence)
+        {
+            self.settle(&group.name, index, None);
+            if !InjectedBug::EmptyCommitIgnoresReadLeases.is_active() {
+                self.acknowledger.acknowledge(index, group.deadline).await?;
+            }
+            return Ok(index);
+        }
+        let is_chunk = group.is_chunk();
+        let id = match group.version().unwrap_or(group.id) {
+            0 => random_u64().map(|id| id.max(1)),
+            id => Ok(id),
+        };
         let id = id.inspect_err(|error| self.settle(&group.name, 0, Some(error)))?;
         let mut watch = self.replica.consensus.pages.watch(id);
         let mut is_unknown = false;
-        let mut request =
-            Box::pin(self.ask_leader(group, if is_chunk { 0 } else { id }, &mut is_unknown));
+        let mut request = Box::pin(self.keep_asking_leader(
+            group,
+            if is_chunk { 0 } else { id },
+            &mut is_unknown,
+        ));
         let (mut has_skipped, mut applied) = (false, None);
         let response = loop {
             tokio::select! {
@@ -243,6 +277,10 @@ impl Databases {
         if is_accepted {
             self.replica.memory().read_lease.require(index);
         }
+        if is_accepted && !is_chunk && !group.skips_read_leases {
+            self.acknowledger.remember(index);
+        }
+        let deadline = group.deadline.max(group.sent + self.timeout);
         if applied.is_none() {
             // After a refusal, this shows whether an earlier attempt has committed.
             let waits = is_accepted || is_unknown;
@@ -251,7 +289,7 @@ impl Databases {
             let has_caught_up = !waits
                 || tokio::select! {
                     biased;
-                    applied = self.replica.wait_applied(index, group.deadline) => applied.is_ok(),
+                    applied = self.replica.wait_applied(index, deadline) => applied.is_ok(),
                     never = self.yield_when_stalled(&group.name) => match never {},
                 };
             if self.locks.change(&group.name, |lock| lock.is_recalled()) {
@@ -292,9 +330,7 @@ impl Databases {
             failure.map_or(Ok(()), Err)?;
         }
         match applied.filter(|_| !is_accepted) {
-            Some(index) => {
-                self.acknowledger.acknowledge(index, group.deadline).await.map(|()| index)
-            }
+            Some(index) => self.acknowledger.acknowledge(index, deadline).await.map(|()| index),
             None => Ok(index),
         }
     }
@@ -315,11 +351,38 @@ impl Databases {
         }
     }
 
+    /// Asks until the deadline of the group's callers, and then for as long as others need its outcome.
+    async fn keep_asking_leader(
+        &self,
+        group: &Group,
+        id: u64,
+        is_unknown: &mut bool,
+    ) -> Result<CommitResponse> {
+        let mut deadline = group.deadline;
+        loop {
+            let response = self.ask_leader(group, id, is_unknown, deadline).await;
+            if response.is_ok() || env::now() < deadline || group.is_chunk() {
+                return response;
+            }
+            deadline = self.locks.change(&group.name, |lock| {
+                // The holder has built on the group. If that may commit, later holders must do so too.
+                let is_base = group.version().is_some() && (lock.is_held() || *is_unknown);
+                let callers = lock.pending.iter().map(|commit| commit.deadline);
+                let holders = is_base.then_some(group.sent + self.timeout);
+                callers.chain(holders).fold(deadline, Instant::max)
+            });
+            if deadline < env::now() + MAX_ANSWER_TIME {
+                return response;
+            }
+        }
+    }
+
     async fn ask_leader(
         &self,
         group: &Group,
         id: u64,
         is_unknown: &mut bool,
+        deadline: Instant,
     ) -> Result<CommitResponse> {
         let request = || CommitRequest {
             database: group.name.clone(),
@@ -329,16 +392,16 @@ impl Databases {
             receipts: group.receipts.clone(),
             fence: group.fence,
             read_lease: self.acknowledger.read_lease.id(),
-            timeout_ms: remaining_ms(group.deadline),
+            timeout_ms: remaining_ms(deadline),
             skips_read_leases: false,
             ends_lease: group.ends_lease,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
         let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
-        if self.replica.consensus.leadership.is_leader() {
+        if self.replica.consensus.leadership.is_leader() && !*is_unknown {
             let skips_read_leases = group.skips_read_leases;
             let decided = self.decider.handle(CommitRequest { skips_read_leases, ..request() });
-            match router.unless_replaced(me, Method::CommitPages, group.deadline, decided).await {
+            match router.unless_replaced(me, Method::CommitPages, deadline, decided).await {
                 Some(Ok(Err(error))) if error.effect() == Effect::None && is_transient(&error) => {}
                 Some(Ok(Err(error))) if error.effect() == Effect::None => return Err(error),
                 Some(Ok(Ok(response))) => return Ok(response),
@@ -350,7 +413,7 @@ impl Databases {
                 self.decider.handle(request())
             });
         let decode = |body| codec::decode(body, "the outcome of a commit");
-        router.track_attempts(is_unknown, group.deadline, remote, local, decode).await
+        router.track_attempts(is_unknown, deadline, remote, local, decode).await
     }
 
     /// Removes the group in flight, after which the lock's next holder must see the log up to `index`.
@@ -371,6 +434,12 @@ impl Databases {
             self.send_next(name, lock, false);
         });
     }
+}
+
+/// How long a caller with that `timeout` waits for `commit`.
+pub(super) fn commit_timeout(commit: &Commit, timeout: Duration) -> Duration {
+    let last_part = commit.change.as_ref().filter(|change| !change.is_chunk);
+    timeout + CHUNK_TIME * last_part.map_or(0, |change| change.chunks)
 }
 
 /// Waits for the log index of a commit.

@@ -16,7 +16,7 @@ use quorumlite_changes::TableMap;
 use quorumlite_pages::proto::{Change, Condition, State};
 use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, Receipt, Receipts};
-use quorumlite_system::{Lookup, Lookups, feeds, no_space};
+use quorumlite_system::{Lookup, Lookups, feeds};
 
 use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
@@ -36,6 +36,14 @@ pub(crate) struct Decider {
     lease_table: Arc<LeaseTable>,
     /// For each database with feeds, a version and its map.
     pub(super) maps: Mutex<BTreeMap<String, (u64, TableMap)>>,
+}
+
+enum Decision {
+    Appended(Commit),
+    /// The commits have passed every check, and have nothing for the log.
+    Unchanged,
+    /// Every later attempt is refused too.
+    Refused(Error),
 }
 
 /// Work that continues on the runtime if its caller gives up.
@@ -77,7 +85,7 @@ impl Decider {
             // The lease still exists after a refusal, or if the commits were too large to pass on.
             ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease, None));
             match decided {
-                Ok(commit) => {
+                Decision::Appended(commit) => {
                     if skips_read_leases {
                         // This records how long the commit has taken.
                         consensus.read_leases.may_acknowledge(commit, read_lease);
@@ -86,7 +94,10 @@ impl Decider {
                     }
                     Ok(CommitResponse { index: commit.index, refusal: None })
                 }
-                Err(refusal) => {
+                Decision::Unchanged => {
+                    Ok(CommitResponse { index: self.confirm(term).await?, refusal: None })
+                }
+                Decision::Refused(refusal) => {
                     let index = self.confirm(term).await?;
                     // A conflict has no cause that the caller could read.
                     let is_complete =
@@ -147,13 +158,12 @@ impl Decider {
         Ok(index)
     }
 
-    /// The inner error is a refusal, which every later attempt gets too.
     async fn decide(
         self: Arc<Self>,
         request: CommitRequest,
         term: u64,
         _entered: Entered,
-    ) -> Result<Result<Commit>> {
+    ) -> Result<Decision> {
         let CommitRequest {
             database,
             mut changes,
@@ -171,26 +181,23 @@ impl Decider {
             || InjectedBug::AcceptLostBase.is_active() && ends_lease.is_some();
         match &first {
             Some(first) if first.is_chunk && first.chunks + 1 == chunks(first) => {
-                return Ok(Ok(Commit { term, index: store.applied(), took: None }));
+                return Ok(Decision::Appended(Commit { term, index: store.applied(), took: None }));
             }
             Some(first) if !is_unchecked && first.base_version != base.version => {
-                return Ok(Err(conflict()));
+                return Ok(Decision::Refused(conflict()));
             }
-            Some(first) if first.chunks != chunks(first) => return Ok(Err(conflict())),
+            Some(first) if first.chunks != chunks(first) => {
+                return Ok(Decision::Refused(conflict()));
+            }
             _ => {}
         }
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
         let is_bare = conditions.is_empty() && receipts.is_empty();
         let result = is_unchecked.then_some(base).or_else(|| follow(base, &database, &changes));
         let result = result.filter(|_| is_chunk == (id == 0) && (is_bare || !is_chunk));
-        let bytes = result.ok_or_else(|| codec::malformed("a commit"))?.shape().bytes();
+        let result = result.ok_or_else(|| codec::malformed("a commit"))?;
         let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
-        let growth = bytes.saturating_sub(base.shape().bytes());
-        if growth > 0 && self.replica.max_database_bytes.is_some_and(|max| bytes > max) {
-            let reason =
-                "the database would exceed max_database_bytes. Delete data, or raise the limit";
-            return Err(no_space(reason));
-        }
+        let growth = self.replica.size_limits().check_growth(base, result)?;
 
         changes.retain(|change| change.state.is_some());
         let records = match is_chunk || changes.is_empty() {
@@ -201,17 +208,20 @@ impl Decider {
             self.gates.enter(subjects(fence.is_some(), &conditions, &decoded.receipts)).await;
         let system = consensus.database();
         if let Err(refusal) = system.leases().check_fence(fence) {
-            return Ok(Err(refusal));
+            return Ok(Decision::Refused(refusal));
         }
         if let Err(refusal) = self.check_receipts(&database, decoded.receipts).await? {
-            return Ok(Err(refusal));
+            return Ok(Decision::Refused(refusal));
         }
         if let Err(refusal) = self.check_conditions(&conditions) {
-            return Ok(Err(refusal));
+            return Ok(Decision::Refused(refusal));
+        }
+        if changes.is_empty() && is_bare {
+            return Ok(Decision::Unchanged);
         }
         // The chunks may have expired during those waits.
         if first.as_ref().is_some_and(|first| first.chunks != chunks(first)) {
-            return Ok(Err(conflict()));
+            return Ok(Decision::Refused(conflict()));
         }
         let acknowledgements = conditions.into_iter().filter(|it| it.position.is_some()).collect();
         let timestamp_us = consensus.log_time_us();
@@ -230,7 +240,7 @@ impl Decider {
         if pass_on.is_some() {
             self.lease_table.forget_appended(&commits.database);
         }
-        Ok(Ok(appended?.0))
+        Ok(Decision::Appended(appended?.0))
     }
 
     fn check_conditions(&self, conditions: &[Condition]) -> Result<()> {

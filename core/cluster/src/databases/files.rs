@@ -165,7 +165,7 @@ impl Databases {
         let may_be_active = || {
             !self.replica.is_dial_out() && self.replica.consensus.database().check_files().is_ok()
         };
-        let active = self.active.lock().first().copied().filter(|_| may_be_active());
+        let active = self.active.borrow().first().copied().filter(|_| may_be_active());
         match found {
             Ok(Found::New) => Some((Action::Adopt(false), None)),
             Ok(Found::Deleted(_)) => Some((Action::Drop, active?)),
@@ -238,7 +238,7 @@ impl Databases {
             env::sleep(delay).await;
         }
         names.extend(self.store.problems().into_iter().map(|(name, _)| name));
-        let patience = if self.active.lock().is_empty() { CHECK_INTERVAL } else { self.timeout };
+        let patience = if self.active.borrow().is_empty() { CHECK_INTERVAL } else { self.timeout };
         for name in names {
             // The failure stays the database's problem.
             _ = self.reconcile(&name, env::now() + patience).await;
@@ -284,7 +284,7 @@ impl Databases {
             self.pause(CHECK_INTERVAL).await;
             let includes_closed = round.is_multiple_of(1 + self.store.len() / CLOSED_PER_CHECK);
             _ = self.check_files(SETTLE_TIME, includes_closed).await;
-            if env::now() >= next_scan && !self.active.lock().is_empty() {
+            if env::now() >= next_scan && !self.active.borrow().is_empty() {
                 let begun = env::now();
                 if let Err(error) = self.adopt_new_files(SETTLE_TIME).await {
                     tracing::warn!(%error, "a new file is not replicated yet");

@@ -141,7 +141,8 @@ impl LeaseTable {
                         .filter_map(|(lease, _)| state.appended.get(&lease.database).cloned())
                         .collect();
                     let index = state.index.max(consensus.store().applied());
-                    return Ok(LeasesResponse { index, statuses, inherited });
+                    let limits = Some(self.replica.size_limits());
+                    return Ok(LeasesResponse { index, statuses, inherited, limits });
                 }
                 let expiries = state.nodes.values().map(|node| node.expiry);
                 let is_opening = state.grace.is_some() || !state.has_caught_up;

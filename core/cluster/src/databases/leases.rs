@@ -109,6 +109,7 @@ impl Databases {
 
     /// Takes over the leader's answer to a request that was sent `at` that time.
     fn accept(self: &Arc<Self>, request: LeasesRequest, response: &LeasesResponse, at: Instant) {
+        *self.leader_limits.lock() = response.limits.unwrap_or_default();
         for (asked, status) in request.leases.into_iter().zip(response.statuses()) {
             self.locks.change(&asked.database, |lock| {
                 let Some(lease) = lock.lease.as_mut().filter(|lease| lease.id == asked.id) else {

@@ -82,6 +82,10 @@ impl Link for LocalLink {
     fn receive(&mut self) -> io::Result<Reply> {
         Ok(self.reply.take().ok_or(io::ErrorKind::UnexpectedEof)?)
     }
+
+    fn is_in_process(&self) -> bool {
+        true
+    }
 }
 
 impl Drop for LocalLink {

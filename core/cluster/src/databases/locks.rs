@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::sync::{Mutex, MutexGuard};
-use quorumlite_pages::proto::{Change, Grant, State};
+use quorumlite_pages::proto::{Change, Commit, Grant, State};
 use quorumlite_pages::store::Store;
 use quorumlite_system::Fence;
 use tokio::sync::{Notify, watch};
@@ -103,7 +103,12 @@ pub(super) struct Pending {
     /// The leader may well refuse it, so no other commit may share its fate.
     pub(super) is_conditional: bool,
     pub(super) keeps_lock: bool,
-    pub(super) timeout: Duration,
+    /// See `Commit.id`.
+    pub(super) id: u64,
+    /// It has nothing for the log, and a read lease may [confirm](super::confirmation) it.
+    pub(super) may_use_read_lease: bool,
+    /// Until then its caller waits.
+    pub(super) deadline: Instant,
     pub(super) outcome: Outcome,
 }
 
@@ -358,6 +363,10 @@ impl Lock {
         self.holder.is_some_and(|holder| holder.ticket == number)
     }
 
+    pub(super) fn is_held(&self) -> bool {
+        self.holder.is_some()
+    }
+
     fn has_lease(&self) -> bool {
         let is_valid = |it: &WriteLease| {
             it.status != LeaseStatus::Waiting && env::since(it.renewed) < LEASE_TIME
@@ -381,7 +390,8 @@ impl Lock {
 
     /// Whether the next holder must wait for the outcome of the pending commits.
     fn is_blocked(&self, delays: &LockDelays) -> bool {
-        let bytes = self.pending.iter().map(|it| it.change.delta.len()).sum::<usize>();
+        let size = |commit: &Pending| commit.change.delta.len() + commit.receipts.len();
+        let bytes = self.pending.iter().map(size).sum::<usize>();
         // A second group leaves only when the first is applied here, for which other nodes would wait.
         let is_slow = self.is_recalled() && delays.is_recent(env::now());
         bytes > MAX_PENDING_BYTES || self.pending.iter().any(|it| it.keeps_lock || is_slow)
@@ -489,8 +499,22 @@ impl Ticket {
             let head = lock.head().unwrap_or_else(|| self.locks.store.state(&self.name));
             let pending = lock.changes().filter(|change| change.state.is_some()).cloned().collect();
             let inherited = lock.inherited.as_ref().map(|it| &it.outcome);
-            let outcome = lock.pending.back().map(|it| &it.outcome).or(inherited).cloned();
-            Ok((Grant { head: Some(head), pending, early: self.early(lock) }, outcome))
+            let with_pages = lock.pending.iter().filter(|commit| commit.change.state.is_some());
+            let last = with_pages.clone().next_back();
+            let outcome = last.map(|commit| &commit.outcome).or(inherited).cloned();
+            let local_commits = with_pages.map(|commit| Commit {
+                receipts: commit.receipts.clone(),
+                fence: commit.fence,
+                ..Commit::default()
+            });
+            let grant = Grant {
+                head: Some(head),
+                pending,
+                early: self.early(lock),
+                local_commits: local_commits.collect(),
+                failed_commits: self.locks.store.memory().failed_commits.load(Ordering::SeqCst),
+            };
+            Ok((grant, outcome))
         })
     }
 }

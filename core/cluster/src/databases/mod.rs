@@ -8,12 +8,15 @@
 
 mod commands;
 mod commits;
+mod confirmation;
 mod decider;
 mod drop;
 mod files;
 mod gates;
+mod grace_period;
 mod handover;
 mod inherited;
+mod instance;
 mod lease_table;
 mod leases;
 mod local_link;
@@ -22,11 +25,13 @@ mod locks;
 mod records;
 mod scrub;
 mod session;
+mod size_limits;
 mod socket;
+mod takeover;
 mod written;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
@@ -50,6 +55,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 pub(crate) use self::decider::Decider;
+use self::grace_period::GracePeriod;
 pub(crate) use self::lease_table::LeaseTable;
 use self::locks::Locks;
 pub use self::socket::{Channel, write_all};
@@ -58,6 +64,7 @@ use crate::config::Config;
 use crate::consensus::codec;
 use crate::identity::scoped_id;
 use crate::peers::Peers;
+use crate::proto::SizeLimits;
 use crate::replica::Replica;
 use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
@@ -81,7 +88,12 @@ pub struct Databases {
     pub(crate) decider: Arc<Decider>,
     pub(crate) lease_table: Arc<LeaseTable>,
     /// The fence of each `quorumlite run` whose application is the active instance on this machine.
-    active: Mutex<Vec<Option<Fence>>>,
+    active: watch::Sender<Vec<Option<Fence>>>,
+    /// The last of those of which a failover has lost a commit.
+    lost_commit: Mutex<Option<Fence>>,
+    grace_period: GracePeriod,
+    /// What the leader has sent with its last answer about leases.
+    leader_limits: Mutex<SizeLimits>,
     /// Exists until `quorumlite run` has had time to adopt the files that were there at the start.
     first_adoption: Mutex<Option<Arc<()>>>,
     /// Is read-locked while a file is being adopted.
@@ -128,7 +140,10 @@ impl Databases {
             decider: Decider::new(replica, &lease_table),
             lease_table,
             store,
-            active: Mutex::default(),
+            active: watch::Sender::default(),
+            lost_commit: Mutex::default(),
+            grace_period: GracePeriod::default(),
+            leader_limits: Mutex::default(),
             first_adoption: Mutex::new(first_adoption),
             adoptions: RwLock::default(),
             commit_error: Mutex::default(),
@@ -174,6 +189,10 @@ impl Databases {
             // No other node can commit, so connections may read even while this process is gone.
             let index = self.replica.consensus.commit_index();
             self.replica.memory().read_lease.renew(index, ReadLease::now() + env::FOREVER);
+        }
+        let open_writes = self.replica.memory().open_writes.swap(0, Ordering::SeqCst);
+        if config.socket {
+            self.grace_period.begin(open_writes);
         }
         self.connect_mount();
         if config.socket {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{
@@ -19,8 +19,10 @@ use quorumlite_system::Fence;
 use quorumlite_system::proto::Receipts;
 
 use super::Databases;
-use super::commits::result_of;
+use super::commits::{commit_timeout, result_of};
+use super::confirmation::not_confirmed;
 use super::decider::conflict;
+use super::instance::INSTANCE_TIMEOUT;
 use super::lock_delays::LockDelays;
 use super::locks::{Outcome, Patience, Ticket};
 use crate::consensus::codec;
@@ -37,6 +39,8 @@ pub(super) struct Session {
     /// Until then the lock's requests wait for a leader. Only the first of them has a timeout.
     lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
+    /// The Raft term in which the lock was granted.
+    term: u64,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
@@ -219,23 +223,14 @@ impl Session {
         request: Request,
     ) -> Option<Reply> {
         let (timeout_ms, done) = (request.timeout_ms, Reply::default());
+        let timeout = Duration::from_millis(timeout_ms).min(env::FOREVER);
         let reply = match request.call {
             Some(Call::Unlock(_)) => {
                 self.lock = None;
                 return None;
             }
             Some(Call::Commit(commit)) => {
-                let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
-                // In the leader's batch of single writes, each is counted by the node that sent it.
-                let is_batch = codec::decode::<Receipts>(commit.receipts.clone(), "a commit")
-                    .is_ok_and(|receipts| receipts.skips_read_leases);
-                let (began, timeout) = (env::now(), Duration::from_millis(timeout_ms));
-                let committed = self.commit(databases, commit, timeout).await;
-                if !is_batch && (!is_chunk || committed.is_err()) {
-                    databases.counters.write_latency.record(env::since(began));
-                    databases.counters.wrote(&committed);
-                }
-                committed.map(|index| Reply { index, ..done })
+                self.commit(databases, commit, timeout).await.map(|index| Reply { index, ..done })
             }
             Some(Call::IsLockWanted(_)) => Ok(Reply {
                 is_lock_wanted: self.lock.as_ref().is_some_and(Ticket::is_wanted),
@@ -244,7 +239,8 @@ impl Session {
             Some(Call::AwaitPending(_)) => match &self.predecessor {
                 Some(predecessor) => {
                     self.user.iter().for_each(|user| databases.send_pending(user.name()));
-                    result_of(predecessor).await.map(|index| Reply { index, ..done })
+                    let result = databases.result_within(predecessor.clone(), timeout).await;
+                    result.map(|index| Reply { index, ..done })
                 }
                 None => Err(conflict()),
             },
@@ -282,6 +278,9 @@ impl Session {
             }
             Some(Call::Reach(index)) => reply.index = databases.reach(index, deadline).await?,
             Some(Call::Lock(lock)) => reply.grant = self.lock(databases, lock, deadline).await?,
+            Some(Call::Resume(request)) => {
+                reply.index = databases.resume(request, deadline).await?
+            }
             Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
             Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,
             Some(Call::Close(_)) => self.close(databases).await,
@@ -327,12 +326,15 @@ impl Session {
 
     /// Answers a request for the lock if that needs no wait.
     pub(super) fn try_lock(&mut self, databases: &Databases, request: &Lock) -> Option<Reply> {
+        if !databases.grace_period.is_over() {
+            return None;
+        }
         let is_new = self.lock.is_none() && self.place.is_none();
         let user =
             self.user.as_ref().filter(|_| is_new && databases.replica.stopped().is_none())?;
         let ticket = databases.locks.try_acquire(user.name(), request.is_early, self.thread)?;
         let (grant, predecessor) = ticket.grant(databases.store.memory().applied()).ok()?;
-        (self.lock, self.predecessor, self.chunk) = (Some(ticket), predecessor, None);
+        self.hold(databases, ticket, predecessor);
         Some(Reply { grant: Some(grant), ..Reply::default() })
     }
 
@@ -346,6 +348,11 @@ impl Session {
         let ticket = match self.lock.take().filter(Ticket::confirm) {
             Some(ticket) => ticket,
             None => {
+                let busy_until =
+                    env::now() + Duration::from_micros(request.wait_us).min(env::FOREVER);
+                if !databases.grace_period.wait(deadline.max(busy_until)).await {
+                    return Ok(None);
+                }
                 let number = *self.place.get_or_insert_with(|| databases.locks.next_number());
                 let first = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
                 self.lock_deadline = Some(first);
@@ -362,12 +369,50 @@ impl Session {
             }
         };
         let (grant, predecessor) = databases.grant(&ticket, deadline).await?;
-        (self.lock, self.predecessor, self.chunk) = (Some(ticket), predecessor, None);
+        self.hold(databases, ticket, predecessor);
         Ok(Some(grant))
+    }
+
+    fn hold(&mut self, databases: &Databases, ticket: Ticket, predecessor: Option<Outcome>) {
+        self.lock = Some(ticket);
+        self.term = databases.replica.consensus.leadership.term();
+        self.predecessor = predecessor;
+        self.chunk = None;
     }
 
     /// Returns the log index, or 0 for a chunk.
     async fn commit(
+        &mut self,
+        databases: &Arc<Databases>,
+        commit: Commit,
+        timeout: Duration,
+    ) -> Result<u64> {
+        let is_chunk = commit.is_chunk();
+        let is_confirmation = commit.is_confirmation();
+        // In the leader's batch of single writes, each is counted by the node that sent it.
+        let is_batch = codec::decode::<Receipts>(commit.receipts.clone(), "a commit")
+            .is_ok_and(|receipts| receipts.skips_read_leases);
+        let began = env::now();
+        let committed = match commit.fence.filter(|fence| databases.is_supervised(*fence)) {
+            Some(fence) => {
+                let term = self.term;
+                let submitted = self.submit(databases, commit, timeout.max(INSTANCE_TIMEOUT));
+                databases.commit_or_end_instance(fence, term, submitted).await
+            }
+            None => self.submit(databases, commit, timeout).await,
+        };
+        if is_confirmation {
+            return committed.map_err(not_confirmed);
+        }
+        if !is_batch && (!is_chunk || committed.is_err()) {
+            databases.counters.write_latency.record(env::since(began));
+            databases.counters.wrote(&committed);
+        }
+        committed
+    }
+
+    /// Queues `commit`. Unless it is a chunk, this releases the lock and waits for the outcome.
+    async fn submit(
         &mut self,
         databases: &Arc<Databases>,
         commit: Commit,
@@ -378,20 +423,27 @@ impl Session {
             result_of(&chunk).await?;
         }
         databases.check_space(&commit)?;
-        let is_chunk = commit.change.as_ref().is_some_and(|change| change.is_chunk);
-        let submit = || {
-            let outcome = databases.submit(&ticket, commit, timeout.min(env::FOREVER))?;
-            self.lock = is_chunk.then_some(ticket);
-            Ok::<_, Error>(outcome)
-        };
         // A chunk is sent while this thread encodes the next.
-        if is_chunk {
-            self.chunk = Some(submit()?);
+        if commit.is_chunk() {
+            self.chunk = Some(databases.submit(&ticket, commit, timeout)?);
+            self.lock = Some(ticket);
             return Ok(0);
         }
+        let wait = commit_timeout(&commit, timeout);
+        let submit = || {
+            let outcome = databases.submit(&ticket, commit, timeout)?;
+            drop(ticket);
+            Ok::<_, Error>(databases.result_within(outcome, wait))
+        };
         // An application's thread may have a small stack.
-        let outcome = with_stack(|| databases.commit_tasks().help(submit))?;
-        let result = result_of(&outcome).await;
+        let result = with_stack(|| databases.commit_tasks().help(submit))?.await;
+        // The leader would repeat a refusal that has an index, so only the others need counting.
+        if let Err(error) = &result
+            && error.effect() == Effect::None
+            && error.index().is_none()
+        {
+            databases.replica.memory().failed_commits.fetch_add(1, Ordering::SeqCst);
+        }
         let index = result.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
         databases.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
         result
@@ -421,10 +473,15 @@ impl Session {
     }
 
     fn set_active(&mut self, databases: &Databases, fence: Option<Option<Fence>>) {
-        let mut active = databases.active.lock();
-        let own = active.iter().position(|fence| Some(*fence) == self.active);
-        own.map(|own| active.remove(own));
-        active.extend(fence);
+        if self.active == fence {
+            return;
+        }
+        databases.active.send_modify(|active| {
+            if let Some(own) = active.iter().position(|fence| Some(*fence) == self.active) {
+                active.remove(own);
+            }
+            active.extend(fence);
+        });
         self.active = fence;
     }
 }

@@ -15,6 +15,7 @@ use tokio::io::Interest;
 use tracing::Instrument;
 
 use super::Databases;
+use super::grace_period::OpenWrite;
 use super::locks::Ticket;
 use super::session::Session;
 
@@ -62,10 +63,18 @@ impl Databases {
         let this = self.clone();
         let run = async move {
             let (mut session, mut reply) = (Session::default(), None);
+            let mut open_write = None;
             loop {
+                let has_lock = session.lock.is_some();
+                if has_lock && open_write.is_none() {
+                    open_write = Some(OpenWrite::new(&this.store));
+                }
                 let mut exchange = pin!(async {
                     if let Some(reply) = reply {
                         socket.send(reply).await;
+                    }
+                    if !has_lock {
+                        open_write = None;
                     }
                     this.sessions.1.run_until_cancelled(socket.receive()).await.flatten()
                 });

@@ -5,6 +5,7 @@
 //! work is done asks the leader instead.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -21,20 +22,38 @@ use crate::proto::{self, Method};
 pub(crate) struct Acknowledger {
     pub(crate) router: Arc<Router>,
     pub(crate) read_lease: Arc<ReadLeaseKeeper>,
+    /// The highest log index that this node knows to be acknowledged.
+    acknowledged: AtomicU64,
 }
 
 impl Acknowledger {
+    pub(crate) fn new(router: &Arc<Router>, read_lease: &Arc<ReadLeaseKeeper>) -> Arc<Self> {
+        Arc::new(Acknowledger {
+            router: router.clone(),
+            read_lease: read_lease.clone(),
+            acknowledged: AtomicU64::new(0),
+        })
+    }
+
+    /// Records that the leader has acknowledged the log up to `index` to this node.
+    pub(crate) fn remember(&self, index: u64) {
+        self.acknowledged.fetch_max(index, Ordering::AcqRel);
+    }
+
     /// Waits until every read at `acknowledged`, on any node, includes the committed entry `index`.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`) if no leader answers before `deadline`.
     pub(crate) async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
         self.router.replica.memory().read_lease.require(index);
+        if index <= self.acknowledged.load(Ordering::Acquire) {
+            return Ok(());
+        }
         let (read_lease, timeout_ms) = (self.read_lease.id(), remaining_ms(deadline));
         let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
         let (body, local) = (codec::encode(&request), || self.handle(request, deadline));
         let asked = self.router.index_from_leader(deadline, Method::Acknowledge, body, local).await;
-        asked.map(drop).map_err(|cause| {
+        asked.map(|_| self.remember(index)).map_err(|cause| {
             let message = format!(
                 "the write has committed, but other nodes may not see it yet; retry with the same \
                  idempotency key: {}",

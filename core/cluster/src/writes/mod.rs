@@ -193,6 +193,8 @@ impl Writes {
             Err(error) => return vec![Err(error); writes.len()],
         };
         self.replica.memory().read_lease.require(results.iter().map(log_index).max().unwrap_or(0));
+        let committed = results.iter().filter(|result| result.is_ok()).map(log_index).max();
+        self.acknowledger.remember(committed.unwrap_or(0));
         for error in results.iter_mut().filter_map(|result| result.as_mut().err()) {
             if unknown && error.index().is_none() {
                 *error = maybe_applied(error.message());

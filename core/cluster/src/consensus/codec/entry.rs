@@ -99,6 +99,14 @@ pub(crate) fn changes_of(body: &Bytes) -> Result<Vec<Change>> {
     }
 }
 
+/// Decodes an entry if it has commits.
+pub(crate) fn commits_of(body: &Bytes) -> Result<Option<Commits>> {
+    match body.first() {
+        Some(&COMMITS) => decode(body.slice(1..), "an entry with commits").map(Some),
+        _ => Ok(None),
+    }
+}
+
 /// The entry's timestamp, if its kind has one.
 pub(crate) fn time_of(body: &[u8]) -> Option<i64> {
     // These messages start with the same field; the others are skipped.

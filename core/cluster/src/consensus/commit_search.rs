@@ -1,0 +1,49 @@
+//! Finds a commit in the log, for a caller that has lost the answer.
+
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_system::proto::Commits;
+
+use super::integrity::startup_check::read_error;
+use super::{Consensus, codec};
+
+/// The bytes of entries that are read at once.
+const BATCH_BYTES: usize = 1 << 20;
+
+impl Consensus {
+    /// The log index of the applied commit with the version or ID `id`, which cannot be in the log up to
+    /// the index `after`. Blocks.
+    ///
+    /// # Errors
+    /// `EXPIRED_IDENTITY` if it may be among the entries that the log no longer has; disk errors.
+    pub(crate) fn find_commit(&self, id: u64, after: u64) -> Result<Option<u64>> {
+        let applied = self.database.applied().position;
+        // Just after a snapshot, the log may still hold uncommitted entries.
+        let applied = applied.filter(|at| self.log.term_at(at.index) == Some(at.term));
+        let last = applied.ok_or_else(purged)?.index;
+        let first_kept = self.log.state().purged.map_or(0, |at| at.index + 1);
+        let mut next = first_kept.max(after + 1);
+        let mut searched = 0;
+        while next <= last {
+            let records = self.log.read(next..last + 1, BATCH_BYTES).map_err(|e| read_error(&e))?;
+            next = records.last().ok_or_else(purged)?.index + 1;
+            for record in records {
+                if codec::commits_of(&record.payload)?.is_some_and(|commits| has(&commits, id)) {
+                    return Ok(Some(record.index));
+                }
+                searched += 1;
+            }
+        }
+        if after + searched < last { Err(purged()) } else { Ok(None) }
+    }
+}
+
+fn has(commits: &Commits, id: u64) -> bool {
+    let mut complete = commits.changes.iter().filter(|change| !change.is_chunk);
+    commits.id == id || complete.any(|change| change.result().version == id)
+}
+
+fn purged() -> Error {
+    let message =
+        "the log no longer shows whether the commit has succeeded: read the data to find out";
+    Error::new(ErrorCode::ExpiredIdentity, message)
+}

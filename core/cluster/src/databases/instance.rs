@@ -1,0 +1,69 @@
+//! Keeps a commit that a failover has lost from returning to the active instance of `quorumlite run`.
+//!
+//! `INSERT … RETURNING` commits when the driver resets the statement, and several drivers ignore that
+//! result. The application would take the rows for saved. So the commit waits for its outcome, and if it
+//! is lost, the supervisor kills the instance while it still waits. To the application, that is a crash.
+
+use std::time::Duration;
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
+use quorumlite_system::Fence;
+
+use super::Databases;
+use super::locks::LEASE_TIME;
+
+/// The shortest timeout of an instance's commit. Without a majority, the supervisor ends the instance
+/// much sooner.
+pub(super) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Databases {
+    /// Whether the supervisor must end the instance that has `fence`.
+    pub fn has_lost_commit(&self, fence: Fence) -> bool {
+        *self.lost_commit.lock() == Some(fence)
+    }
+
+    /// Whether a supervisor on this machine runs the instance that has `fence`.
+    pub(super) fn is_supervised(&self, fence: Fence) -> bool {
+        self.active.borrow().contains(&Some(fence))
+    }
+
+    /// Runs a `commit` of the instance with `fence`, whose transaction has begun in the Raft `term`.
+    pub(super) async fn commit_or_end_instance(
+        &self,
+        fence: Fence,
+        term: u64,
+        commit: impl Future<Output = Result<u64>>,
+    ) -> Result<u64> {
+        let began = env::now();
+        let result = tokio::select! {
+            biased;
+            result = commit => result,
+            () = self.instance_ended(fence) => {
+                return Err(Error::closed().with_effect(Effect::Unknown));
+            }
+        };
+        let Err(error) = result else { return result };
+        let has_new_term = self.replica.consensus.leadership.term() != term;
+        if is_lost(&error, has_new_term, env::since(began)) {
+            tracing::warn!(%error, "a commit of the active instance is lost");
+            *self.lost_commit.lock() = Some(fence);
+            self.instance_ended(fence).await;
+        }
+        Err(error)
+    }
+
+    async fn instance_ended(&self, fence: Fence) {
+        _ = self.active.subscribe().wait_for(|active| !active.contains(&Some(fence))).await;
+    }
+}
+
+/// Whether a commit that has `waited` so long has failed through a failover, rather than been refused.
+fn is_lost(error: &Error, has_new_term: bool, waited: Duration) -> bool {
+    match error.code() {
+        ErrorCode::InstanceReplaced | ErrorCode::NodeStopped => true,
+        // Another node has got the write lock, from a new leader or because this one was cut off.
+        ErrorCode::CommitConflict => has_new_term || waited >= LEASE_TIME,
+        _ => error.effect() == Effect::Unknown || waited >= INSTANCE_TIMEOUT,
+    }
+}

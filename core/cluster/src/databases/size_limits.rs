@@ -1,0 +1,79 @@
+//! Checks the size of a commit before the write lock passes on, because a refusal by the leader would
+//! also fail the commits that have built on it.
+
+use std::iter::once;
+
+use quorumlite_base::error::Result;
+use quorumlite_base::host::disk::Space;
+use quorumlite_pages::proto::{Commit, State};
+use quorumlite_system::no_space;
+
+use super::Databases;
+use crate::proto::SizeLimits;
+
+/// The free space is measured only for a commit that makes the file cross a multiple of this.
+const MEASURE_BYTES: u64 = 256 << 10;
+/// Other commits may have used this much of the leader's free space since it was measured.
+const SPACE_MARGIN_BYTES: u64 = 16 << 20;
+
+impl SizeLimits {
+    /// Returns by how many bytes a commit from `base` to `result` makes its database grow.
+    ///
+    /// # Errors
+    /// `SQLITE_FULL` if it grows beyond `max_database_bytes`.
+    pub(super) fn check_growth(&self, base: State, result: State) -> Result<u64> {
+        let bytes = result.shape().bytes();
+        let growth = bytes.saturating_sub(base.shape().bytes());
+        if growth > 0 && self.max_database_bytes.is_some_and(|max| bytes > max) {
+            let reason =
+                "the database would exceed max_database_bytes. Delete data, or raise the limit";
+            return Err(no_space(reason));
+        }
+        Ok(growth)
+    }
+
+    /// Whether the leader may lack the disk space for a commit with a `growth` of so many bytes.
+    pub(super) fn may_lack_space(&self, growth: u64) -> bool {
+        self.free_bytes.is_some_and(|free| free < growth + SPACE_MARGIN_BYTES)
+    }
+}
+
+impl Databases {
+    /// The limits of the leader, as far as this node knows them.
+    pub(super) fn size_limits(&self) -> SizeLimits {
+        if self.locks.needs_lease { *self.leader_limits.lock() } else { self.replica.size_limits() }
+    }
+
+    /// Refuses a commit before it is submitted. The leader knows only the space in the data directories, and
+    /// a place may be on another volume.
+    ///
+    /// # Errors
+    /// `SQLITE_FULL`.
+    pub(super) fn check_space(&self, commit: &Commit) -> Result<()> {
+        let Some(change) = commit.change.as_ref().filter(|_| !commit.is_confirmation()) else {
+            return Ok(());
+        };
+        // The only node would pause, and then refuse even deletions.
+        let is_low = self.replica.consensus.database().usage().is_low();
+        if self.replica.has_only_copy() && !self.store.has_space(once((u64::MAX, change)), is_low) {
+            return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
+        }
+        let (old, new) =
+            (self.store.state(&change.database).shape().bytes(), change.result().shape().bytes());
+        if new / MEASURE_BYTES <= old / MEASURE_BYTES {
+            return Ok(());
+        }
+        let path = self.store.places().paths(&change.database).database;
+        // The leader's own check hands over to a voter that has the space.
+        if path.starts_with(self.store.places().dir()) && self.leads_other_voters() {
+            return Ok(());
+        }
+        // New pages are written to the WAL first.
+        match path.parent().and_then(Space::at) {
+            Some(space) if space.free < 2 * (new - old) + space.reserve() => {
+                Err(no_space(&format!("free space on the disk of {}", path.display())))
+            }
+            _ => Ok(()),
+        }
+    }
+}

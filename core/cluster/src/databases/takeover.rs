@@ -1,0 +1,209 @@
+//! Finishes, exactly once, the commits whose write lock an earlier owner of this node has granted.
+//!
+//! Such a commit is the end of a **chain**, which begins with the pending commits on which it has built.
+//! The database's current version says what has become of it:
+//!
+//! - If a commit of the chain has that version as its base, the rest is missing and is sent again. That
+//!   cannot apply anything twice, because a version is never reused.
+//! - Otherwise the chain can never continue, and the log shows whether the commit has succeeded.
+//!
+//! The earlier commits are sent too, because their callers may have ended with the owner.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::{self, blocking};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
+use quorumlite_pages::check_name;
+use quorumlite_pages::proto::{Change, Commit, Grant, Resume};
+
+use super::Databases;
+use super::commits::result_of;
+use super::decider::conflict;
+use super::grace_period::Arrival;
+use super::locks::Ticket;
+use crate::consensus::codec;
+use crate::routing::leader::maybe_applied;
+
+struct Chain {
+    database: String,
+    base_version: u64,
+    commit: Commit,
+    grant: Grant,
+    /// See `Resume.sent_after`.
+    sent_after: Option<u64>,
+    /// A write of a process that has ended must not appear much later without need.
+    may_send_earlier: bool,
+}
+
+/// What a [`Chain`] needs next.
+enum Step {
+    SendOwn,
+    SendEarlier(Box<Commit>),
+    /// An earlier commit is missing, which only another node or its own caller may send.
+    Wait,
+    /// The database has a version that is not the base of any of the commits.
+    GiveUp,
+}
+
+impl Databases {
+    /// Returns the log index of the commit in `request`, once that is acknowledged.
+    ///
+    /// # Errors
+    /// Those of a commit. Their effect also covers the attempts with earlier owners.
+    pub(super) async fn resume(
+        self: &Arc<Self>,
+        request: Resume,
+        deadline: Instant,
+    ) -> Result<u64> {
+        let arrival = self.grace_period.arrive();
+        let commit = codec::present(request.commit, "a commit")?;
+        let change = codec::present(commit.change.clone(), "a commit")?;
+        check_name(&change.database)?;
+        let was_sent = request.sent_after.is_some();
+        let chain = Chain {
+            database: change.database,
+            base_version: change.base_version,
+            commit,
+            grant: request.grant.unwrap_or_default(),
+            sent_after: request.sent_after,
+            may_send_earlier: was_sent || arrival.is_some(),
+        };
+        let index = match self.finish_chain(&chain, arrival, deadline).await {
+            Ok(decided) => decided?,
+            Err(error) if was_sent => return Err(undecided(error)),
+            Err(error) => return Err(error),
+        };
+        self.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
+        self.acknowledger.acknowledge(index, deadline).await?;
+        Ok(index)
+    }
+
+    /// The inner error says that no attempt will ever succeed. The outer one concerns only this attempt.
+    async fn finish_chain(
+        self: &Arc<Self>,
+        chain: &Chain,
+        mut arrival: Option<Arrival<'_>>,
+        deadline: Instant,
+    ) -> Result<Result<u64>> {
+        let mut ticket = None;
+        let mut refusal = None;
+        loop {
+            self.refresh(Consistency::Linearizable, deadline).await?;
+            let state = self.store.state(&chain.database);
+            self.replica.wait_applied(state.index, deadline).await?;
+            let step = self.next_step(chain, state.version);
+            // A commit without pages keeps the version, but its key or acknowledgement cannot repeat.
+            let is_over = refusal.is_some() || matches!(step, Step::GiveUp);
+            if is_over {
+                let found = self.find_in_own_log(chain).await?;
+                return Ok(found.ok_or_else(|| refusal.unwrap_or_else(conflict)));
+            }
+            let is_own = matches!(step, Step::SendOwn);
+            let commit = match step {
+                Step::SendOwn => chain.commit.clone(),
+                Step::SendEarlier(commit) => *commit,
+                _ if chain.sent_after.is_none() => return Err(conflict()),
+                _ => {
+                    // Any other commit decides this one.
+                    ticket = None;
+                    drop(arrival.take());
+                    self.await_other_version(&chain.database, state.version, deadline).await?;
+                    continue;
+                }
+            };
+            let Some(held) = &ticket else {
+                ticket = Some(self.lock_settled(&chain.database, deadline).await?);
+                continue;
+            };
+            match self.send_again(held, commit, deadline).await {
+                Ok(index) if is_own => return Ok(Ok(index)),
+                Ok(_) => {}
+                Err(error) if is_own && is_refusal(&error, &chain.commit) => refusal = Some(error),
+                // The earlier owner's copy may have arrived first.
+                Err(error)
+                    if error.code() == ErrorCode::CommitConflict && env::now() < deadline => {}
+                Err(error) if is_own => return Err(error),
+                Err(error) if error.index().is_some() => refusal = Some(conflict()),
+                Err(error) => return Err(conflict().with_advice(error.message())),
+            }
+        }
+    }
+
+    fn next_step(&self, chain: &Chain, version: u64) -> Step {
+        if chain.base_version == version {
+            return Step::SendOwn;
+        }
+        let Grant { pending, local_commits, failed_commits, .. } = &chain.grant;
+        // A commit must not take effect after its caller was told that it has failed.
+        let may_have_failed =
+            self.store.memory().failed_commits.load(Ordering::SeqCst) != *failed_commits;
+        let mut local_commits = local_commits.iter().rev();
+        for change in pending.iter().rev() {
+            let local = local_commits.next().cloned();
+            if change.base_version != version {
+                continue;
+            }
+            return match local {
+                Some(commit) if chain.may_send_earlier && !may_have_failed => {
+                    Step::SendEarlier(Box::new(Commit { change: Some(change.clone()), ..commit }))
+                }
+                _ => Step::Wait,
+            };
+        }
+        Step::GiveUp
+    }
+
+    async fn send_again(
+        self: &Arc<Self>,
+        ticket: &Ticket,
+        commit: Commit,
+        deadline: Instant,
+    ) -> Result<u64> {
+        self.check_space(&commit)?;
+        let timeout = deadline.saturating_duration_since(env::now());
+        let commit = Commit { keeps_lock: true, ..commit };
+        result_of(&self.submit(ticket, commit, timeout)?).await
+    }
+
+    async fn find_in_own_log(&self, chain: &Chain) -> Result<Option<u64>> {
+        let Some(after) = chain.sent_after else { return Ok(None) };
+        let id = chain.commit.log_id();
+        if id == 0 {
+            return Err(codec::malformed("a commit"));
+        }
+        let consensus = self.replica.consensus.clone();
+        blocking(move || consensus.find_commit(id, after)).await
+    }
+
+    async fn await_other_version(&self, name: &str, version: u64, deadline: Instant) -> Result<()> {
+        loop {
+            let applied = *self.replica.consensus.apply.applied().borrow();
+            if self.store.state(name).version != version {
+                return Ok(());
+            }
+            self.replica.wait_applied(applied + 1, deadline).await?;
+        }
+    }
+}
+
+/// Whether every later copy of `commit` would fail too, even if the version stays.
+fn is_refusal(error: &Error, commit: &Commit) -> bool {
+    // The cause of a conflict can then be a repeated request ID, or a missing chunk.
+    let has_other_cause = |change: &Change| change.state.is_none() || change.chunks > 0;
+    match error.code() {
+        ErrorCode::CommitConflict => commit.change.as_ref().is_some_and(has_other_cause),
+        _ => error.index().is_some(),
+    }
+}
+
+/// The error for a commit whose earlier attempt may have succeeded.
+fn undecided(cause: Error) -> Error {
+    // The connection recognizes a closed node, and asks the next owner.
+    if cause.kind() == ErrorKind::Closed || cause.effect() == Effect::Unknown {
+        return cause.with_effect(Effect::Unknown);
+    }
+    maybe_applied(cause.message())
+}
