@@ -327,6 +327,26 @@ impl Log {
         self.0.shared.core.lock().index.index_to_keep(bytes)
     }
 
+    /// Bytes that the segment files take, including truncated records and unused space.
+    pub fn file_bytes(&self) -> u64 {
+        self.0.shared.core.lock().segments.values().map(|segment| segment.header.capacity).sum()
+    }
+
+    /// Like [`Log::index_to_keep`], for the files: a purge of the records before this index leaves at
+    /// most `bytes` of segments, or only the active one. `None` if no purge is needed or possible.
+    pub fn index_to_keep_in_files(&self, bytes: u64) -> Option<u64> {
+        let core = self.0.shared.core.lock();
+        let mut newest_first = core.segments.values().rev().map(|segment| &segment.header);
+        let mut total = newest_first.next()?.capacity;
+        let last_removed = newest_first.find(|header| {
+            total += header.capacity;
+            total > bytes
+        })?;
+        // Only a purge removes segments, even if all their records were truncated.
+        let last_purged = core.index.last_up_to(last_removed.sequence).or(core.index.first())?;
+        Some(last_purged + 1)
+    }
+
     /// The last index in segments that were removed or replaced externally, or found damaged. A
     /// restart reports corruption unless the log is purged that far. Losing the active segment fails
     /// the log instead.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumlite::{Config, Consistency, Node, ReadOptions, params};
+use quorumlite_log::{Log, LogOptions, Record};
 
 use crate::support::files::{MAIN, WAL};
 use crate::support::{TEST_TIMEOUT, eventually, query};
@@ -167,4 +168,44 @@ async fn log_and_write_ahead_log_use_bounded_space() {
     assert!(during.seen() > BOUND / 2, "what is looked at is not what grows");
     node.close().await.expect("closed");
     assert!(overhead_bytes(dir.path()) <= BOUND, "after closing");
+}
+
+/// Leaves the log in `dir` like that of a deposed leader, whose last entries were replaced.
+fn append_and_truncate(dir: &Path, count: u64, bytes: usize) {
+    let options = LogOptions { segment_bytes: MIB / 4, ..LogOptions::default() };
+    let log = Log::open(dir, options).expect("it opens");
+    let last = log.state().last.expect("an entry");
+    let record = |number| Record {
+        term: last.term,
+        index: last.index + number,
+        payload: vec![1; bytes].into(),
+    };
+    log.append((1..=count).map(record).collect(), Box::new(drop)).expect("appended");
+    log.truncate_after(Some(last.index), Box::new(drop)).expect("truncated");
+    log.close().expect("it closes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn truncated_entries_do_not_keep_their_space_in_the_log() {
+    // Entries that have segments of their own, and entries that share them.
+    for (count, bytes) in [(3, 1_000_000), (60, 50_000)] {
+        let dir = temporary();
+        let log = dir.path().join("log");
+        let open = || Node::open(Config::new(dir.path()).max_log_bytes(MIB).timeout(TEST_TIMEOUT));
+        let node = open().await.expect("it opens");
+        node.execute("CREATE TABLE t AS SELECT 1", ()).await.expect("written");
+        node.close().await.expect("it closes");
+        append_and_truncate(&log, count, bytes);
+        assert!(overhead_bytes(&log) > 2 * MIB);
+
+        let node = open().await.expect("it opens");
+        node.execute("INSERT INTO t VALUES (2)", ()).await.expect("written");
+        eventually("a small log", || async { (overhead_bytes(&log) <= 2 * MIB).then_some(()) })
+            .await;
+        node.close().await.expect("it closes");
+
+        let node = open().await.expect("it opens");
+        assert_eq!(node.query("SELECT * FROM t", ()).await.expect("read").len(), 2);
+        node.close().await.expect("it closes");
+    }
 }

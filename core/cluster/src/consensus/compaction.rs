@@ -35,6 +35,9 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// How often an idle node checks that its files still exist.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The log's files may take this multiple of its limit. Segments can be half empty, and they keep
+/// the entries that a new leader has replaced, which no longer count toward the log's size.
+const FILE_FACTOR: u64 = 2;
 /// The log may grow to this multiple of its limit for entries not yet backed up.
 const BACKUP_RETENTION_FACTOR: u64 = 8;
 /// The same for a slow follower, which then gets a snapshot.
@@ -181,12 +184,13 @@ impl CompactionTask {
         let requested = &mut purges.requested;
         // A later build may not support entries of an earlier feature version.
         let mut upto = self.database.last_of_other_feature_versions();
-        if self.log.size_bytes() > self.max_log_bytes && !InjectedBug::NeverPurge.is_active() {
-            let keep_from = self.log.index_to_keep(self.max_log_bytes / 2);
+        if let Some(keep_from) = self.index_to_keep()
+            && !InjectedBug::NeverPurge.is_active()
+        {
             let within_limit =
                 self.log.size_bytes() / BACKUP_RETENTION_FACTOR <= self.max_log_bytes;
-            let keep_from = if within_limit { keep_from.min(Some(for_backups)) } else { keep_from };
-            upto = upto.max(keep_from.map_or(0, |index| index.saturating_sub(1)));
+            let keep_from = if within_limit { keep_from.min(for_backups) } else { keep_from };
+            upto = upto.max(keep_from.saturating_sub(1));
         }
         // If an old segment file was deleted, purge past it: the database has its entries.
         upto = upto.max(self.log.last_lost().unwrap_or(0));
@@ -223,6 +227,18 @@ impl CompactionTask {
         let record = if durable < upto { trigger.snapshot().await } else { Ok(()) };
         if let Err(e) = purge.and(record) {
             tracing::debug!(error = %e, "the log was not purged");
+        }
+    }
+
+    /// If the entries or their files are too large, the first index that keeps half of that limit.
+    fn index_to_keep(&self) -> Option<u64> {
+        let max_file_bytes = self.max_log_bytes.saturating_mul(FILE_FACTOR);
+        if self.log.size_bytes() > self.max_log_bytes {
+            self.log.index_to_keep(self.max_log_bytes / 2)
+        } else if self.log.file_bytes() > max_file_bytes {
+            self.log.index_to_keep_in_files(max_file_bytes / 2)
+        } else {
+            None
         }
     }
 
