@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorumlite::Consistency;
 use quorumlite::simulation::InjectedBug;
 
 use crate::campaign::{self, Campaign};
@@ -71,6 +72,10 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         | IgnoreEarlierReadLeases
         | ReadLeaseStartsAtGrant
         | ReadLeaseIgnoresSuspension => can_fail_over && plan.checks_read_leases,
+        KeepPendingPagesInCache | SkipEmptyCommitCheck => plan.repeats_writes,
+        EmptyCommitIgnoresReadLeases => {
+            plan.repeats_writes && plan.flag_reads == Consistency::Acknowledged
+        }
         SkipDigest => runs(Workload::ListAppend),
         KeepHalfBatch => runs(Workload::Bank),
         ForgetKeys => runs(Workload::Set),

@@ -108,7 +108,7 @@ impl Plan {
             sickness: one_in(random, 3).then(|| pick(random, Sickness::ALL)),
             checks_read_leases: one_in(random, 4),
             has_places: one_in(random, 4),
-            repeats_writes: voters >= 3 && one_in(random, 4),
+            repeats_writes: voters >= 3 && one_in(random, 5),
             flag_reads: pick(random, &[Consistency::Acknowledged, Consistency::Linearizable]),
         };
         // A requested membership change can take effect at any later time. On slow links, too few

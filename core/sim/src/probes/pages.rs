@@ -20,10 +20,12 @@ pub fn check_all() {
             move || Client::connect(database).and_then(|it| it.read_and_append().and(it.verify()));
         tokio::task::spawn_blocking(move || allow(check())).await.ok()?
     }
-    // One at a time, since each statement takes several round trips on a link too slow for read leases.
+    // The nodes take turns, since their transactions would conflict on a link too slow for read leases.
     for machine in world().all_with_devices() {
-        liveness::retry_until(machine, BOUND, |_, _| check(0));
-        liveness::retry_until(machine, BOUND, |_, _| check(1));
+        scope(|threads| {
+            threads.spawn(|| liveness::retry_until(machine, BOUND, |_, _| check(0)));
+            liveness::retry_until(machine, BOUND, |_, _| check(1));
+        });
     }
 }
 
