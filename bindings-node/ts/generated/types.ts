@@ -513,9 +513,9 @@ export interface Member {
    */
   httpUrl: string | null;
   /**
-   * Why the member is slow although it responds, and what to do: its disk is slow or hangs, it
-   * is behind the others, or one of its client processes is suspended. `null` if it has no such
-   * problem or did not respond.
+   * Why the member is slow although it responds, and what to do: its disk is slow or hangs, its
+   * network loses large packets, it is behind the others, or one of its client processes is
+   * suspended. `null` if it has no such problem or did not respond.
    */
   problem: string | null;
   /**

@@ -914,8 +914,8 @@ class Member(Record):
     member has no server, or has not responded since this node opened."""
     problem: str | None
     """Why the member is slow although it responds, and what to do: its disk is slow or hangs,
-    it is behind the others, or one of its client processes is suspended. ``None`` if it has no
-    such problem or did not respond."""
+    its network loses large packets, it is behind the others, or one of its client processes is
+    suspended. ``None`` if it has no such problem or did not respond."""
     application: str | None
     """``active`` if ``quorumlite run`` runs the application on the member, and ``standby`` if
     it waits to do so. ``None`` if the member has no supervising ``run``, or did not respond."""

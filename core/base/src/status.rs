@@ -206,9 +206,9 @@ pub struct Member {
     /// The URL of the member's HTTP server, as of its last response. It is `None` if the member has
     /// no server, or has not responded since this node opened.
     pub http_url: Option<String>,
-    /// Why the member is slow although it responds, and what to do: its disk is slow or hangs, it is
-    /// behind the others, or one of its client processes is suspended. `None` if it has no such
-    /// problem or did not respond.
+    /// Why the member is slow although it responds, and what to do: its disk is slow or hangs, its
+    /// network loses large packets, it is behind the others, or one of its client processes is
+    /// suspended. `None` if it has no such problem or did not respond.
     pub problem: Option<String>,
     /// `active` if `quorumlite run` runs the application on the member, and `standby` if it waits to
     /// do so. `None` if the member has no supervising `run`, or did not respond.

@@ -149,6 +149,9 @@ pub struct LeasesRequest {
     pub index: u64,
     #[prost(message, repeated, tag = "5")]
     pub leases: ::prost::alloc::vec::Vec<DatabaseLease>,
+    /// The node's disk is slow, unlike those of a majority. See `databases/deferrals.rs`.
+    #[prost(bool, tag = "6")]
+    pub is_slow: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeasesResponse {
@@ -602,6 +605,8 @@ pub enum Method {
     PinImage = 49,
     FetchPages = 50,
     FetchDatabase = 51,
+    ReportPath = 52,
+    ProbePath = 53,
 }
 impl Method {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -642,6 +647,8 @@ impl Method {
             Self::PinImage => "METHOD_PIN_IMAGE",
             Self::FetchPages => "METHOD_FETCH_PAGES",
             Self::FetchDatabase => "METHOD_FETCH_DATABASE",
+            Self::ReportPath => "METHOD_REPORT_PATH",
+            Self::ProbePath => "METHOD_PROBE_PATH",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -679,6 +686,8 @@ impl Method {
             "METHOD_PIN_IMAGE" => Some(Self::PinImage),
             "METHOD_FETCH_PAGES" => Some(Self::FetchPages),
             "METHOD_FETCH_DATABASE" => Some(Self::FetchDatabase),
+            "METHOD_REPORT_PATH" => Some(Self::ReportPath),
+            "METHOD_PROBE_PATH" => Some(Self::ProbePath),
             _ => None,
         }
     }
@@ -932,6 +941,30 @@ pub struct ListedMember {
     pub directory: ::prost::alloc::vec::Vec<u8>,
     #[prost(bool, tag = "2")]
     pub votes: bool,
+}
+/// What a member knows about its network path to the recipient, which answers with its own report.
+/// See `network_paths/mod.rs`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathReport {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Its last probe of this path was lost.
+    #[prost(bool, tag = "2")]
+    pub has_lost_probe: bool,
+    /// Too many of its paths are broken for it to reach a majority.
+    #[prost(bool, tag = "3")]
+    pub is_isolated: bool,
+    /// Asks the recipient to probe its paths to these members and to all voters.
+    #[prost(string, repeated, tag = "4")]
+    pub suspects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A request whose only purpose is its size, and that of its response.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathProbe {
+    #[prost(bytes = "vec", tag = "1")]
+    pub padding: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    pub response_bytes: u32,
 }
 /// Identifies the sender of a ping.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

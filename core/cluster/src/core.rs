@@ -44,6 +44,7 @@ use crate::maintenance::{backup_watch, fenced_locks, shipper, slow_leader};
 use crate::membership::feature_versions::{self, VersionUpgrade};
 use crate::membership::service::MembershipService;
 use crate::membership::{removal, voter_manager};
+use crate::network_paths::rounds;
 use crate::outbox::Outbox;
 use crate::peers::Peers;
 use crate::proto::LeaderOptions;
@@ -342,7 +343,8 @@ impl ClusterCore {
                     if core.replica.server.is_some() {
                         backup_watch::start(&core.backups);
                         observer::start_polling(&core.observer);
-                        slow_leader::start(&core.peers);
+                        slow_leader::start(&core.peers, &core.writes);
+                        rounds::start(&core.peers, &core.client_tasks, &core.stop_clients);
                         fenced_locks::start(&core.peers, &core.writes);
                         removal::start(&core.membership);
                         voter_manager::start(&core.membership);

@@ -15,6 +15,7 @@ use crate::devices::{DeviceAccess, lower_indexes};
 use crate::dial_out::source::Source;
 use crate::maintenance::backups::BackupService;
 use crate::membership::service::MembershipService;
+use crate::network_paths::answer_probe;
 use crate::peers::Peers;
 use crate::proto::{self, Method};
 use crate::replica::Replica;
@@ -85,8 +86,9 @@ impl Handler for Dispatcher {
     }
 
     fn disconnected(&self, peer: &Peer) {
+        // Connections on the other lanes also close in normal operation.
         if let Some(services) = self.services.get().and_then(Weak::upgrade)
-            && peer.lane != Lane::Replica
+            && matches!(peer.lane, Lane::Control | Lane::Data)
         {
             if peer.lane == Lane::Control {
                 services.databases.lease_table.disconnected(&peer.node_id);
@@ -287,6 +289,11 @@ impl Services {
                 member_response(within(request.timeout_ms, transfer).await?)
             }
             Method::Ping => self.peers.handle_ping(body, self.backups.own_report()),
+            Method::ReportPath => {
+                let report = codec::decode(body, "a report")?;
+                Ok(codec::encode(&self.peers.paths.answer_report(report)))
+            }
+            Method::ProbePath => Ok(answer_probe(&codec::decode(body, "a probe")?)),
             Method::RequestPages => self.consensus.donate_pages(body).await,
             Method::ResetClock => {
                 let request: proto::BarrierRequest = codec::decode(body, "a clock reset")?;

@@ -36,6 +36,7 @@ mod leader_options;
 mod lock_file;
 mod maintenance;
 mod membership;
+mod network_paths;
 mod outbox;
 mod peers;
 mod plain_file;

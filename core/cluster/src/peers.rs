@@ -19,7 +19,8 @@ use tokio::sync::{Notify, watch};
 
 use crate::consensus::{Consensus, MemberEntry, codec};
 use crate::leader_options;
-use crate::problem::{Problem, Vitals};
+use crate::network_paths::NetworkPaths;
+use crate::problem::{Problem, Vitals, has_fast_disk};
 use crate::proto::{self, BackupReport, LeaderOptions, Method};
 use crate::replica::Replica;
 use crate::supervisors::{self, Supervisors};
@@ -62,6 +63,7 @@ pub(crate) struct PeerHealth {
 pub struct Peers {
     consensus: Arc<Consensus>,
     pub(crate) replica: Arc<Replica>,
+    pub(crate) paths: Arc<NetworkPaths>,
     opened: Instant,
     /// By member ID. `None` for a member that did not respond.
     health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
@@ -89,6 +91,7 @@ impl Peers {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
+            paths: NetworkPaths::new(replica),
             opened: env::now(),
             health: Mutex::default(),
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
@@ -192,7 +195,22 @@ impl Peers {
         let own = self.own_vitals().problem(expected.unwrap_or(0));
         let others = health.into_iter().map(|(id, answer)| (id, answer.and_then(|a| a.problem)));
         let all = others.chain([(self.replica.node_id().to_owned(), own)]);
-        all.filter_map(|(id, problem)| Some((id, problem?))).collect()
+        let mut problems: BTreeMap<_, _> =
+            all.filter_map(|(id, problem)| Some((id, problem?))).collect();
+        for id in self.paths.affected_members() {
+            problems.insert(id, Problem::LosesLargePackets);
+        }
+        problems
+    }
+
+    /// Whether this follower's disk is not fast, while those of a majority were at the last poll.
+    pub(crate) fn is_slow_follower(&self) -> bool {
+        if has_fast_disk(&self.consensus) || self.consensus.leadership.is_leader() {
+            return false;
+        }
+        let voters = self.consensus.membership.voter_ids();
+        let answers = voters.iter().filter_map(|id| self.answer(id));
+        answers.filter(|answer| answer.vitals.has_fast_disk()).count() > voters.len() / 2
     }
 
     /// Reports the client process `pid` as suspended, until the last clone of `pid` is dropped.
@@ -321,7 +339,9 @@ impl Peers {
         let is_worse =
             pong.has_unusable_database && !self.replica.file_faults.has_unusable_database();
         let unusable = is_worse.then_some("until it can use all databases again");
-        self.consensus.leadership.note_unfit(node_id, damaged.or(slow).or(unusable));
+        let is_faulty = self.paths.faulty_peers().contains(node_id);
+        let lossy = is_faulty.then_some("while its network loses large packets");
+        self.consensus.leadership.note_unfit(node_id, damaged.or(slow).or(unusable).or(lossy));
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());

@@ -37,8 +37,14 @@ pub(crate) struct Vitals {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Problem {
     SlowDisk,
+    LosesLargePackets,
     Behind,
     SuspendedClient(u32),
+}
+
+/// [`Vitals::has_fast_disk`] for this node.
+pub(crate) fn has_fast_disk(consensus: &Consensus) -> bool {
+    consensus.disk_stall().recent < FAST_DISK
 }
 
 impl Vitals {
@@ -123,6 +129,10 @@ impl fmt::Display for Problem {
             Problem::SlowDisk => f.write_str(
                 "its disk is slow or hangs. Check that disk and what else uses it, or replace the \
                  member",
+            ),
+            Problem::LosesLargePackets => f.write_str(
+                "its network loses large packets, while small ones arrive. Check the MTU of its \
+                 interfaces and tunnels, and that no firewall drops ICMP",
             ),
             Problem::Behind => f.write_str(
                 "it is more than 3 s behind the other members. If it does not catch up, check its \

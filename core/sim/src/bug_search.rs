@@ -95,6 +95,10 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
             is_fast && plan.sickness == Some(Sickness::FollowerDisk)
         }
         SlowLeaderKeepsLeading => plan.sickness == Some(Sickness::LeaderDisk),
+        IgnoreStalledWrites => plan.sickness == Some(Sickness::IdleLeaderDisk),
+        IgnoreLostPackets => {
+            matches!(plan.sickness, Some(Sickness::FollowerPackets | Sickness::LeaderPackets))
+        }
         SuspendedClientKeepsLock => plan.sickness == Some(Sickness::SuspendedClient),
         NeverPurge | LeakEntries => injects(Fault::Purge),
         TransferIntoLiveFile => can_fail_over && injects(Fault::Snapshot),

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use tracing::Level;
 
 use crate::lock::Locked;
+use crate::plan::Sickness;
 use crate::trace::{FAILED, PASSED};
 use crate::watchdog::Watchdog;
 
@@ -100,8 +101,14 @@ impl Campaign {
 }
 
 /// Prints the trace of `seed`. Returns whether it passes.
-pub fn replay(seed: u64, bug: Option<InjectedBug>, log: Option<Level>) -> bool {
+pub fn replay(
+    seed: u64,
+    bug: Option<InjectedBug>,
+    only: Option<Sickness>,
+    log: Option<Level>,
+) -> bool {
     let (mut command, _root) = process(seed, 0, bug);
+    command.args(only.map(|sickness| format!("--only={sickness:?}")));
     command.arg("--trace").args(log.map(|level| format!("--log={level}")));
     command.status().expect("this program starts").success()
 }

@@ -9,6 +9,7 @@ use tracing::Level;
 
 use crate::bug_search;
 use crate::campaign::{self, Campaign};
+use crate::plan::Sickness;
 use crate::run::Run;
 
 /// Simulates a Quorumlite cluster deterministically in one process.
@@ -35,6 +36,9 @@ enum Command {
         /// A bug to inject into all nodes.
         #[arg(long, value_parser = bug)]
         bug: Option<InjectedBug>,
+        /// Injects only this fault, into the seed's cluster.
+        #[arg(long)]
+        only: Option<Sickness>,
         /// Also prints what the nodes log: error, warn, info, debug or trace.
         #[arg(long)]
         log: Option<Level>,
@@ -56,6 +60,8 @@ enum Command {
         core: usize,
         #[arg(long, value_parser = bug)]
         bug: Option<InjectedBug>,
+        #[arg(long)]
+        only: Option<Sickness>,
         #[arg(long)]
         trace: bool,
         #[arg(long)]
@@ -81,10 +87,10 @@ pub fn main() -> ExitCode {
         Command::Run { seeds, first, twice, bug } => {
             Campaign { bug, twice }.report(first..first.saturating_add(seeds))
         }
-        Command::Replay { seed, bug, log } => campaign::replay(seed, bug, log),
+        Command::Replay { seed, bug, only, log } => campaign::replay(seed, bug, only, log),
         Command::Bugs { seeds, only } => bug_search::find_bugs(seeds, &only),
-        Command::Seed { seed, root, core, bug, trace, log } => {
-            Run { seed, bug, root, core, shows_trace: trace, log }.start()
+        Command::Seed { seed, root, core, bug, only, trace, log } => {
+            Run { seed, bug, only, root, core, shows_trace: trace, log }.start()
         }
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -71,6 +71,17 @@ impl Plan {
         Plan::draw(&mut Rng::with_seed(seed))
     }
 
+    /// Changes the plan so that the cluster is suitable for `sickness`, and has no fault before it.
+    pub fn reduce_to(&mut self, sickness: Sickness) {
+        self.sickness = Some(sickness);
+        self.machines = self.machines.max(3);
+        self.latency = self.latency.min(Duration::from_millis(2));
+        self.workloads = vec![Workload::Counter];
+        self.member_fault = None;
+        self.devices = 0;
+        self.has_places = false;
+    }
+
     /// This must be a run's first use of its generator, so that [`Plan::of`] agrees.
     pub fn draw(random: &mut Rng) -> Plan {
         let machines = pick(random, &[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
@@ -317,7 +328,8 @@ impl MemberFault {
 }
 
 /// A fault that leaves a member running, and that must not stop the others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "verbatim")]
 pub enum Sickness {
     /// A follower and the devices need snapshots while every node has a read transaction open.
     LongReads,
@@ -329,11 +341,32 @@ pub enum Sickness {
     AllDisks,
     /// A client process is suspended while it holds the write lock.
     SuspendedClient,
+    /// A follower's disk answers once a second, while all members read and write with hardly a pause.
+    BusyFollowerDisk,
+    /// The disk of an idle leader hangs, and then single writes arrive.
+    IdleLeaderDisk,
+    /// A follower loses large packets.
+    FollowerPackets,
+    /// The leader loses large packets.
+    LeaderPackets,
+    /// The leader's links are so slow that a commit takes seconds.
+    SlowLinks,
 }
 
 impl Sickness {
     pub const ALL: &[Sickness] = {
         use Sickness::*;
-        &[LongReads, FollowerDisk, LeaderDisk, AllDisks, SuspendedClient]
+        &[
+            LongReads,
+            FollowerDisk,
+            LeaderDisk,
+            AllDisks,
+            SuspendedClient,
+            BusyFollowerDisk,
+            IdleLeaderDisk,
+            FollowerPackets,
+            LeaderPackets,
+            SlowLinks,
+        ]
     };
 }

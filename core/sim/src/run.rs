@@ -8,7 +8,7 @@ use quorumlite::simulation::InjectedBug;
 use tracing::Level;
 
 use crate::invariants::bounds;
-use crate::plan::Plan;
+use crate::plan::{Plan, Sickness};
 use crate::probes::{equal_state, live_query, liveness, pages, write_lock};
 use crate::trace::{self, note};
 use crate::world::World;
@@ -21,6 +21,8 @@ const RECOVERY_TIME: Duration = Duration::from_secs(5);
 pub struct Run {
     pub seed: u64,
     pub bug: Option<InjectedBug>,
+    /// The only fault of the run, instead of those that the seed selects.
+    pub only: Option<Sickness>,
     /// An empty folder.
     pub root: PathBuf,
     /// The index, among the allowed CPU cores, of the core to pin this process to.
@@ -35,7 +37,10 @@ impl Run {
         configure_process(self.core);
         InjectedBug::choose(self.bug);
         kernel::start(self.seed);
-        let plan = kernel::with_random(Plan::draw);
+        let mut plan = kernel::with_random(Plan::draw);
+        if let Some(sickness) = self.only {
+            plan.reduce_to(sickness);
+        }
         trace::start(self.root.display().to_string(), self.shows_trace, self.log);
         let world = World::create(plan, self.root);
         hooks::install();
@@ -43,6 +48,15 @@ impl Run {
         std::thread::spawn(supervisor::run);
         note!("seed {}: {:?}", self.seed, world.plan);
 
+        if let Some(sickness) = self.only {
+            liveness::check();
+            world.is_quiescing.store(true, Ordering::Relaxed);
+            liveness::check_calls_end();
+            std::thread::sleep(RECOVERY_TIME);
+            sickness.inject();
+            equal_state::check_all();
+            trace::pass(&world.counts());
+        }
         if world.plan.begins_alone() {
             nemesis::begin_alone();
         }

@@ -5,6 +5,7 @@
 mod failover;
 #[cfg(unix)]
 mod hostile_network;
+mod large_packets;
 #[cfg(unix)]
 mod read_leases;
 #[cfg(target_os = "linux")]

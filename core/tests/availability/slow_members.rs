@@ -55,6 +55,7 @@ fn child_node() {
                 return node.status().unwrap().can_stop.to_string();
             }
             "fail" => return runtime.block_on(fails(&session, &sql)).code().as_str().to_owned(),
+            "execute" => _ = runtime.block_on(node.execute(sql, ())).unwrap(),
             "run" => runtime.block_on(run(&session, &sql)),
 
             "write" if !is_writing.swap(true, Ordering::Relaxed) => {
@@ -249,8 +250,32 @@ mod slow {
     }
 
     #[test]
+    fn the_writes_of_a_follower_with_a_slow_disk_do_not_slow_the_others() {
+        let Some(mut cluster) = Cluster::start(&[2]) else { return };
+        (0..2).for_each(|i| _ = cluster.ask(i, "write"));
+        let frozen = cluster.disks[0].freeze(SLOW);
+        cluster.wait_for_problem([0, 1], "n3: ");
+        let before = cluster.rate([0, 1]);
+        cluster.ask(2, "write");
+        cluster.check_sound("a slow follower begins to write", [0, 1], before, "n3: ");
+        drop(frozen);
+        cluster.check_recovery();
+    }
+
+    #[test]
     fn a_leader_with_a_slow_disk_is_replaced() {
         check_leader_disk("the leader's disk answers once a second", SLOW);
+    }
+
+    #[test]
+    fn an_idle_leader_whose_disk_hangs_is_replaced_when_a_single_write_arrives() {
+        let Some(mut cluster) = Cluster::start(&[0]) else { return };
+        // Until then the leader has writes of its own to finish.
+        std::thread::sleep(Duration::from_secs(8));
+        let _frozen = cluster.disks[0].freeze(HANGING);
+        let began = Instant::now();
+        cluster.ask(1, "execute INSERT INTO t VALUES (1)");
+        check_time("an idle leader's disk hangs: a write waits", began.elapsed(), 5 * SLOW);
     }
 
     #[test]

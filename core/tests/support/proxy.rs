@@ -8,11 +8,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 enum Link {
     Near,
     Slow(u32),
     Far(Duration),
+    Limited(watch::Receiver<usize>),
 }
 
 /// Forwards connections to a node, and can cut them.
@@ -39,6 +40,12 @@ impl Proxy {
         Proxy::over(target, Link::Far(round_trip / 2)).await
     }
 
+    /// A proxy on which a direction of a connection stalls while its next read has more than
+    /// `max_bytes`, as TCP does on a path that loses large packets.
+    pub async fn limited(target: String, max_bytes: watch::Receiver<usize>) -> Proxy {
+        Proxy::over(target, Link::Limited(max_bytes)).await
+    }
+
     async fn over(target: String, link: Link) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
@@ -52,6 +59,7 @@ impl Proxy {
                 }
                 let mut silence = silence.clone();
                 silence.mark_unchanged();
+                let link = link.clone();
                 tokio::spawn(async move {
                     let Ok(mut far) = TcpStream::connect(target).await else { return };
                     let pass_on = async {
@@ -59,6 +67,7 @@ impl Proxy {
                             Link::Near => drop(copy_bidirectional(&mut near, &mut far).await),
                             Link::Slow(rate) => copy_slowly(near, far, rate).await,
                             Link::Far(delay) => copy_later(near, far, delay).await,
+                            Link::Limited(max_bytes) => copy_limited(near, far, max_bytes).await,
                         }
                     };
                     let mut pass_on = std::pin::pin!(pass_on);
@@ -108,6 +117,27 @@ async fn copy_slowly(near: TcpStream, far: TcpStream, rate: u32) {
                 return;
             }
             tokio::time::sleep(Duration::from_secs_f64(n as f64 / f64::from(rate))).await;
+        }
+    };
+    tokio::select! {
+        () = copy(near_in, far_out) => {}
+        () = copy(far_in, near_out) => {}
+    }
+}
+
+async fn copy_limited(near: TcpStream, far: TcpStream, max_bytes: watch::Receiver<usize>) {
+    let (near_in, near_out) = near.into_split();
+    let (far_in, far_out) = far.into_split();
+    let copy = |mut from: OwnedReadHalf, mut to: OwnedWriteHalf| {
+        let mut max_bytes = max_bytes.clone();
+        async move {
+            let mut chunk = vec![0; 16 * 1024];
+            while let Ok(n @ 1..) = from.read(&mut chunk).await {
+                let fits = max_bytes.wait_for(|max| n <= *max).await.is_ok();
+                if !fits || to.write_all(&chunk[..n]).await.is_err() {
+                    return;
+                }
+            }
         }
     };
     tokio::select! {

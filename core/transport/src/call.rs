@@ -65,6 +65,8 @@ pub(super) struct Calls(Mutex<Waiting>);
 struct Waiting {
     next_id: u64,
     answers: HashMap<u64, oneshot::Sender<Response>>,
+    /// See [`Calls::waiting_since`].
+    since: Option<Instant>,
     /// Set once; no call can register afterwards.
     closed: Option<Error>,
 }
@@ -78,6 +80,7 @@ impl Calls {
         }
         let id = waiting.next_id;
         waiting.next_id += 1;
+        waiting.since.get_or_insert_with(env::now);
         let (sender, receiver) = oneshot::channel();
         waiting.answers.insert(id, sender);
         Ok((id, receiver))
@@ -85,10 +88,19 @@ impl Calls {
 
     /// Delivers a response. The caller may have stopped waiting.
     pub(super) fn answer(&self, id: u64, answer: Response) {
-        let sender = self.0.lock().answers.remove(&id);
+        let mut waiting = self.0.lock();
+        let is_newest = id.wrapping_add(1) == waiting.next_id;
+        waiting.since = waiting.since.filter(|_| !is_newest).map(|_| env::now());
+        let sender = waiting.answers.remove(&id);
+        drop(waiting);
         if let Some(sender) = sender {
             let _ = sender.send(answer);
         }
+    }
+
+    /// Since when no response has arrived, if the newest request has none. Its caller may have given up.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        self.0.lock().since
     }
 
     /// Stops waiting for `id`.

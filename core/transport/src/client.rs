@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::call::{CallError, Calls, PendingCall};
 use crate::connection::SendQueue;
-use crate::handshake::{Established, dial};
+use crate::handshake::{self, Established, dial};
 use crate::outgoing::{lost, run, too_large};
 use crate::wire::Frame;
 use crate::{Lane, Limits, Link, Local, Peer, Tls};
@@ -72,8 +72,8 @@ struct SlotState {
 enum Phase {
     #[default]
     Idle,
-    /// All callers wait for the same attempt.
-    Connecting(Attempt),
+    /// All callers wait for the same attempt, which began then.
+    Connecting(Attempt, Instant),
     Open(Arc<Connection>),
 }
 
@@ -227,6 +227,38 @@ impl Client {
         Ok(Link::start(established, address.into(), limits, pool.stop.child_token(), &pool.tasks))
     }
 
+    /// Opens a TCP connection to the member `node_id` outside the pool, so that no other message is
+    /// ahead on it. Returns the handshake for [`Lane::Bulk`]. The caller sets the deadlines of both.
+    ///
+    /// # Errors
+    /// `Unavailable`; for the handshake also `Forbidden` if either side refuses.
+    pub async fn connect_separately(
+        &self,
+        address: &str,
+        node_id: &str,
+    ) -> Result<impl Future<Output = Result<Link, Error>>, Error> {
+        let tcp = handshake::connect(address).await?;
+        Ok(async move {
+            let Pool { tls, local, limits, stop, tasks, .. } = &*self.pool;
+            let tls = tls.as_deref();
+            let established =
+                handshake::initiate(tcp, address, Some(node_id), tls, &**local, Lane::Bulk).await?;
+            Ok(Link::start(established, address.into(), limits.clone(), stop.child_token(), tasks))
+        })
+    }
+
+    /// For how long requests to `address` have waited for their connection, or for any response on it.
+    /// It is zero if the newest request is answered.
+    pub fn unanswered_for(&self, address: &str, lane: Lane) -> Duration {
+        let slot = self.pool.slots.lock().get(&(address.into(), lane)).cloned();
+        let since = slot.and_then(|slot| match &slot.0.lock().phase {
+            Phase::Connecting(_, began) => Some(*began),
+            Phase::Open(open) if open.calls.closed().is_none() => open.calls.waiting_since(),
+            _ => None,
+        });
+        since.map_or(Duration::ZERO, env::since)
+    }
+
     /// Whether there is a connection to `address` now.
     pub fn is_connected(&self, address: &str, lane: Lane) -> bool {
         let slot = self.pool.slots.lock().get(&(address.into(), lane)).cloned();
@@ -362,7 +394,7 @@ impl Pool {
                     };
                     self.connect(&slot, &mut state, address, expect, lane)
                 }
-                Phase::Connecting(attempt) => attempt.clone(),
+                Phase::Connecting(attempt, _) => attempt.clone(),
                 Phase::Idle => self.connect(&slot, &mut state, address, expect, lane),
             }
         };
@@ -388,7 +420,7 @@ impl Pool {
         let pause = state.skip_backoff.clone().run_until_cancelled_owned(env::sleep(pause));
         let attempt: Attempt =
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
-        state.phase = Phase::Connecting(attempt.clone());
+        state.phase = Phase::Connecting(attempt.clone(), env::now());
         // A separate task, so that the attempt continues if its first caller times out.
         let (pool, slot, address) = (self.clone(), slot.clone(), address.clone());
         let expect = expect.map(str::to_owned);

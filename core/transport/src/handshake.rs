@@ -55,8 +55,24 @@ pub(super) async fn dial(
 ) -> Result<Established, Error> {
     let device = tls.and_then(Tls::device);
     device.map_or(Ok(()), |device| device.load(local))?;
-    let tcp = machines::connect(address).await;
-    let tcp = tcp.map_err(|e| unreachable(address, &e))?;
+    initiate(connect(address).await?, address, expect, tls, local, lane).await
+}
+
+/// The first part of [`dial`], which resolves `address` and opens a TCP connection.
+pub(super) async fn connect(address: &str) -> Result<socket::Stream, Error> {
+    machines::connect(address).await.map_err(|e| unreachable(address, &e))
+}
+
+/// The second part of [`dial`], which performs the handshake.
+pub(super) async fn initiate(
+    tcp: socket::Stream,
+    address: &str,
+    expect: Option<&str>,
+    tls: Option<&Tls>,
+    local: &dyn Local,
+    lane: Lane,
+) -> Result<Established, Error> {
+    let device = tls.and_then(Tls::device);
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(tcp),
         Some(tls) => {

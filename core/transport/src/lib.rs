@@ -69,7 +69,7 @@ pub enum Lane {
     Control,
     /// Log entries and forwarded statements.
     Data,
-    /// Snapshots.
+    /// Snapshots, and probes of the network.
     Bulk,
     /// All requests of a dial-out replica, which is not a member.
     Replica,

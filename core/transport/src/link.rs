@@ -1,4 +1,4 @@
-//! [`Link`]: a dial-out replica's connection to a member.
+//! [`Link`]: a connection outside the pool, such as that of a dial-out replica to a member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::outgoing::{lost, run, too_large};
 use crate::wire::Frame;
 use crate::{Limits, Peer};
 
-/// One connection on [`Lane::Replica`](crate::Lane::Replica). It never reconnects, because its
-/// owner may prefer another member. Dropping it closes it.
+/// One connection. It never reconnects, because its owner may prefer another member. Dropping it
+/// closes it.
 pub struct Link {
     pub peer: Peer,
     address: Arc<str>,

@@ -768,8 +768,8 @@ public struct Member: Sendable, Hashable {
     /// has no server, or has not responded since this node opened.
     public let httpUrl: String?
     /// Why the member is slow although it responds, and what to do: its disk is slow or hangs,
-    /// it is behind the others, or one of its client processes is suspended. `nil` if it has no
-    /// such problem or did not respond.
+    /// its network loses large packets, it is behind the others, or one of its client processes
+    /// is suspended. `nil` if it has no such problem or did not respond.
     public let problem: String?
     /// `active` if `quorumlite run` runs the application on the member, and `standby` if it
     /// waits to do so. `nil` if the member has no supervising `run`, or did not respond.

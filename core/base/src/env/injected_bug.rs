@@ -104,6 +104,10 @@ AcceptLostBase,
     RetryLockAtOnce,
     /// A leader whose disk hangs keeps leading.
     SlowLeaderKeepsLeading,
+    /// A leader does not test its disk while single writes make no progress.
+    IgnoreStalledWrites,
+    /// A member whose network loses large packets keeps its leases and its leadership.
+    IgnoreLostPackets,
     /// A suspended client keeps the write lock.
     SuspendedClientKeepsLock,
     /// A feed omits some commits.

@@ -41,6 +41,8 @@ const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 /// A paused node campaigns only after this long without a leader. It may have the longest log, or
 /// all voters may be paused.
 const PAUSED_ELECTION_DELAY: Duration = Duration::from_secs(2);
+/// A leader that has resigned does not campaign for this long. Its log is the longest, so it would win.
+const RESIGNED_ELECTION_DELAY: Duration = Duration::from_secs(5);
 
 /// Tracks the current leader, starts elections and transfers leadership.
 pub struct Leadership {
@@ -52,6 +54,8 @@ pub struct Leadership {
     pub(super) read_leases: Arc<ReadLeases>,
     /// The members that should not lead, as of their last ping, and why.
     pub(super) unfit: Mutex<BTreeMap<NodeId, &'static str>>,
+    /// The time of the last [`Leadership::resign`].
+    pub(super) resigned: watch::Sender<Option<Instant>>,
     /// Only on a dial-out replica: the leader and term that its member has reported.
     pub(super) reported: Option<Mutex<Option<(String, u64)>>>,
 }
@@ -155,6 +159,14 @@ impl Leadership {
             self.recall_read_leases().await;
         }
         step_down_avoiding(&self.raft, &self.client, unfit).await;
+    }
+
+    /// Makes the other voters elect one of themselves. Unlike a transfer, this works if none of them
+    /// can get the end of this node's log.
+    pub(crate) async fn resign(&self) {
+        self.resigned.send_replace(Some(env::now()));
+        // A transfer to itself stops the heartbeats, and ends this leader's lease on all voters.
+        _ = self.raft.trigger().transfer_leader(self.raft.node_id.clone()).await;
     }
 
     /// Spares the next leader the wait for this one's read leases. Writes continue meanwhile.
@@ -392,7 +404,7 @@ fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
 
 /// Tells `fast_path` whether this node is alone, and enables elections only while the membership
 /// refers to this `directory` and the node is not suspended. See also
-/// [`PAUSED_ELECTION_DELAY`].
+/// [`PAUSED_ELECTION_DELAY`] and [`RESIGNED_ELECTION_DELAY`].
 ///
 /// Raft identifies members by name. A node that replaced a member replays old memberships, in which
 /// its name may be the only voter, and would elect itself. Elections start disabled, so there is no
@@ -404,6 +416,7 @@ pub(super) async fn follow_membership(
     health: Health,
     contact: watch::Receiver<Option<Instant>>,
     mut suspended: watch::Receiver<bool>,
+    mut resigned: watch::Receiver<Option<Instant>>,
 ) {
     let (mut metrics, mut condition, started) = (raft.server_metrics(), health.watch(), env::now());
     loop {
@@ -422,14 +435,17 @@ pub(super) async fn follow_membership(
         let is_paused = condition.borrow_and_update().is_paused();
         let is_leaderless =
             env::since(contact.borrow().unwrap_or(started)) >= PAUSED_ELECTION_DELAY;
-        let may_campaign = is_this_node && !*suspended.borrow_and_update();
+        let has_resigned =
+            resigned.borrow_and_update().is_some_and(|at| env::since(at) < RESIGNED_ELECTION_DELAY);
+        let may_campaign = is_this_node && !*suspended.borrow_and_update() && !has_resigned;
         raft.runtime_config().elect(may_campaign && (!is_paused || is_leaderless));
         tokio::select! {
             biased;
             changed = metrics.changed() => if changed.is_err() { return },
             _ = condition.changed() => {}
             Ok(()) = suspended.changed() => {}
-            () = env::sleep(CONTACT_TIMEOUT), if is_paused => {}
+            Ok(()) = resigned.changed() => {}
+            () = env::sleep(CONTACT_TIMEOUT), if is_paused || has_resigned => {}
         }
     }
 }

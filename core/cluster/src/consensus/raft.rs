@@ -194,6 +194,7 @@ impl Consensus {
             pages.store.clone(),
             feature_versions,
         ));
+        let resigned = tokio::sync::watch::Sender::new(None);
         if !options.is_dial_out {
             env::spawn(leadership::follow_membership(
                 raft.inner.clone(),
@@ -202,6 +203,7 @@ impl Consensus {
                 database.health().clone(),
                 service.contacts(),
                 client.watch_suspended(),
+                resigned.subscribe(),
             ));
             let heartbeats = heartbeats::run(raft.inner.clone(), freshness.clone());
             tasks.spawn(failure.clone().guard("the heartbeat timer", heartbeats));
@@ -218,6 +220,7 @@ impl Consensus {
                 service: service.clone(),
                 read_leases: read_leases.clone(),
                 unfit: Mutex::default(),
+                resigned,
                 reported: options.is_dial_out.then(Mutex::default),
             },
             membership: RaftMembership {

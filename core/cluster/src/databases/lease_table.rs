@@ -12,8 +12,10 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_transport::Lane;
 use tokio::sync::watch;
 
+use super::deferrals::Deferrals;
 use super::locks::LEASE_TIME;
 use crate::consensus::MemberEntry;
+use crate::network_paths::NetworkPaths;
 use crate::proto::{
     AppendedCommits, DatabaseLease, LeaseId, LeaseStatus, LeasesRequest, LeasesResponse,
 };
@@ -36,6 +38,7 @@ const OPENING_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct LeaseTable {
     replica: Arc<Replica>,
+    paths: Arc<NetworkPaths>,
     /// Identifies this run of the node in its own requests.
     pub(super) instance: u64,
     state: Mutex<State>,
@@ -65,6 +68,7 @@ struct State {
     appended: BTreeMap<String, AppendedCommits>,
     /// By database, the instance whose commits have last ended a lease, and when.
     last_holders: BTreeMap<String, (u64, Instant)>,
+    deferrals: Deferrals,
 }
 
 struct Node {
@@ -87,10 +91,17 @@ struct Queued {
 }
 
 impl LeaseTable {
-    pub(super) fn new(replica: &Arc<Replica>) -> LeaseTable {
+    pub(super) fn new(replica: &Arc<Replica>, paths: &Arc<NetworkPaths>) -> LeaseTable {
         let (instance, (state, changed, executing)) =
             (env::random::u64().unwrap_or(0), Default::default());
-        LeaseTable { replica: replica.clone(), instance, state, changed, executing }
+        LeaseTable {
+            replica: replica.clone(),
+            paths: paths.clone(),
+            instance,
+            state,
+            changed,
+            executing,
+        }
     }
 
     /// Replaces the leases of the sender, and waits briefly for their status to change.
@@ -114,10 +125,15 @@ impl LeaseTable {
         self.changed.send_replace(());
         loop {
             changed.mark_unchanged();
+            // Their renewals arrive, but their commits may never do so.
+            let faulty = self.paths.faulty_peers();
             let wake = {
                 let mut state = self.state.lock();
                 let expires = !InjectedBug::LeaseNeverExpires.is_active();
                 if state.remove_nodes(|node| expires && node.expiry <= env::now()) {
+                    self.changed.send_replace(());
+                }
+                if state.exclude(&faulty) {
                     self.changed.send_replace(());
                 }
                 self.executing.lock().iter().for_each(|name| state.promote(name, self.instance));
@@ -231,8 +247,10 @@ impl State {
         if self.nodes.get(&instance).is_some_and(|node| node.sequence > sequence) {
             return;
         }
+        let admitted: Vec<_> =
+            request.leases.iter().filter(|lease| self.admit(request, lease)).collect();
         let leases: BTreeMap<_, _> =
-            request.leases.iter().map(|it| (it.id, it.database.clone())).collect();
+            admitted.iter().map(|it| (it.id, it.database.clone())).collect();
         let ended = self.nodes.get(&instance).into_iter().flat_map(|node| &node.ended);
         let ended = ended.copied().filter(|id| leases.contains_key(id)).collect();
         let node = Node {
@@ -248,7 +266,7 @@ impl State {
                 self.dequeue(database, instance, *id);
             }
         }
-        for lease in &request.leases {
+        for lease in admitted {
             if self.has_ended(instance, lease.id) {
                 continue;
             }
@@ -272,6 +290,18 @@ impl State {
                 Queued { instance, id: lease.id, is_granted, is_ending: lease.is_ending },
             );
         }
+    }
+
+    /// Decides whether `lease`, which is one of `request`, has a place in the queue.
+    fn admit(&mut self, request: &LeasesRequest, lease: &DatabaseLease) -> bool {
+        if !request.is_slow {
+            self.deferrals.record_use(&lease.database, env::now());
+            return true;
+        }
+        let node = self.nodes.get(&request.instance);
+        node.is_some_and(|node| node.leases.contains_key(&lease.id))
+            || lease.status() != LeaseStatus::Waiting
+            || self.deferrals.admit(&lease.database, env::now())
     }
 
     fn end(&mut self, LeaseId { instance, id }: LeaseId) {
@@ -328,13 +358,26 @@ impl State {
         let gone: Vec<_> =
             self.nodes.iter().filter(|(_, node)| is_gone(node)).map(|(id, _)| *id).collect();
         for instance in &gone {
-            for (id, database) in
-                self.nodes.remove(instance).into_iter().flat_map(|node| node.leases)
-            {
-                self.dequeue(&database, *instance, id);
-            }
+            self.revoke_leases(*instance);
+            self.nodes.remove(instance);
         }
         !gone.is_empty()
+    }
+
+    /// Removes the nodes with these IDs from all queues. Returns whether they were in any.
+    fn exclude(&mut self, node_ids: &BTreeSet<String>) -> bool {
+        let is_queued = |node: &Node| node_ids.contains(&node.node_id) && !node.leases.is_empty();
+        let queued: Vec<_> =
+            self.nodes.iter().filter(|(_, node)| is_queued(node)).map(|(id, _)| *id).collect();
+        queued.iter().for_each(|instance| self.revoke_leases(*instance));
+        !queued.is_empty()
+    }
+
+    fn revoke_leases(&mut self, instance: u64) {
+        let Some(node) = self.nodes.get_mut(&instance) else { return };
+        for (id, database) in std::mem::take(&mut node.leases) {
+            self.dequeue(&database, instance, id);
+        }
     }
 
     fn dequeue(&mut self, database: &str, instance: u64, id: u64) {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{ErrorKind, Result};
 
 use super::Databases;
@@ -88,6 +88,13 @@ impl Databases {
     }
 
     fn leases_request(&self) -> LeasesRequest {
+        let delays_others =
+            InjectedBug::RetryLockAtOnce.is_active() || InjectedBug::CatchUpWithLock.is_active();
+        let is_slow = self.peers.is_slow_follower() && !delays_others;
+        if is_slow {
+            // The other disks may have become slow too.
+            self.peers.poll_soon();
+        }
         let all = self.locks.all();
         let leases = all.iter().filter_map(|(name, lock)| {
             let lease = lock.lease.as_ref()?;
@@ -104,6 +111,7 @@ impl Databases {
             sequence: self.locks.next_number(),
             index: self.replica.memory().read_lease.required().max(self.store.applied()),
             leases: leases.collect(),
+            is_slow,
         }
     }
 

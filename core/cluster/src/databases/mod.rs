@@ -10,6 +10,7 @@ mod commands;
 mod commits;
 mod confirmation;
 mod decider;
+mod deferrals;
 mod drop;
 mod files;
 mod gates;
@@ -128,7 +129,7 @@ impl Databases {
         let is_alone = replica.server.is_none() && !replica.is_dial_out();
         let first_adoption = (!store.places().is_empty()).then(Arc::default);
         *peers.adoption.lock() = first_adoption.as_ref().map(Arc::downgrade).unwrap_or_default();
-        let lease_table = Arc::new(LeaseTable::new(replica));
+        let lease_table = Arc::new(LeaseTable::new(replica, &peers.paths));
         Arc::new(Databases {
             replica: replica.clone(),
             peers: peers.clone(),

@@ -112,6 +112,8 @@ pub(super) fn authorize(
         | Method::SnapshotPages
         | Method::Ping
         | Method::ReadLease
+        | Method::ReportPath
+        | Method::ProbePath
         | Method::RequestPages => Err(denied("acting as a member")),
     }
 }

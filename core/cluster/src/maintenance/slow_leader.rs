@@ -13,6 +13,7 @@ use tracing::Instrument;
 use crate::consensus::HEARTBEAT;
 use crate::peers::Peers;
 use crate::problem::Vitals;
+use crate::writes::Writes;
 
 /// A ping from a delayed leader makes an idle voter write to its disk. After this time, a disk that
 /// has not finished no longer counts as fast.
@@ -21,10 +22,13 @@ const PROBE_TIME: Duration = Duration::from_millis(800);
 const MAX_APPLY_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs until the node stops.
-pub(crate) fn start(peers: &Arc<Peers>) {
+pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
+    let writes = Arc::downgrade(writes);
     let weak = Arc::downgrade(peers);
     let mut watch = peers.replica.consensus.leadership.watch_leader();
     let task = async move {
+        // The applied index at the last check, if single writes were waiting then.
+        let mut waited_at = None;
         while let Some(peers) = weak.upgrade().filter(|peers| peers.replica.stopped().is_none()) {
             let consensus = &peers.replica.consensus;
             // Of two voters, the other cannot commit without this one.
@@ -35,7 +39,15 @@ pub(crate) fn start(peers: &Arc<Peers>) {
                 }
                 continue;
             }
-            if peers.own_vitals().is_delayed() && !InjectedBug::SlowLeaderKeepsLeading.is_active() {
+            // Only the log measures the disk, and a write can block on its database before it gets there.
+            let vitals = peers.own_vitals();
+            let has_writes = writes.upgrade().is_some_and(|writes| writes.executor.waiting() > 0);
+            let is_stalled = has_writes && waited_at == Some(vitals.applied_index);
+            if is_stalled && !InjectedBug::IgnoreStalledWrites.is_active() {
+                consensus.probe_disk();
+            }
+            waited_at = has_writes.then_some(vitals.applied_index);
+            if vitals.is_delayed() && !InjectedBug::SlowLeaderKeepsLeading.is_active() {
                 hand_over(&peers).await;
             }
             drop(peers);

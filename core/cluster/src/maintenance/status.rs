@@ -291,6 +291,11 @@ impl Reporter {
                           and use another node meanwhile";
             return Some(reason.to_owned());
         }
+        if self.peers.paths.is_faulty() {
+            let reason = "this node's network loses large packets: check its MTU, and use another \
+                          node meanwhile";
+            return Some(reason.to_owned());
+        }
         if self.consensus.leadership.leader().is_some() {
             return None;
         }

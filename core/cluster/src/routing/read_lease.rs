@@ -20,6 +20,7 @@ use tracing::Instrument;
 
 use crate::consensus::codec::{self, directory_from_proto, directory_to_proto};
 use crate::consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT};
+use crate::problem::has_fast_disk;
 use crate::proto::{Method, ReadLeaseAction, ReadLeaseRequest, ReadLeaseResponse};
 use crate::random::random_u64;
 use crate::replica::Replica;
@@ -90,6 +91,10 @@ impl ReadLeaseKeeper {
             // Writes would have to wait for a holder that is still catching up.
             let index = *wanted.borrow();
             _ = self.consensus.apply.applied().wait_for(|applied| *applied >= index).await;
+            // With a slow disk, it would soon be behind again.
+            if !has_fast_disk(&self.consensus) && !self.consensus.leadership.is_leader() {
+                continue;
+            }
             let holding = self.holding.lock().await;
             if let Ok(id) = random_u64().map(|id| id.max(1)) {
                 self.id.store(id, Ordering::Relaxed);

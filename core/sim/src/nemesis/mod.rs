@@ -7,6 +7,7 @@ mod handover;
 mod links;
 mod members;
 mod processes;
+mod progress;
 mod read_leases;
 mod repeated_writes;
 mod scenarios;

@@ -17,6 +17,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::admin::is_healthy;
 use super::links::isolate_during;
 use super::processes::{freeze_disks, keep_down};
+use super::progress;
 use super::snapshots::overflow;
 use crate::identity::name;
 use crate::plan::Sickness;
@@ -52,6 +53,11 @@ impl Sickness {
             Sickness::FollowerDisk => slow_disk(follower, period, Duration::ZERO),
             Sickness::LeaderDisk => slow_disk(leader, period, HANDOVER_TIME),
             Sickness::AllDisks => slow_all_disks(leader),
+            Sickness::BusyFollowerDisk => progress::slow_busy_follower(follower),
+            Sickness::IdleLeaderDisk => progress::freeze_idle_leader(leader),
+            Sickness::FollowerPackets => progress::lose_large_packets(|| follower),
+            Sickness::LeaderPackets => progress::lose_large_packets(|| world().leader()),
+            Sickness::SlowLinks => progress::commit_over_slow_links(leader, follower),
             Sickness::SuspendedClient => {
                 suspend_client(rng::pick(&[(leader, follower), (follower, leader)]))
             }

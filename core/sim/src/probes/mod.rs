@@ -6,3 +6,4 @@ pub mod liveness;
 pub mod pages;
 pub mod sound_majority;
 pub mod write_lock;
+pub mod writers;

@@ -793,8 +793,8 @@ public data class Member(
     val httpUrl: String?,
     /**
      * Why the member is slow although it responds, and what to do: its disk is slow or hangs,
-     * it is behind the others, or one of its client processes is suspended. `null` if it has no
-     * such problem or did not respond.
+     * its network loses large packets, it is behind the others, or one of its client processes
+     * is suspended. `null` if it has no such problem or did not respond.
      */
     val problem: String?,
     /**

@@ -1,0 +1,43 @@
+//! One member makes no progress, and the others must continue. The times are simulated ones.
+
+#![cfg(all(target_os = "linux", target_env = "gnu", debug_assertions))]
+
+use std::process::Command;
+
+/// Runs a cluster whose only fault is `sickness`.
+fn check(sickness: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorumlite-sim"));
+    let output = command.args(["replay", "1", "--only", sickness]).output().unwrap();
+    let trace = String::from_utf8(output.stdout).unwrap();
+    let verdict = trace.lines().last().unwrap_or_default();
+    assert!(output.status.success() && verdict.contains("sicknesses=1"), "{verdict}");
+}
+
+#[test]
+fn an_idle_leader_whose_disk_hangs_is_replaced_within_five_seconds() {
+    check("IdleLeaderDisk");
+}
+
+#[test]
+fn a_large_commit_over_slow_links_causes_no_election() {
+    check("SlowLinks");
+}
+
+mod slow {
+    use super::check;
+
+    #[test]
+    fn the_others_continue_within_five_seconds_if_the_leader_loses_large_packets() {
+        check("LeaderPackets");
+    }
+
+    #[test]
+    fn the_others_continue_within_five_seconds_if_a_follower_loses_large_packets() {
+        check("FollowerPackets");
+    }
+
+    #[test]
+    fn the_others_keep_most_of_their_commits_beside_a_writing_follower_with_a_slow_disk() {
+        check("BusyFollowerDisk");
+    }
+}
