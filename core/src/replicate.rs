@@ -8,9 +8,9 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::Places;
-use quorumlite_vfs::{Mount, Options};
+use quorumlite_vfs::Mount;
 
-use crate::driver::default_consistency;
+use crate::driver::vfs_options;
 use crate::{Config, Node};
 
 /// Opens a node for the SQLite file, folder or pattern `database`, and makes it serve every connection
@@ -68,8 +68,7 @@ pub fn replicate_with(
     };
     let node = open(configure(Config::new(mount.dir())));
     let node = node.inspect_err(|_| mount.close())?;
-    let options =
-        Options { consistency: default_consistency(&node), ..node.backend.vfs_options(None) };
+    let options = vfs_options(&node, None, None);
     mount.set_options(options);
     quorumlite_sqlite::initialize().and_then(|()| quorumlite_vfs::register_bundled(true))?;
     // Without the mount, a connection would write to the plain file.

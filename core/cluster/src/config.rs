@@ -70,6 +70,9 @@ pub struct Config {
     pub voters: Option<u32>,
     #[doc(hidden)]
     pub timeout: Duration,
+    /// Whether `timeout` was passed, and is not just the default.
+    #[doc(hidden)]
+    pub has_timeout: bool,
     #[doc(hidden)]
     pub consistency: Consistency,
     pub(crate) max_database_bytes: Option<u64>,
@@ -186,6 +189,7 @@ impl Config {
     /// call. The default is 10 seconds and the maximum is one day.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
+        self.has_timeout = true;
         self
     }
 
@@ -464,6 +468,7 @@ impl Config {
             failure_domain: String::new(),
             voters: None,
             timeout: Duration::from_secs(10),
+            has_timeout: false,
             consistency: Consistency::Session,
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,

@@ -54,6 +54,8 @@ pub(crate) struct Sql {
     /// Set if the caller is part of the active instance of `quorumlite run`.
     pub(crate) fence: Option<Fence>,
     pub(crate) has_token: bool,
+    /// Whether the handle was opened with a timeout, which then also applies to drivers.
+    pub(crate) has_timeout: bool,
     /// Its transactions may create the database.
     pub(crate) creates_database: bool,
 }
@@ -100,7 +102,8 @@ impl Backend {
     /// The options of a connection whose user catches up before each snapshot.
     pub(crate) fn vfs_options(&self, timeout: Option<Duration>) -> Options {
         let (timeout, fence) = (self.timeout(timeout), self.sql.fence);
-        Options { timeout, consistency: Consistency::None, fence, ..Options::default() }
+        let defaults = self.sql.pool.mount().default_options();
+        Options { timeout, consistency: Consistency::None, fence, ..defaults }
     }
 
     pub(crate) fn route(&self) -> Route<'_> {
@@ -211,6 +214,7 @@ impl Sql {
             settings,
             fence: None,
             has_token,
+            has_timeout: false,
             creates_database: false,
         })
     }

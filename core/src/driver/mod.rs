@@ -28,8 +28,26 @@ use crate::{Consistency, Node};
 
 /// The level of a driver's reads, unless the application chooses one. Programs written for SQLite
 /// expect to see every acknowledged write, but a dial-out replica must read without a network.
+/// `QUORUMLITE_CONSISTENCY` overrides both.
 pub fn default_consistency(node: &Node) -> Consistency {
-    if node.backend.is_dial_out() { Consistency::Session } else { Consistency::Acknowledged }
+    match node.backend.sql().pool.mount().environment().consistency {
+        Some(level) => level,
+        None if node.backend.is_dial_out() => Consistency::Session,
+        None => Consistency::Acknowledged,
+    }
+}
+
+/// The options of a driver's connection. What the program has not chosen, here or when it opened
+/// `node`, comes from the environment.
+pub(crate) fn vfs_options(
+    node: &Node,
+    consistency: Option<Consistency>,
+    timeout: Option<Duration>,
+) -> Options {
+    let sql = node.backend.sql();
+    let default_timeout = sql.pool.mount().environment().timeout.filter(|_| !sql.has_timeout);
+    let consistency = consistency.unwrap_or_else(|| default_consistency(node));
+    Options { consistency, ..node.backend.vfs_options(timeout.or(default_timeout)) }
 }
 
 /// How a real driver opens the database of a node.
@@ -43,7 +61,8 @@ pub struct File {
 
 /// Describes the database of `node` for a driver whose SQLite has the VFS. The node must stay open for as
 /// long as the driver's connections. Reads default to [`default_consistency`], and `timeout`, which limits
-/// the wait for other nodes, to the node's. On a device with a token, such a connection cannot write.
+/// the wait for other nodes, to the one that was passed to the node, or else to `QUORUMLITE_TIMEOUT`.
+/// On a device with a token, such a connection cannot write.
 ///
 /// # Errors
 /// `Closed`.
@@ -53,9 +72,8 @@ pub fn file(
     timeout: Option<Duration>,
 ) -> Result<File> {
     node.backend.check_open()?;
-    let (sql, consistency) =
-        (node.backend.sql(), consistency.unwrap_or_else(|| default_consistency(node)));
-    let options = Options { consistency, ..node.backend.vfs_options(timeout) };
+    let sql = node.backend.sql();
+    let options = vfs_options(node, consistency, timeout);
     Ok(File {
         path: sql.pool.mount().path(&sql.database),
         pragma: format!("PRAGMA quorumlite_options = '{options}'"),

@@ -75,7 +75,9 @@ impl Node {
 /// Opens the node, and chooses the database of the handle.
 async fn open_database(config: Config, abandoned: CancellationToken) -> Result<Node> {
     let name = config.database.clone();
+    let has_timeout = config.has_timeout;
     let node = boxed(open(config, abandoned)).await?;
+    let node = Node::on(node.backend.with(|sql| sql.has_timeout = has_timeout));
     let Some(name) = name else { return Ok(node) };
     if let Err(error) = node.check_exists(&name).await {
         return node.close().await.and(Err(error));

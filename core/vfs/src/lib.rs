@@ -37,6 +37,7 @@ mod recorded;
 mod resume;
 mod snapshot;
 mod spool;
+mod variables;
 mod vfs;
 
 pub use api::{OPTIONAL_SQLITE_FUNCTION, SQLITE_FUNCTIONS};
@@ -47,4 +48,5 @@ pub use link::{Connector, Link};
 pub use mount::{DIRECTORY_VARIABLE, Mount, Options, Supervision};
 pub use native::Native;
 pub use recorded::{fill_random, with_recorded};
+pub use variables::Variables;
 pub use vfs::NAME;

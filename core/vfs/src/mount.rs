@@ -21,6 +21,7 @@ use quorumlite_pages::{Paths, Places, Reader, SharedMemory, resolve};
 
 use crate::client::Client;
 use crate::link::{Connector, Link, connect_socket};
+use crate::variables::Variables;
 
 /// Names the data directory of the node for the processes under `quorumlite run`.
 pub const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
@@ -51,6 +52,7 @@ pub struct Mount {
     pub(crate) places: Places,
     /// Those of a new connection, unless it has the defaults.
     options: OnceLock<Options>,
+    environment: Variables,
     /// The databases outside the places that have been asked for, by path.
     others: RwLock<BTreeMap<PathBuf, String>>,
     cache: PerProcess<Mutex<Cache>>,
@@ -77,6 +79,15 @@ impl Default for Options {
     fn default() -> Options {
         let timeout = Duration::from_secs(10);
         Options { timeout, consistency: Consistency::Acknowledged, early_unlock: true, fence: None }
+    }
+}
+
+impl Options {
+    fn overridden_by(mut self, variables: Variables) -> Options {
+        self.timeout = variables.timeout.unwrap_or(self.timeout);
+        self.consistency = variables.consistency.unwrap_or(self.consistency);
+        self.early_unlock = variables.early_unlock.unwrap_or(self.early_unlock);
+        self
     }
 }
 
@@ -111,9 +122,10 @@ impl Mount {
     /// a connection lives, or the result lives and is not [closed](Mount::close).
     ///
     /// # Errors
-    /// The places cannot be read.
+    /// The places cannot be read, or one of the [`Variables`] is malformed.
     pub fn open(dir: &Path) -> Result<Arc<Mount>> {
         let places = Places::load(dir)?;
+        let environment = Variables::read()?;
         let _no_fork = ForkGuard::new();
         let mut mounts = MOUNTS.write();
         mounts.retain(|mount| mount.strong_count() > 0);
@@ -126,10 +138,11 @@ impl Mount {
         let options = std::env::var(OPTIONS_VARIABLE).ok().filter(|_| is_named);
         let options = options
             .and_then(|text| text.parse::<Options>().ok())
-            .map(OnceLock::from)
+            .map(|options| OnceLock::from(options.overridden_by(environment)))
             .unwrap_or_default();
         let (others, cache) = (RwLock::new(BTreeMap::new()), PerProcess::new());
-        let mount = Arc::new(Mount { places, options, others, cache, users: 1.into() });
+        let mount =
+            Arc::new(Mount { places, options, environment, others, cache, users: 1.into() });
         mounts.insert(0, Arc::downgrade(&mount));
         Ok(mount)
     }
@@ -152,7 +165,18 @@ impl Mount {
     }
 
     pub(crate) fn options(&self) -> Options {
-        self.options.get().copied().unwrap_or_default()
+        self.options.get().copied().unwrap_or_else(|| self.default_options())
+    }
+
+    /// The options of a connection that chooses none. They follow the environment's [`Variables`],
+    /// and have no fence.
+    pub fn default_options(&self) -> Options {
+        Options::default().overridden_by(self.environment)
+    }
+
+    /// What the environment had set when this was opened.
+    pub fn environment(&self) -> Variables {
+        self.environment
     }
 
     /// Where the node keeps its databases.

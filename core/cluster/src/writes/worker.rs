@@ -172,7 +172,8 @@ impl<'a> Worker<'a> {
     /// Leaves the transaction open. Returns `None` if the thread has been abandoned meanwhile.
     fn run_sql(&mut self, items: &[Item]) -> Option<Result<Vec<CommandResult>>> {
         let (timeout, mount) = (self.databases.timeout, &self.databases.mount);
-        let options = Options { timeout, consistency: Consistency::None, ..Options::default() };
+        let options =
+            Options { timeout, consistency: Consistency::None, ..mount.default_options() };
         let connection = match self
             .connection
             .take()

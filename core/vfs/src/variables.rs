@@ -1,0 +1,50 @@
+//! [`Variables`]: the environment variables that apply to the connections of every driver.
+
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+
+/// The settings of this process's environment. Each is `None` if its variable is unset or empty.
+/// An option that the program passes takes precedence.
+#[derive(Debug, Clone, Copy)]
+pub struct Variables {
+    /// `QUORUMLITE_TIMEOUT`, which is in seconds.
+    pub timeout: Option<Duration>,
+    /// `QUORUMLITE_CONSISTENCY`.
+    pub consistency: Option<Consistency>,
+    /// `QUORUMLITE_EARLY_UNLOCK`.
+    pub early_unlock: Option<bool>,
+}
+
+impl Variables {
+    /// # Errors
+    /// `Config` (`CONFIG_INVALID`) if a variable is malformed.
+    pub(crate) fn read() -> Result<Variables> {
+        let levels = "a consistency level, such as linearizable";
+        Ok(Variables {
+            timeout: read("QUORUMLITE_TIMEOUT", "a positive number of seconds", parse_seconds)?,
+            consistency: read("QUORUMLITE_CONSISTENCY", levels, |text| text.parse().ok())?,
+            early_unlock: read("QUORUMLITE_EARLY_UNLOCK", "true or false", |text| {
+                text.parse().ok()
+            })?,
+        })
+    }
+}
+
+fn read<T>(name: &str, expected: &str, parse: fn(&str) -> Option<T>) -> Result<Option<T>> {
+    let Some(value) = std::env::var_os(name).filter(|value| !value.is_empty()) else {
+        return Ok(None);
+    };
+    let Some(parsed) = value.to_str().and_then(parse) else {
+        let message = format!("{name} must be {expected}, but is {value:?}");
+        return Err(Error::new(ErrorCode::ConfigInvalid, message));
+    };
+    Ok(Some(parsed))
+}
+
+fn parse_seconds(text: &str) -> Option<Duration> {
+    let duration = Duration::try_from_secs_f64(text.parse().ok()?).ok()?;
+    (!duration.is_zero()).then_some(duration.min(env::FOREVER))
+}
