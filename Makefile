@@ -86,7 +86,7 @@ STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call 
 CLIENT_STAGE := python-test:SUITE=client
 SLOW_STAGES = python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
 	rust-test:SUITE=slow \
-	$(if $(filter Linux,$(shell uname)),long-test:NAME=sqlite-upgrade $(call with,GO,docs-test:SUITE=extension)) \
+	$(if $(filter Linux,$(shell uname)),vfs-memory-test long-test:NAME=sqlite-upgrade $(call with,GO,docs-test:SUITE=extension)) \
 	instructions example-test:NAME=python docs-test:SUITE=guides python-test:SUITE=django \
 	$(call with,NODE,example-test:NAME=node console-test) \
 	$(call with,KOTLIN,kotlin-test:SUITE=slow drivers-test:SUITE=kotlin example-test:NAME=kotlin \
@@ -341,6 +341,9 @@ else ifeq ($(SUITE),free-threaded)
 else
 	$(unknown)
 endif
+
+vfs-memory-test: python-build ## Run the differential test of the VFS under Valgrind (QUORUMLITE_DIFFERENTIAL_SEEDS=15)
+	export QUORUMLITE_VALGRIND=1; $(PYTEST) tests/test_pages_differential.py
 
 python-suites: python-release ## Compare the tests of Django, SQLAlchemy and sqlite-utils with SQLite (SUITES='django --all')
 	$(PIP) hypothesis sqlite-utils==4.4

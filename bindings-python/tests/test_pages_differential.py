@@ -1,6 +1,7 @@
 """Generated programs give the same results on the VFS as on plain SQLite.
 
 QUORUMLITE_DIFFERENTIAL_SEEDS=1000 runs more of them, and 57:58 only that of seed 57.
+QUORUMLITE_VALGRIND=1, which `make vfs-memory-test` sets, runs them under Valgrind's memory checker.
 
 These differences are intended, and differential.py marks where it allows them:
 
@@ -33,22 +34,47 @@ pytestmark = [
     pytest.mark.skipif(os.name == "nt", reason="compares with the VFS named unix"),
 ]
 
+USES_VALGRIND = os.environ.get("QUORUMLITE_VALGRIND") == "1"
+# The VFS runs in the application's process, so that is the one to check.
+VALGRIND = [
+    # Valgrind misreads Python's own allocator. With plain `malloc`, Python 3.11 multiplies an
+    # uninitialized digit by zero. Neither SQLite nor the VFS is affected by this choice.
+    *["env", "PYTHONMALLOC=malloc_debug", "valgrind"],
+    *["--error-exitcode=9", "--fair-sched=yes", "--num-callers=30"],
+    *["--leak-check=full", "--show-leak-kinds=definite", "--errors-for-leak-kinds=definite"],
+]
+
+
+def run_script(folder: Path, name: str, *arguments: str, timeout: float) -> str:
+    """Run a script of this folder with the VFS, and return its output."""
+    (folder / "replicated").mkdir()
+    checker = VALGRIND if USES_VALGRIND else []
+    command = [*checker, sys.executable, Path(__file__).with_name(name), *arguments]
+    done = subprocess.run(
+        [*TOOL, "run", "--database", "replicated/", "--", *command],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        timeout=timeout * (10 if USES_VALGRIND else 1),
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    if USES_VALGRIND:
+        # There is no summary if the interpreter is a wrapper that executes another program.
+        assert "ERROR SUMMARY: 0 errors" in done.stderr, done.stderr
+    return done.stdout
+
 
 @pytest.mark.parametrize("driver", ["sqlite3", "apsw"])
 def test_programs_agree_with_plain_sqlite(driver: str, tmp_path: Path) -> None:
     """`sqlite3` has the interpreter's SQLite, and APSW has the newest."""
-    first, _, end = os.environ.get("QUORUMLITE_DIFFERENTIAL_SEEDS", "3").rpartition(":")
+    first, _, end = os.environ.get("QUORUMLITE_DIFFERENTIAL_SEEDS", "15").rpartition(":")
     count = int(end) - int(first or 0)
-    (tmp_path / "replicated").mkdir()
-    script = Path(__file__).with_name("differential.py")
-    command = [sys.executable, script, driver, first or "0", str(count)]
-    done = subprocess.run(
-        [*TOOL, "run", "--database", "replicated/", "--", *command],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        timeout=HANG * (10 + count),
-        check=False,
-    )
-    assert done.stdout == f"{count} programs agree\n", done.stdout + done.stderr
-    assert done.returncode == 0, done.stderr
+    arguments = [driver, first or "0", str(count)]
+    output = run_script(tmp_path, "differential.py", *arguments, timeout=HANG * (10 + count))
+    assert output == f"{count} programs agree\n"
+
+
+def test_what_plain_sqlite_lacks(tmp_path: Path) -> None:
+    """This gives the memory checker the rest of the VFS's unsafe code."""
+    assert run_script(tmp_path, "additions.py", timeout=HANG) == "2 rows\n"
