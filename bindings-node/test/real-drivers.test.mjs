@@ -57,6 +57,27 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       assert.deepEqual(column(db, "SELECT a FROM t WHERE id REGEXP '^.{14}7'"), [4]);
     });
 
+    test("get reports a failed commit", (t) => {
+      const db = connect(":memory:", { node: { maxDatabaseBytes: 1_100_000 } });
+      t.after(() => db.close());
+      db.exec("CREATE TABLE t(a)");
+      const statement = db.prepare("INSERT INTO t VALUES (zeroblob(?)) RETURNING length(a) AS n");
+      const calls = [(size) => statement.get(size)];
+      const store = db.createTagStore?.();
+      if (store) {
+        calls.push(
+          (n) => store.get`INSERT INTO t VALUES (zeroblob(${n})) RETURNING length(a) AS n`,
+        );
+        assert.equal(store.get`SELECT ${5} AS n`.n, 5);
+      }
+      for (const insert of calls) {
+        assert.throws(() => insert(1_200_000), /full/);
+        assert.equal(insert(7).n, 7);
+      }
+      assert.equal(column(db, "SELECT a FROM t").length, calls.length);
+      assert.equal(db.prepare("DELETE FROM t WHERE 0 RETURNING a").get(), undefined);
+    });
+
     test("the native API and a live query on another node see its commits", async (t) => {
       const nodes = await cluster(t);
       const [listen] = await freeAddresses(1);

@@ -41,4 +41,20 @@ for (const [name, driver] of [
     const node = await open(join(cwd, "app.db.quorumlite"));
     assert.equal((await node.query("SELECT * FROM t").finally(() => node.close())).length, 4);
   });
+
+  test(`under run, get of ${name} reports a failed commit`, REAL_DRIVERS, async (t) => {
+    const cwd = directory(t);
+    const source = `
+      const assert = require("node:assert/strict");
+      const db = new (${driver})("app.db");
+      db.exec("CREATE TABLE t(v)");
+      const insert = db.prepare("INSERT INTO t VALUES (zeroblob(:size)) returning length(v) AS n");
+      assert.throws(() => insert.get({ size: 100_000 }), /full/);
+      assert.equal(insert.get({ size: 7 }).n, 7);
+      assert.equal(db.prepare("SELECT count(*) AS n FROM t").get().n, 1);`;
+    const env = { ...process.env, XDG_CACHE_HOME: cwd, QUORUMLITE_MAX_DATABASE_BYTES: "100000" };
+    const args = [...RUN, process.execPath, "--eval", source];
+    const { status, stderr } = await run(process.execPath, args, { cwd, env });
+    assert.equal(status, 0, stderr);
+  });
 }

@@ -5,6 +5,7 @@ import type * as Real from "node:sqlite";
 import * as check from "./arguments.js";
 import { type FileOptions, NodeFile } from "./node-file.js";
 import { Node } from "./node.js";
+import { firstOfAll, isWriteWithRows } from "./single-row.js";
 
 const driver: typeof Real = isBuiltin("node:sqlite") ? require("node:sqlite") : {};
 if (!driver.DatabaseSync?.prototype.loadExtension) {
@@ -54,6 +55,12 @@ export class DatabaseSync extends driver.DatabaseSync {
     [this.#file, this.#isConnected] = [file, true];
   }
 
+  override prepare(...args: Parameters<Real.DatabaseSync["prepare"]>): Real.StatementSync {
+    const statement = super.prepare(...args);
+    if (isWriteWithRows(args[0])) statement.get = firstOfAll;
+    return statement;
+  }
+
   override close(): void {
     super.close();
     this.#release();
@@ -69,6 +76,20 @@ export class DatabaseSync extends driver.DatabaseSync {
     [this.#file, this.#isConnected] = [undefined, false];
     file?.release();
   }
+}
+
+// Node.js 22 and its types have no tag store.
+const createTagStore = Reflect.get(driver.DatabaseSync.prototype, "createTagStore");
+if (createTagStore) {
+  Object.assign(DatabaseSync.prototype, {
+    createTagStore(...options: unknown[]) {
+      const store = createTagStore.apply(this, options);
+      const { get } = store;
+      store.get = (strings: TemplateStringsArray, ...values: unknown[]) =>
+        (isWriteWithRows(String(strings)) ? firstOfAll : get).call(store, strings, ...values);
+      return store;
+    },
+  });
 }
 
 export { DatabaseSync as Database };

@@ -3,6 +3,7 @@
 import type Real from "better-sqlite3";
 import { type FileOptions, NodeFile } from "../node-file.js";
 import type { Node } from "../node.js";
+import { firstOfAll } from "../single-row.js";
 
 /** A data directory, `":memory:"`, or an open node. The bytes of `serialize()` use no node. */
 type Source = string | Node | Buffer | null | undefined;
@@ -41,6 +42,11 @@ Database.prototype.close = function (this: Real.Database) {
   files.get(this)?.release();
   return this;
 };
+Database.prototype.prepare = function (this: Real.Database, sql: string) {
+  const statement = Driver.prototype.prepare.call(this, sql) as Real.Statement;
+  if (statement.reader && !statement.readonly) statement.get = firstOfAll;
+  return statement;
+} as Real.Database["prepare"];
 Database.SqliteError = Driver.SqliteError;
 
 type Database = Real.Database;

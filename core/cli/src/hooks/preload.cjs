@@ -1,5 +1,8 @@
 // Loads the VFS into each SQLite of a Node.js, Bun or Deno process under `quorumlite run`.
 // Drivers are recognized by their native addons, because a bundler changes everything else.
+//
+// A write with RETURNING commits after its last row. Most drivers' `get` stops at the first, and
+// ignores a failure of the commit. For such a statement, we make it call `all` instead.
 
 const { readFileSync } = require("node:fs");
 const { isBuiltin } = require("node:module");
@@ -24,6 +27,61 @@ function registerIn(library) {
   dlopen.call(process, { exports: { library } }, extension);
 }
 
+/** A query that merely contains these words gives the same result, but reads all its rows. */
+function isWriteWithRows(sql) {
+  return /\breturning\b/i.test(sql) && /\b(insert|replace|update|delete)\b/i.test(sql);
+}
+
+function firstOfAll(...parameters) {
+  return this.all(...parameters)[0];
+}
+
+function checkCommitsOfNodeSqlite({ prototype }) {
+  const { prepare, createTagStore } = prototype;
+  prototype.prepare = function (sql, ...options) {
+    const statement = prepare.call(this, sql, ...options);
+    if (isWriteWithRows(sql)) statement.get = firstOfAll;
+    return statement;
+  };
+  if (!createTagStore) return;
+  prototype.createTagStore = function (...options) {
+    const store = createTagStore.apply(this, options);
+    const { get } = store;
+    store.get = function (strings, ...values) {
+      return (isWriteWithRows(strings) ? firstOfAll : get).call(this, strings, ...values);
+    };
+    return store;
+  };
+}
+
+function checkCommitsOfBetterSqlite3({ prototype }) {
+  const { prepare } = prototype;
+  prototype.prepare = function (...args) {
+    const statement = prepare.apply(this, args);
+    if (statement.reader && statement.readonly === false) statement.get = firstOfAll;
+    return statement;
+  };
+}
+
+/** The package `sqlite3` assigns `Database.prototype.get` after it has loaded its addon. */
+function checkCommitsOfSqlite3({ prototype }) {
+  const checked = (get) =>
+    function (sql, ...args) {
+      const callback = args[args.length - 1];
+      if (typeof callback !== "function" || !isWriteWithRows(sql)) {
+        return get.call(this, sql, ...args);
+      }
+      return this.all(sql, ...args.slice(0, -1), function (error, rows) {
+        callback.call(this, error, rows?.[0]);
+      });
+    };
+  Object.defineProperty(prototype, "get", {
+    configurable: true,
+    enumerable: true,
+    set: (get) => Object.defineProperty(prototype, "get", { value: checked(get), writable: true }),
+  });
+}
+
 process.dlopen = function (module, library, ...flags) {
   dlopen.call(this, module, library, ...flags);
   const addon = module.exports;
@@ -35,6 +93,7 @@ process.dlopen = function (module, library, ...flags) {
   } else if (addon?.StatementIterator && addon.Database) {
     // better-sqlite3. Its arguments differ between versions, and those from the eighth on provide content.
     let hasVfs = false;
+    checkCommitsOfBetterSqlite3(addon.Database);
     addon.Database = new Proxy(addon.Database, {
       construct(Database, args) {
         if (!hasVfs) loadInto(new Database(":memory:", ...args.map((it, at) => (at < 7 ? it : null)).slice(1)));
@@ -42,7 +101,12 @@ process.dlopen = function (module, library, ...flags) {
         return new Database(...args);
       },
     });
-  } else registerIn(library);
+  } else {
+    if (addon?.Database?.prototype?.parallelize && addon.OPEN_FULLMUTEX) {
+      checkCommitsOfSqlite3(addon.Database);
+    }
+    registerIn(library);
+  }
 };
 
 if (globalThis.Deno) {
@@ -61,4 +125,5 @@ else if (isBuiltin?.("node:sqlite")) {
   const { DatabaseSync } = require("node:sqlite");
   process.emitWarning = emitWarning;
   loadInto(new DatabaseSync(":memory:", { allowExtension: true }));
+  checkCommitsOfNodeSqlite(DatabaseSync);
 }

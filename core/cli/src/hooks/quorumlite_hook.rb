@@ -20,6 +20,17 @@ module QuorumliteHook
     QuorumliteHook.load_into(::SQLite3::Database)
     super
   end
+
+  # A write with RETURNING commits after its last row. The gem stops at the first, and ignores a
+  # failure of the commit. Its get_first_row reads all rows.
+  ruby2_keywords def get_first_value(sql, *parameters)
+    text = sql.to_s.b
+    is_write = text.match?(/\breturning\b/i) && text.match?(/\b(insert|replace|update|delete)\b/i)
+    return super unless is_write
+
+    row = get_first_row(sql, parameters)
+    row.is_a?(Hash) ? row.values.first : row&.first
+  end
 end
 
 return unless ENV["QUORUMLITE_VFS"]

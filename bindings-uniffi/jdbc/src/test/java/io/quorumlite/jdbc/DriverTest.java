@@ -71,6 +71,24 @@ class DriverTest {
         assertEquals(code, assertThrows(SQLiteException.class, call).getResultCode());
     }
 
+    /** docs/returning.md publishes this behavior of sqlite-jdbc. */
+    @Test
+    void onlyReadingAllReturnedRowsReportsAFailedCommit() throws SQLException {
+        String insert = "INSERT INTO t VALUES (zeroblob(100000)) RETURNING 7";
+        try (var small = DriverManager.getConnection("jdbc:quorumlite:" + folder + "?max_database_bytes=100000");
+                var statement = small.createStatement()) {
+            run(small, "CREATE TABLE t(a)");
+            try (var rows = statement.executeQuery(insert)) {
+                assertTrue(rows.next());
+            }
+            try (var rows = statement.executeQuery(insert)) {
+                assertTrue(rows.next());
+                fails(SQLiteErrorCode.SQLITE_FULL, rows::next);
+            }
+            assertEquals(0, count(small));
+        }
+    }
+
     @Test
     void itIsTheRealDriverAndTheNodeSeesItsCommits() throws Exception {
         assertInstanceOf(SQLiteConnection.class, db);

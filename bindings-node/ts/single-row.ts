@@ -1,0 +1,17 @@
+/**
+ * A write with RETURNING commits after its last row. The real drivers' `get` stops at the first and
+ * ignores a failure of the commit, so for such a statement we make it call `all` instead.
+ */
+
+/** A query that merely contains these words gives the same result, but reads all its rows. */
+export function isWriteWithRows(sql: string): boolean {
+  return /\breturning\b/i.test(sql) && /\b(insert|replace|update|delete)\b/i.test(sql);
+}
+
+/** The replacement for `get`. */
+export function firstOfAll<Row>(
+  this: { all(...parameters: unknown[]): Row[] },
+  ...parameters: unknown[]
+): Row | undefined {
+  return this.all(...parameters)[0];
+}
