@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
@@ -11,7 +12,7 @@ use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compa
 
 use crate::consensus::{Consensus, codec};
 use crate::databases::Databases;
-use crate::devices::{DeviceAccess, lower_indexes};
+use crate::devices::{DeviceAccess, hide_paths, lower_indexes, without_paths};
 use crate::dial_out::source::Source;
 use crate::maintenance::backups::BackupService;
 use crate::membership::service::MembershipService;
@@ -47,7 +48,7 @@ impl Handler for Dispatcher {
             (Some(device), Some(services)) => {
                 match services.devices.authorize(device, method, body) {
                     Ok(body) => body,
-                    Err(error) => return Box::pin(std::future::ready(Err(error))),
+                    Err(error) => return Box::pin(std::future::ready(Err(without_paths(error)))),
                 }
             }
             _ => body,
@@ -59,14 +60,18 @@ impl Handler for Dispatcher {
             recheck_compatible(&*services.replica.identity, peer)
         });
         if peer.lane == Lane::Replica {
-            return Box::pin(answer_replica(services, admitted, peer.clone(), method, body));
+            let answer = answer_replica(services, admitted, peer.clone(), method, body);
+            if peer.device.is_some() {
+                return Box::pin(answer.map(move |answer| hide_paths(method, answer)));
+            }
+            return Box::pin(answer);
         }
         Box::pin(answer(services, admitted, same_cluster, method, body))
     }
 
     fn authenticate(&self, credential: &Credential) -> Result<Device> {
         let services = self.services.get().and_then(Weak::upgrade).ok_or_else(starting)?;
-        services.devices.authenticate(credential)
+        services.devices.authenticate(credential).map_err(without_paths)
     }
 
     fn access_ended(&self, device: &Device) -> BoxFuture<'static, ()> {

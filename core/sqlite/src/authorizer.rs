@@ -57,7 +57,7 @@ const TUNING_PRAGMAS: &[&str] =
 pub enum Origin {
     #[default]
     Application,
-    /// It cannot reach other files or the raw pages, and its memory is limited.
+    /// It has an allow-list, cannot reach other files or the raw pages, and its memory is limited.
     Http,
     /// As [`Origin::Http`], and it can change only the rows of the application's tables.
     Device,
@@ -107,6 +107,10 @@ pub struct Access {
     /// Whether it changes rows or objects in the main database.
     pub(crate) changes_main: bool,
     pub changes_schema: bool,
+    /// The database and the table of an ALTER TABLE.
+    pub(crate) altered: Option<(String, String)>,
+    /// Whether it is `PRAGMA database_list`.
+    pub(crate) lists_files: bool,
 }
 
 /// One call of the authorizer.
@@ -131,6 +135,11 @@ impl Scope {
     pub(crate) fn is_shared(self) -> bool {
         !matches!(self, Scope::Session | Scope::Script)
     }
+
+    /// Whether SQL from `origin` is kept from writing the schema and shadow tables directly.
+    pub(crate) fn is_defensive(self, origin: Origin) -> bool {
+        self.is_shared() || origin != Origin::Application && self != Scope::Script
+    }
 }
 
 impl Access {
@@ -148,7 +157,11 @@ impl Access {
             (ffi::SQLITE_SAVEPOINT, "BEGIN") => self.control = Some(Control::Savepoint(name())),
             (ffi::SQLITE_SAVEPOINT, "RELEASE") => self.control = Some(Control::Release(name())),
             (ffi::SQLITE_SAVEPOINT, _) => self.control = Some(Control::RollbackTo(name())),
-            (ffi::SQLITE_PRAGMA, _) => self.is_pragma = true,
+            (ffi::SQLITE_PRAGMA, pragma) => {
+                self.is_pragma = true;
+                self.lists_files |= pragma.eq_ignore_ascii_case("database_list");
+            }
+            (ffi::SQLITE_ALTER_TABLE, database) => self.altered = Some((database.into(), name())),
             _ => {}
         }
         self.uses_temporary |= action.is_temporary() && action.accessor.is_none();
@@ -178,6 +191,14 @@ impl Action<'_> {
         self.database == "temp" && self.first != "sqlite_temp_master"
     }
 
+    /// Whether the function takes or returns a memory address. An extension calls `fts5()` in a
+    /// statement of its own, to add a tokenizer.
+    fn handles_addresses(&self) -> bool {
+        let name = self.second.unwrap_or_default();
+        name.eq_ignore_ascii_case("fts3_tokenizer")
+            || name.eq_ignore_ascii_case("fts5") && !self.is_running
+    }
+
     /// # Errors
     /// `Forbidden`.
     pub(crate) fn check(&self, scope: Scope, origin: Origin) -> Result<()> {
@@ -187,6 +208,11 @@ impl Action<'_> {
             ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (
                 ErrorCode::ForbiddenStatement,
                 "load_extension() is not available: register functions with a session instead",
+            ),
+            ffi::SQLITE_FUNCTION if self.handles_addresses() => (
+                ErrorCode::ForbiddenStatement,
+                "fts3_tokenizer() and fts5() are not available, because they handle memory \
+                 addresses: load an FTS5 tokenizer as an extension instead",
             ),
             _ if !is_shared && is_trusted => return Ok(()),
             _ if origin == Origin::Device && !self.is_allowed_to_devices() => (

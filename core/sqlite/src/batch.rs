@@ -12,7 +12,7 @@ use rusqlite::ffi;
 
 use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, Outcome};
-use crate::error::{deferred_violation, locate};
+use crate::error::{convert, deferred_violation, locate};
 use crate::hooks::timed_out;
 use crate::sql::{Verb, after_blanks, mentions};
 use crate::step::Step;
@@ -134,6 +134,10 @@ impl Connection {
         if result.is_ok() && self.violates_deferred() {
             result = Err(deferred_violation());
         }
+        // SQLite refuses all further writes of a transaction in which it has reported corruption.
+        if result.as_ref().is_err_and(|error| error.code() == ErrorCode::SQLITE_CORRUPT) {
+            self.roll_back()?;
+        }
         if is_protected && self.in_transaction() {
             if result.is_err() && !InjectedBug::KeepHalfBatch.is_active() {
                 self.run("ROLLBACK TO quorumlite_request", &unlimited)?;
@@ -143,7 +147,16 @@ impl Connection {
                 self.run("PRAGMA defer_foreign_keys = OFF", &unlimited)?;
             }
         }
+        self.reset_deferred_violations()?;
         Ok(result)
+    }
+
+    /// SQLite's count can become negative if a write repairs rows that were stored without foreign
+    /// keys. That would fail the commit, or hide a violation by the next request.
+    fn reset_deferred_violations(&mut self) -> Result<()> {
+        // Compiling resets the count. Running would also expire all cached statements.
+        let sql = "PRAGMA defer_foreign_keys = OFF";
+        self.trusted(|this| this.sqlite.prepare(sql).map(drop)).map_err(convert)
     }
 
     fn run_statements(&mut self, request: &Request<'_>, limits: &mut Limits) -> Results {

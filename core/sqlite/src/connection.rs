@@ -18,7 +18,7 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_pages::{MAIN, names};
-use quorumlite_vfs::{Mount, Native, Options, capture_error};
+use quorumlite_vfs::{Mount, Native, Options, TemporaryFiles, capture_error};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{OpenFlags, ffi};
@@ -26,6 +26,8 @@ use rusqlite::{OpenFlags, ffi};
 use crate::authorizer::{Access, Origin, Scope, trusts_cached_schema};
 use crate::bind::bind;
 use crate::error::{convert, too_much_memory, write_in_query};
+use crate::guards::allow_list::Unlisted;
+use crate::guards::{stored_like, vector_tables};
 use crate::hooks::Hooks;
 use crate::prepared::Prepared;
 use crate::sql::{Verb, only_statement, pragma};
@@ -33,9 +35,10 @@ use crate::{functions, memory, settings, stack};
 
 /// The default limit on the memory of a result, in bytes.
 pub const MAX_RESULT_BYTES: usize = 64 << 20;
-/// The limit on a value or a row in SQL from the network, in bytes. It also bounds the time that one
-/// instruction takes.
+/// The limit on a value or a row in SQL from the network, in bytes.
 const MAX_UNTRUSTED_BYTES: i32 = 16 << 20;
+/// The limit on a pattern of LIKE or GLOB, in bytes. It bounds the stack that matching needs.
+const MAX_PATTERN_BYTES: i32 = 10_000;
 pub(crate) const SYSTEM_VFS: &str = if cfg!(windows) { "win32" } else { "unix" };
 const CACHED_STATEMENTS: usize = 256;
 /// Longer SQL is not cached.
@@ -86,6 +89,8 @@ pub struct Connection {
     pub(crate) hooks: Box<Hooks>,
     settings: ConnectionSettings,
     database: String,
+    /// The data directory; `None` for a plain file.
+    temporary_folder: Option<Arc<Path>>,
 }
 
 // SAFETY: the statements and the hooks belong to the connection, and move with it.
@@ -169,7 +174,9 @@ impl Connection {
             )
         })?;
         native.set_must_exist(!may_create);
-        Connection::new(sqlite, Some(native), database)
+        let mut connection = Connection::new(sqlite, Some(native), database)?;
+        connection.temporary_folder = Some(mount.places().dir().into());
+        Ok(connection)
     }
 
     /// Opens a file that is not replicated.
@@ -190,7 +197,7 @@ impl Connection {
     ) -> Result<Connection> {
         functions::install(&sqlite)?;
         sqlite
-            .set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false)
+            .set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, MAX_PATTERN_BYTES)
             .map_err(convert)?;
         let connection = Connection {
             statements: LruCache::with_hasher(CACHED_STATEMENTS, FixedState::default()),
@@ -201,6 +208,7 @@ impl Connection {
             hooks: Box::default(),
             settings: ConnectionSettings::default(),
             database: database.to_owned(),
+            temporary_folder: None,
         };
         settings::apply(&connection.sqlite, connection.settings, connection.settings)?;
         // SAFETY: the hooks are boxed, and dropped after the connection.
@@ -221,7 +229,7 @@ impl Connection {
     pub fn set_policy(&mut self, scope: Scope, origin: Origin) {
         let rules = |(scope, origin): (Scope, Origin)| {
             let is_trusted = origin == Origin::Application;
-            (is_trusted, scope.is_shared() || !is_trusted && scope != Scope::Script)
+            (is_trusted, scope.is_defensive(origin))
         };
         let (is_trusted, is_defensive) = rules((scope, origin));
         if rules(self.hooks.policy.replace((scope, origin))) != (is_trusted, is_defensive) {
@@ -411,6 +419,7 @@ impl Connection {
             (hooks.policy.get().1 != Origin::Application).then_some(memory::LIMIT),
             StandardFloats::new(),
         );
+        let _temporary_files = TemporaryFiles::in_folder(self.temporary_folder.clone());
         let ((result, is_exceeded), cause) =
             hooks.during((limits.deadline, limits.lock_deadline), &limits.cancel, || {
                 stack::with_stack(|| capture_error(|| memory::with_limit(memory, || work(self))))
@@ -445,7 +454,12 @@ impl Connection {
                 self.trusted(|this| settings::read(&this.sqlite)).unwrap_or(self.settings);
         }
         // Many PRAGMAs act when they are compiled, and SQLite never compiles an EXPLAIN again.
-        let is_reusable = || !prepared.access.is_pragma && !trusts_cached_schema(sql);
+        // The check of an ALTER TABLE depends on the schema.
+        let is_reusable = || {
+            !prepared.access.is_pragma
+                && prepared.access.altered.is_none()
+                && !trusts_cached_schema(sql)
+        };
         if let Some(key) =
             key.or_else(|| (is_reusable() && sql.len() <= MAX_CACHED_BYTES).then(|| sql.to_owned()))
         {
@@ -523,7 +537,21 @@ impl Connection {
         access.tables.iter().any(|table| exists(table) == Ok(true))
     }
 
+    /// Finds what SQL from the network may not use, which the authorizer refuses from then on.
+    fn unlisted(&self) -> Result<&Unlisted> {
+        if let Some(unlisted) = self.hooks.unlisted.get() {
+            return Ok(unlisted);
+        }
+        let unlisted = Unlisted::of(&self.sqlite)?;
+        Ok(self.hooks.unlisted.get_or_init(|| unlisted))
+    }
+
     pub(crate) fn compile(&mut self, sql: &str) -> Result<Prepared> {
+        let is_remote = self.hooks.policy.get().1 != Origin::Application;
+        if is_remote {
+            self.unlisted()?.check_text(sql)?;
+        }
+        stored_like::check(&self.sqlite, sql)?;
         let compile = || {
             self.hooks.access.replace(Some(Access::default()));
             // SAFETY: every statement is dropped before the connection.
@@ -533,11 +561,15 @@ impl Connection {
                 })
             }
         };
-        let prepared = match compile() {
+        let mut prepared = match compile() {
             // Deeply nested views need more stack.
             Err(_) if memory::forgive() => stack::with_deep_stack(compile).map_err(convert)?,
             compiled => compiled,
         }?;
+        prepared.redaction.hides_paths = is_remote && prepared.access.lists_files;
+        if let Some((database, table)) = &prepared.access.altered {
+            vector_tables::check_alter(&self.sqlite, database, table)?;
+        }
         // SQLite regards some PRAGMAs as writes, even without an argument.
         let is_write = !prepared.access.is_read_only && !prepared.access.is_pragma;
         if self.hooks.policy.get().0 == Scope::Query && is_write {

@@ -48,6 +48,9 @@ pub(crate) fn from_code(code: i32, mut message: String) -> Error {
         ffi::SQLITE_READONLY => error(ErrorKind::Forbidden),
         // These report data that contradicts itself, such as an outdated full-text index.
         _ if matches!(code, ffi::SQLITE_CORRUPT_VTAB | ffi::SQLITE_CORRUPT_SEQUENCE) => error(ErrorKind::Sql),
+        _ if code == ffi::SQLITE_CORRUPT_INDEX => {
+            error(ErrorKind::Corruption).with_advice("an index differs from its table: run REINDEX")
+        }
         ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB => error(ErrorKind::Corruption),
         ffi::SQLITE_PERM | ffi::SQLITE_IOERR | ffi::SQLITE_CANTOPEN | ffi::SQLITE_PROTOCOL => error(ErrorKind::Unavailable).with_retryable(false),
         _ => error(ErrorKind::Sql),

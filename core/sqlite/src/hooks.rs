@@ -3,16 +3,18 @@
 //! SQLite calls them with the pointer that `install` has given it, on the thread that uses the
 //! connection. All unsafe code here relies on that.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::authorizer::{Access, Action, Origin, Scope};
+use crate::guards::allow_list::Unlisted;
+use crate::guards::vector_tables;
 use crate::memory;
 
 /// Instructions between two checks of the deadline. It is low, since one instruction can be slow.
@@ -23,6 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub(crate) struct Hooks {
     pub(crate) policy: Cell<(Scope, Origin)>,
+    /// Set before the first statement from the network is compiled.
+    pub(crate) unlisted: OnceCell<Unlisted>,
     /// What the statement does that is being compiled, if the connection has asked for that.
     pub(crate) access: RefCell<Option<Access>>,
     /// Why a callback has made the statement fail.
@@ -86,6 +90,20 @@ impl Hooks {
         result
     }
 
+    fn check(&self, action: &Action<'_>) -> Result<()> {
+        let (scope, origin) = self.policy.get();
+        action.check(scope, origin)?;
+        if origin != Origin::Application
+            && let Some(unlisted) = self.unlisted.get()
+        {
+            unlisted.check(action, scope)?;
+        }
+        if scope.is_defensive(origin) {
+            vector_tables::check_change(action)?;
+        }
+        Ok(())
+    }
+
     fn should_stop(&self) -> bool {
         let mut call = self.call.borrow_mut();
         let Some(call) = &mut *call else { return false };
@@ -142,7 +160,7 @@ unsafe extern "C" fn authorize(
     if action.is_ignored(scope, origin) {
         return ffi::SQLITE_IGNORE;
     }
-    let refusal = action.check(scope, origin).map_err(|error| hooks.failure.replace(Some(error)));
+    let refusal = hooks.check(&action).map_err(|error| hooks.failure.replace(Some(error)));
     // Compiling has no other limit on its time.
     if refusal.is_err() || code == ffi::SQLITE_SELECT && hooks.should_stop() {
         ffi::SQLITE_DENY

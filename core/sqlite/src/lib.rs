@@ -20,6 +20,7 @@ mod dump;
 mod error;
 mod fork;
 mod functions;
+mod guards;
 mod hooks;
 mod inspect;
 mod memory;

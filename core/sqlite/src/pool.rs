@@ -62,6 +62,10 @@ pub struct Pool {
     max_queries: usize,
     queries: Arc<Semaphore>,
     queries_by_database: PerDatabase<Semaphore>,
+    /// Queries from the network get half of both limits, because one that is within a slow
+    /// instruction keeps its permits beyond its deadline.
+    remote_queries: Arc<Semaphore>,
+    remote_queries_by_database: PerDatabase<Semaphore>,
     holders: PerDatabase<Semaphore>,
     all_holders: Arc<Semaphore>,
     /// The connections have used up the descriptors of the process.
@@ -92,6 +96,8 @@ impl Pool {
             max_queries,
             queries,
             queries_by_database: PerDatabase::default(),
+            remote_queries: Arc::new(Semaphore::new(max_queries)),
+            remote_queries_by_database: PerDatabase::default(),
             holders,
             all_holders: Arc::new(Semaphore::new(MAX_ALL_HOLDERS)),
             lacks_files: AtomicBool::new(false),
@@ -185,6 +191,7 @@ impl Pool {
         let busy = || busy(ErrorCode::BusyLimit, self.max_queries, advice);
         let own = self.queries_by_database.get(database, || Semaphore::new(self.max_queries));
         let permit = (
+            self.admit_remote(database, &read).await?,
             admit(&own, read.deadline, busy).await?,
             admit(&self.queries, read.deadline, busy).await?,
         );
@@ -230,6 +237,25 @@ impl Pool {
             result
         })
         .await
+    }
+
+    /// Waits for the additional permits that a query from the network needs.
+    async fn admit_remote(
+        &self,
+        database: &str,
+        read: &Read,
+    ) -> Result<Option<[OwnedSemaphorePermit; 2]>> {
+        if read.origin == Origin::Application {
+            return Ok(None);
+        }
+        let limit = self.max_queries / 2;
+        let advice = "reads from HTTP at once: send fewer, or allow more time";
+        let busy = || busy(ErrorCode::BusyLimit, limit, advice);
+        let own = self.remote_queries_by_database.get(database, || Semaphore::new(limit));
+        Ok(Some([
+            admit(&own, read.deadline, busy).await?,
+            admit(&self.remote_queries, read.deadline, busy).await?,
+        ]))
     }
 
     /// Runs `statement` on this thread if nothing has to be waited for. Unless it `may_be_slow`, it must

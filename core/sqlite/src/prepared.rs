@@ -14,6 +14,7 @@ use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
 
 use crate::authorizer::Access;
 use crate::error::{from_code, last_error};
+use crate::guards::redaction::Redaction;
 
 /// A function of SQLite that describes a column.
 pub(crate) type ColumnText = unsafe extern "C" fn(*mut sqlite3_stmt, c_int) -> *const c_char;
@@ -23,6 +24,7 @@ pub(crate) struct Prepared {
     pub(crate) access: Arc<Access>,
     /// The names with their prefixes; `None` for `?`.
     pub(crate) parameters: Vec<Option<String>>,
+    pub(crate) redaction: Redaction,
     /// The columns, and how often SQLite had compiled the statement again when they were read.
     head: Option<(Rows, c_int)>,
 }
@@ -65,6 +67,10 @@ impl Prepared {
                 handle,
                 access: Access { is_read_only, control, ..access }.into(),
                 parameters,
+                redaction: Redaction {
+                    is_bytecode: ffi::sqlite3_stmt_isexplain(handle) == 1,
+                    hides_paths: false,
+                },
                 head: None,
             })
         }
@@ -110,6 +116,7 @@ impl Prepared {
         for column in 0..self.column_count() {
             row.push(self.value(column, is_lossy)?);
         }
+        self.redaction.apply(&mut row);
         Ok(Some(row))
     }
 

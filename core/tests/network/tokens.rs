@@ -3,7 +3,7 @@
 use quorumlite::{Config, Node, Result, Rights, Role};
 
 use crate::support::authority::Authority;
-use crate::support::files::driver;
+use crate::support::files::{WAL, driver};
 use crate::support::sessions::{connect, fails, run};
 use crate::support::{TEST_TIMEOUT, free_address, member};
 
@@ -132,6 +132,68 @@ async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     });
     assert!(begun.elapsed() < TEST_TIMEOUT / 2, "it has waited for the lock");
     assert_eq!(server.content_hash().await.unwrap().hash, before);
+    device.close().await.unwrap();
+    server.close().await.unwrap();
+}
+
+/// A member with the table `t`, and a device that may write to it.
+async fn member_and_device(dir: &std::path::Path, address: &str) -> (Node, Node) {
+    let server = Node::open(member(dir, "n1", address, &[])).await.unwrap();
+    server.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let token = server.issue_token("phone", Rights::Write, None, None).await.unwrap();
+    let config = Config::new(dir.join("phone")).role(Role::Learner).join([address]);
+    let device = Node::open(config.token(token).timeout(TEST_TIMEOUT)).await.unwrap();
+    (server, device)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sql_of_a_device_has_an_allow_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, device) = member_and_device(dir.path(), &free_address()).await;
+    let session = connect(&device).await;
+    for sql in [
+        "INSERT INTO t SELECT sqlite_log(0, '') WHERE 0",
+        "INSERT INTO t SELECT name FROM dbstat WHERE 0",
+        "INSERT INTO t SELECT file FROM pragma_database_list WHERE 0",
+    ] {
+        // This leaves the statement in the leader's cache.
+        server.execute(sql, ()).await.unwrap();
+        let single = device.execute(sql, ()).await.expect_err(sql);
+        run(&session, &format!("BEGIN; INSERT INTO t VALUES (1); {sql}")).await;
+        for error in [single, fails(&session, "COMMIT").await] {
+            assert_eq!(error.code().as_str(), "FORBIDDEN_STATEMENT", "{sql}: {error}");
+        }
+    }
+    let listed = device.execute("PRAGMA database_list", ()).await.unwrap();
+    assert_eq!(listed.rows.values()[0], [0.into(), "main".into(), "".into()]);
+
+    run(&session, "INSERT INTO t SELECT value ->> 'a' FROM json_each('[{\"a\": 7}]')").await;
+    run(&session, "INSERT INTO t VALUES (last_insert_rowid())").await;
+    let stored = server.query("SELECT group_concat(a) FROM t", ()).await.unwrap();
+    assert_eq!(stored.values()[0][0].as_str(), Some("7,1"));
+    device.close().await.unwrap();
+    server.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_tells_a_device_no_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
+    let (server, device) = member_and_device(dir.path(), &address).await;
+    let own = device.execute("DELETE FROM \"/own/name\"", ()).await.unwrap_err();
+    assert!(own.message().contains("/own/name"), "{own}");
+
+    server.close().await.unwrap();
+    let wal = dir.path().join("n1").join(WAL);
+    _ = std::fs::remove_file(&wal);
+    std::fs::create_dir(&wal).unwrap();
+    let server = Node::open(member(dir.path(), "n1", &address, &[])).await.unwrap();
+    let folder = dir.path().file_name().unwrap().to_str().unwrap();
+    let local = server.execute("DELETE FROM t", ()).await.unwrap_err();
+    assert!(local.message().contains(folder), "{local}");
+    let remote = device.execute("DELETE FROM t", ()).await.unwrap_err();
+    assert!(!remote.message().contains(folder), "{remote}");
+    assert_eq!(remote.code(), local.code(), "{remote}");
     device.close().await.unwrap();
     server.close().await.unwrap();
 }

@@ -5,6 +5,7 @@ mod conformance;
 mod deserialize;
 mod dumps;
 mod feeds;
+mod guards;
 mod large_transactions;
 mod reads;
 mod scripts;

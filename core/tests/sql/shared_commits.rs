@@ -52,6 +52,45 @@ async fn or_rollback_affects_no_other_write_of_the_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_repairs_a_foreign_key_hides_no_violation_by_another() {
+    let table =
+        "CREATE TABLE t(v INTEGER PRIMARY KEY, up REFERENCES t DEFERRABLE INITIALLY DEFERRED)";
+    let node = with_table(table).await;
+    let session = connect(&node).await;
+    run(&session, "PRAGMA foreign_keys = OFF; INSERT INTO t VALUES (1, 3)").await;
+    let writes = ["INSERT INTO t VALUES (2, 3), (3, NULL)", "INSERT INTO t VALUES (9, 99)"];
+    assert_eq!(outcomes(&node, &writes).await, ["ok", "SQLITE_CONSTRAINT_FOREIGNKEY"]);
+    assert_eq!(text(&session, VALUES).await, "1,2,3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inconsistent_index_fails_no_other_write_of_the_commit() {
+    let node = with_table("CREATE TABLE t(v)").await;
+    // The first index has an entry without a row, and the second lacks an entry.
+    let damage = "CREATE TABLE u(a, b); INSERT INTO u VALUES (1, 1), (2, 2);
+        CREATE INDEX first ON u(a) WHERE a > 0; CREATE INDEX second ON u(b) WHERE b > 5;
+        PRAGMA writable_schema = ON;
+        UPDATE sqlite_schema SET sql = replace(sql, 'a > 0', 'a > 9');
+        PRAGMA writable_schema = RESET;
+        DELETE FROM u WHERE rowid = 1;
+        PRAGMA writable_schema = ON;
+        UPDATE sqlite_schema SET sql = replace(replace(sql, 'a > 9', 'a > 0'), 'b > 5', 'b > 0')";
+    node.execute_script(damage, Default::default()).await.unwrap();
+    let writes = [
+        "INSERT INTO t VALUES (1)",
+        "INSERT INTO t SELECT b FROM u INDEXED BY first WHERE a > 0",
+        "INSERT INTO t VALUES (2)",
+    ];
+    assert_eq!(outcomes(&node, &writes).await, ["ok", "SQLITE_CORRUPT", "ok"]);
+    assert_eq!(text(&connect(&node).await, VALUES).await, "1,2");
+
+    let delete = "DELETE FROM u WHERE rowid = 2";
+    let error = node.execute(delete, ()).await.unwrap_err();
+    assert!(error.message().contains("REINDEX"), "{error}");
+    assert_eq!(outcomes(&node, &["REINDEX", delete]).await, ["ok", "ok"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_guard_counts_unless_it_was_rolled_back_to_a_savepoint() {
     let node = with_table("CREATE TABLE t(v)").await;
     let session = connect(&node).await;

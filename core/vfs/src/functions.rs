@@ -15,6 +15,8 @@ use crate::recorded::{fill_random, next_tick};
 
 /// The limit on a compiled pattern, in bytes. A search takes time in proportion to it.
 const MAX_PATTERN_BYTES: usize = 2 << 20;
+/// The limit on the text of a pattern, in bytes. Parsing takes memory that SQLite does not count.
+const MAX_PATTERN_LENGTH: usize = 32 << 10;
 const CACHED_PATTERNS: usize = 8;
 
 thread_local! {
@@ -115,6 +117,9 @@ unsafe fn regexp(api: &Api, context: *mut sqlite3_context, values: *mut *mut sql
     // SAFETY: see `call`.
     unsafe {
         if let (Some(pattern), Some(text)) = (api.text(*values), api.text(*values.add(1))) {
+            if pattern.len() > MAX_PATTERN_LENGTH {
+                return api.fail(context, "REGEXP: the pattern is longer than 32 KiB");
+            }
             match is_match(&String::from_utf8_lossy(pattern), text) {
                 Ok(is_match) => (api.result_int)(context, is_match.into()),
                 // The earlier lines of the message only mark the position.

@@ -37,6 +37,7 @@ mod recorded;
 mod resume;
 mod snapshot;
 mod spool;
+mod temporary_files;
 mod variables;
 mod vfs;
 
@@ -48,5 +49,6 @@ pub use link::{Connector, Link};
 pub use mount::{DIRECTORY_VARIABLE, Mount, Options, Supervision};
 pub use native::Native;
 pub use recorded::{fill_random, with_recorded};
+pub use temporary_files::TemporaryFiles;
 pub use variables::Variables;
 pub use vfs::NAME;

@@ -36,6 +36,7 @@ pub(crate) enum File {
     Database(Box<DatabaseFile>, Sqlite),
     /// The WAL of this database file, which SQLite closes first.
     Wal(*mut sqlite3_file),
+    /// A rollback journal or a temporary file.
     Journal(Spool),
 }
 

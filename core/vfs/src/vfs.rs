@@ -268,6 +268,15 @@ unsafe extern "C" fn open(
     let kind = kinds.into_iter().zip(["", "-wal", "-journal"]).find(|(kind, _)| flags & kind != 0);
     // SAFETY: see the top of the file. The name of a WAL leads to its database file.
     unsafe {
+        if name.is_null()
+            && let Some(spool) = crate::temporary_files::create()
+        {
+            Handle::create(handle, File::Journal(spool));
+            if !out_flags.is_null() {
+                *out_flags = flags;
+            }
+            return ffi::SQLITE_OK;
+        }
         let Some((kind, (mount, database))) = kind.and_then(|it| Some((it.0, find(name, it.1)?)))
         else {
             return next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);

@@ -1,5 +1,6 @@
 //! Tests of the HTTP server, with real nodes and sockets.
 
+mod allow_list;
 #[path = "../../../tests/support/authority.rs"]
 mod authority;
 mod backups;

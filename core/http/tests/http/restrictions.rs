@@ -2,15 +2,16 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Server;
+use crate::support::{Server, encode, eventually};
 
 /// Sends `sql` to every route that runs SQL, and returns the error codes, with the way for each.
-async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
+pub async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
     let write = "DELETE FROM t WHERE 0";
     let mut ways = vec![
         ("/db/query", json!([sql])),
         ("/db/query?transaction", json!(["SELECT 1", sql])),
         ("/db/query?level=strong&qualify_columns", json!([sql])),
+        ("/db/query?level=none", json!([sql])),
         ("/db/execute", json!([sql])),
         ("/db/execute?queue", json!([write, sql])),
         ("/db/request?transaction", json!([write, sql])),
@@ -39,7 +40,7 @@ async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
 }
 
 /// A follower, so that its SQL runs both there and on the leader.
-async fn with_follower(test: impl AsyncFnOnce(&Server)) {
+pub async fn with_follower(test: impl AsyncFnOnce(&Server)) {
     let servers = Server::cluster(2).await;
     servers[1].node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     test(&servers[1]).await;
@@ -84,6 +85,25 @@ async fn sql_reaches_no_other_file_no_raw_page_and_no_feed() {
         assert!(!file.exists());
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_reads_leave_room_for_those_of_the_application() {
+    let server = Server::start().await;
+    let endless = encode("WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT max(i) FROM n");
+    let path = |timeout| format!("/db/query?level=none&timeout={timeout}&q={endless}");
+    let request = format!("GET {} HTTP/1.1\r\nHost: localhost\r\n\r\n", path("10m"));
+    let mut clients = Vec::new();
+    eventually("further reads from HTTP wait", async || {
+        for _ in 0..8 {
+            clients.push(server.connect(&request).await);
+        }
+        format!("{:?}", server.get(&path("100ms")).await).contains("BUSY_LIMIT")
+    })
+    .await;
+    server.node.query("SELECT 'of the application'", ()).await.unwrap();
+    drop(clients);
+    server.close().await;
 }
 
 mod slow {

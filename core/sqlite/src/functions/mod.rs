@@ -19,6 +19,9 @@ use sqlite_vec as _;
 use self::calls::{Arguments, VOLATILE, failure, reserve};
 use crate::error::{convert, from_code};
 
+/// The name of [`set_rowid`] in SQL.
+pub(crate) const SET_ROWID: &str = "quorumlite_set_rowid";
+
 // The crate declares this entry point without its parameters.
 unsafe extern "C" {
     fn sqlite3_vec_init(
@@ -40,9 +43,14 @@ pub(crate) fn install(sqlite: &Connection) -> Result<()> {
         .create_scalar_function("randomblob", 1, VOLATILE, |it| random_blob(it))
         .map_err(convert)?;
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
-    sqlite
-        .create_scalar_function("quorumlite_set_rowid", 1, flags, |it| set_rowid(it))
-        .map_err(convert)?;
+    sqlite.create_scalar_function(SET_ROWID, 1, flags, |it| set_rowid(it)).map_err(convert)?;
+    // The authorizer refuses it with a reason. This also covers the schema of a file from elsewhere.
+    for arguments in [1, 2] {
+        let refuse = |_: &mut Context<'_>| Err::<bool, _>(failure(ffi::SQLITE_AUTH, None));
+        sqlite
+            .create_scalar_function("fts3_tokenizer", arguments, flags, refuse)
+            .map_err(convert)?;
+    }
     let mut message = null_mut();
     // SAFETY: the connection is open, and a statically linked extension needs no table of functions.
     let code = unsafe {
