@@ -32,6 +32,8 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     let conn = Connection::open_with_flags_and_vfs(path, flags, crate::connection::SYSTEM_VFS)
         .map_err(convert)?;
     conn.busy_timeout(BUSY_TIMEOUT).map_err(convert)?;
+    // Recovery and checkpoints change the only copy, and Apple's plain sync is not durable.
+    conn.execute_batch("PRAGMA fullfsync = ON").map_err(convert)?;
     let pragma =
         |sql: &str| conn.query_row(sql, [], |row| row.get::<_, String>(0)).map_err(convert);
     // The application's SQLite may have collations and functions that this one lacks.

@@ -10,6 +10,7 @@ mod disk_faults;
 mod disk_use;
 mod fixtures;
 mod full_disk;
+mod full_sync;
 mod load;
 mod memory;
 mod random_kills;

@@ -186,8 +186,10 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
     }
     let synchronous = if TemporaryFolder::contains(path) { "OFF" } else { "FULL" };
     // With `secure_delete`, SQLite writes every page of the file, so each has a checksum.
+    // On Apple systems, a sync without `fullfsync` leaves the data in the drive's cache.
     conn.execute_batch(&format!(
-        "PRAGMA page_size = {PAGE}; PRAGMA locking_mode = EXCLUSIVE; PRAGMA secure_delete = ON;
+        "PRAGMA fullfsync = ON;
+         PRAGMA page_size = {PAGE}; PRAGMA locking_mode = EXCLUSIVE; PRAGMA secure_delete = ON;
          PRAGMA temp_store = MEMORY; PRAGMA synchronous = {synchronous};
          PRAGMA journal_mode = TRUNCATE"
     ))?;
