@@ -83,7 +83,7 @@ fn check_complete(restored: &Restored) -> Result<(), Error> {
     let (age, since) = (since.elapsed().unwrap_or_default().as_secs(), shown(since));
     let message = format!(
         "the backups end at index {} and lack the writes since {since} ({age} s ago), because the \
-         leader had no backups option: set it on every voter",
+         leader had no backups option or another key: set the same on every voter",
         restored.index
     );
     Err(Error::new(ErrorCode::CorruptionBackup, message))

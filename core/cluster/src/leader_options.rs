@@ -41,6 +41,11 @@ impl LeaderOptions {
         self.digest("backups").is_some()
     }
 
+    /// The digest of the key of the backups, if they have one.
+    pub(crate) fn backup_key(&self) -> Option<u32> {
+        self.digest("backups.key")
+    }
+
     fn digest(&self, name: &str) -> Option<u32> {
         self.digests.iter().find(|option| option.name == name).map(|option| option.digest)
     }

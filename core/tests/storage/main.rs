@@ -20,6 +20,7 @@ mod standalone;
 mod startup_errors;
 mod stores;
 mod stores_failing;
+mod stores_keys;
 mod stores_servers;
 mod stores_timelines;
 #[path = "../support/mod.rs"]

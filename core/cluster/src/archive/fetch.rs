@@ -38,7 +38,8 @@ pub struct Restored {
     /// The time of the last restored write.
     pub time: SystemTime,
     /// The time of the first write that the backups are known to lack, because the leader had no
-    /// `backups` option. `None` if they lack none, or an earlier state was requested.
+    /// `backups` option or another key. `None` if they lack none, or an earlier state was
+    /// requested.
     pub missing_since: Option<SystemTime>,
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::sync::Mutex;
 
@@ -109,6 +109,21 @@ impl Archive {
         let head = self.head(&object.key).await?;
         Ok(Header::parse(&head, &object.key)
             .is_ok_and(|header| header.frames(self.secret.as_deref(), &object.key).is_ok()))
+    }
+
+    /// Whether the newest base of `catalog` has this node's key, or both have none. `None` if no
+    /// base has a header that this version can read.
+    pub(crate) async fn has_key_of(&self, catalog: &Catalog) -> Result<Option<bool>> {
+        for base in catalog.bases().rev() {
+            let head = self.head(&base.key).await?;
+            let header = Header::parse(&head, &base.key);
+            match header.and_then(|header| header.frames(self.secret.as_deref(), &base.key)) {
+                Ok(_) => return Ok(Some(true)),
+                Err(error) if error.code() == ErrorCode::ConfigInvalid => return Ok(Some(false)),
+                Err(_) => {}
+            }
+        }
+        Ok(None)
     }
 
     /// Reads the objects of `chain` whose size is unknown or has changed.

@@ -28,6 +28,7 @@ impl BackupWriter {
         backups.progress.lock().timeline = Some(file.timeline().to_owned());
         let mut catalog = self.archive.catalog(file.timeline()).await?;
         self.confirm().await?;
+        self.check_key(&catalog).await?;
         let shared = self.last_shared_write(&catalog).await?;
         if is_standalone && (is_copy || shared.is_none()) {
             let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;

@@ -2,8 +2,8 @@
 //! leader reports it.
 //!
 //! After each poll of the members, it takes the leader's report. Without one, it lists the store,
-//! or asks the members that can. While the leader lacks the option `backups`, it also marks the
-//! first missing write in the store, where a restore finds it.
+//! or asks the members that can. While the leader lacks the option `backups` or the right key,
+//! it also marks the first missing write in the store, where a restore finds it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -33,6 +33,11 @@ impl Watch {
         if let Some(report) = backups.leader_report() {
             self.listed = None;
             adopt(backups, report.index, report.base_time);
+            let leader = backups.consensus.leadership.leader();
+            if report.error.is_some() && leader.is_some_and(|id| !backups.shares_key_with(&id)) {
+                backups.note_unarchived().await?;
+                self.mark_missing(backups).await?;
+            }
             return Ok(());
         }
         let Some(destination) = backups.destination.lock().clone() else {
@@ -46,11 +51,17 @@ impl Watch {
         };
         let listed = self.list(backups, &destination).await;
         backups.note_unarchived().await.and(listed)?;
+        if backups.leader_without_option().is_some() {
+            self.mark_missing(backups).await?;
+        }
+        Ok(())
+    }
+
+    async fn mark_missing(&mut self, backups: &BackupService) -> Result<()> {
+        let Some((archive, _)) = backups.destination.lock().clone() else { return Ok(()) };
         let missing = backups.progress.lock().unarchived;
-        if let Some((index, time)) = missing.filter(|(index, _)| *index != self.marked)
-            && backups.leader_without_option().is_some()
-        {
-            destination.0.write_marker(&Marker::missing(backups.timeline(), index, time)).await?;
+        if let Some((index, time)) = missing.filter(|(index, _)| *index != self.marked) {
+            archive.write_marker(&Marker::missing(backups.timeline(), index, time)).await?;
             self.marked = index;
         }
         Ok(())
@@ -66,9 +77,10 @@ impl Watch {
             return Ok(());
         }
         let catalog = archive.catalog(&backups.timeline()).await?;
-        let chain = catalog.latest();
-        let base_time = chain.first().and_then(|base| base.name.made());
-        adopt(backups, chain.last().map_or(0, |last| last.name.to.index), base_time.unwrap_or(0));
+        let mut progress = backups.progress.lock();
+        if !is_uploading(backups) {
+            progress.set_from(&catalog);
+        }
         self.listed = Some(env::now());
         Ok(())
     }

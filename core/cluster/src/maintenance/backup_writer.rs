@@ -146,6 +146,7 @@ impl BackupWriter {
     async fn prepare_flush(&mut self) -> Result<Option<Point>> {
         self.timeline = self.backups.replica.identity.cluster_hex();
         let catalog = self.archive.catalog(&self.timeline).await?;
+        self.check_key(&catalog).await?;
         // Members that close together must not write to the same name.
         let me = self.backups.replica.node_id();
         let before =

@@ -11,7 +11,7 @@ use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::sync::Mutex;
 use tokio_util::task::TaskTracker;
 
-use crate::archive::{Archive, Backups, StoredBackup};
+use crate::archive::{Archive, Backups, Catalog, StoredBackup};
 use crate::consensus::Consensus;
 use crate::peers::Peers;
 use crate::proto::BackupReport;
@@ -59,6 +59,13 @@ impl Progress {
     pub(super) fn reaches(&mut self, index: u64) {
         self.index = index;
         self.unarchived.take_if(|(first, _)| *first <= index);
+    }
+
+    /// Records how far a listing of the store can be restored.
+    pub(super) fn set_from(&mut self, catalog: &Catalog) {
+        let chain = catalog.latest();
+        self.base_time = chain.first().and_then(|base| base.name.made()).unwrap_or(0);
+        self.reaches(chain.last().map_or(0, |last| last.name.to.index));
     }
 }
 
@@ -164,6 +171,12 @@ impl BackupService {
 
     pub(super) fn has_option(&self, node_id: &str) -> bool {
         self.peers.options(node_id).is_some_and(|options| options.has_backups())
+    }
+
+    /// Whether the member `node_id` is known to have the same key as this node, or both have none.
+    pub(super) fn shares_key_with(&self, node_id: &str) -> bool {
+        let key_of = |id| self.peers.options(id).map(|options| options.backup_key());
+        key_of(node_id) == key_of(self.replica.node_id())
     }
 
     /// Whether this node or another member has the option.

@@ -1,6 +1,7 @@
 //! Background work: backups, webhooks, events, metrics, disk space and repairs.
 
 mod backup_check;
+mod backup_key;
 mod backup_timeline;
 pub(super) mod backup_watch;
 mod backup_writer;

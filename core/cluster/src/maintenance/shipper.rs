@@ -100,6 +100,9 @@ impl Shipper {
                     Ok(false) => continue,
                     Err(e) => self.logs.failed(&backups, &e),
                 }
+            } else {
+                // The lag grows between attempts too. The next one reports any error.
+                _ = backups.note_unarchived().await;
             }
             if is_last {
                 break;

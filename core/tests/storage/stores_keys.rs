@@ -1,0 +1,173 @@
+//! Automatic backups while the voters have different keys.
+
+use std::path::{Path, PathBuf};
+
+use quorumlite::{Backups, Config, Node, Restore};
+
+use crate::stores::{backed_up, objects, open, patient, quick, restored, run, url};
+use crate::support::{eventually, free_address, member};
+
+const KEY: Option<&str> = Some("the key of the cluster");
+const OTHER_KEY: Option<&str> = Some("the key of another cluster");
+
+/// One more full backup would delete all earlier ones.
+fn backups(dir: &Path, key: Option<&str>) -> Backups {
+    Backups { key: key.map(String::from), keep: 1, ..quick(dir) }
+}
+
+fn restore(dir: &Path, key: Option<&str>) -> Restore {
+    Restore { key: key.map(String::from), ..Restore::new(url(dir)) }
+}
+
+fn stored_data(dir: &Path) -> Vec<PathBuf> {
+    [objects(dir, "base-"), objects(dir, "log-")].concat()
+}
+
+/// Three voters, of which the first has made a backup.
+struct Voters {
+    configs: Vec<Config>,
+    nodes: Vec<Node>,
+}
+
+impl Voters {
+    async fn start(dir: &Path, keys: [Option<&str>; 3]) -> Voters {
+        let first = free_address();
+        let configs = vec![
+            member(dir, "n0", &first, &[]),
+            member(dir, "n1", &free_address(), &[&first]),
+            member(dir, "n2", &free_address(), &[&first]),
+        ];
+        let mut nodes = Vec::new();
+        for (config, key) in configs.iter().zip(keys) {
+            nodes.push(Node::open(config.clone().backups(backups(dir, key))).await.unwrap());
+        }
+        run(&nodes[0], "CREATE TABLE t(a)").await;
+        backed_up(&nodes[0]).await;
+        Voters { configs, nodes }
+    }
+
+    async fn elect(&self, voter: usize) -> &Node {
+        let node = &self.nodes[voter];
+        let id = format!("n{voter}");
+        eventually("a transfer", || async { node.transfer_leadership(&id, None).await.ok() }).await;
+        node
+    }
+
+    async fn restart(&mut self, voter: usize, backups: Backups) {
+        self.nodes[voter].close().await.unwrap();
+        self.nodes[voter] = Node::open(self.configs[voter].clone().backups(backups)).await.unwrap();
+    }
+
+    async fn close(self) {
+        for node in self.nodes {
+            node.close().await.unwrap();
+        }
+    }
+}
+
+/// Waits until `node` reports that a write is not backed up because of the leader's key.
+async fn reports_the_key(node: &Node) {
+    let error = eventually("a report", || async {
+        // This polls the leader.
+        node.members().await.ok()?;
+        let status = node.status().ok()?;
+        status.backup_error.filter(|_| status.backup_lag_us > Some(0))
+    })
+    .await;
+    assert!(error.starts_with("CONFIG_INVALID") && error.contains("backup key"), "{error}");
+    let metrics = node.metrics_text().unwrap();
+    let healthy = metrics.lines().find(|line| line.starts_with("quorumlite_backup_healthy"));
+    assert!(healthy.unwrap().ends_with(" 0"), "{healthy:?}");
+}
+
+async fn the_odd_leader_adds_nothing(key: Option<&str>, odd_key: Option<&str>) {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let voters = Voters::start(dir, [key, key, odd_key]).await;
+    let content = backed_up(&voters.nodes[0]).await;
+    let bases = objects(dir, "base-");
+
+    run(voters.elect(2).await, "INSERT INTO t VALUES (1)").await;
+    for node in &voters.nodes {
+        reports_the_key(node).await;
+    }
+    assert_eq!(objects(dir, "base-"), bases);
+    eventually("a marker", || async { objects(dir, "timeline-missing").pop() }).await;
+    let copy = Node::open(patient(":memory:").restore(restore(dir, key))).await.unwrap();
+    assert_eq!(copy.content_hash().await.unwrap().hash, content.hash);
+    assert!(copy.restored().unwrap().unwrap().missing_since.is_some());
+    copy.close().await.unwrap();
+
+    let content = backed_up(voters.elect(1).await).await;
+    assert_eq!(voters.nodes[1].status().unwrap().backup_error, None);
+    voters.close().await;
+    assert_eq!(restored(restore(dir, key)).await.unwrap().hash, content.hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_another_key_adds_nothing() {
+    the_odd_leader_adds_nothing(KEY, OTHER_KEY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_the_key_adds_nothing() {
+    the_odd_leader_adds_nothing(KEY, None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_key_adds_nothing_to_unencrypted_backups() {
+    the_odd_leader_adds_nothing(None, KEY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_folder_gets_the_key_of_the_majority() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut voters = Voters::start(dir.path(), [KEY; 3]).await;
+    let empty = dir.path().join("new");
+    voters.restart(2, backups(&empty, OTHER_KEY)).await;
+    voters.restart(1, backups(&empty, KEY)).await;
+
+    run(voters.elect(2).await, "INSERT INTO t VALUES (1)").await;
+    reports_the_key(&voters.nodes[2]).await;
+    voters.elect(0).await;
+    // A closing member makes the first backup of an empty folder too.
+    voters.restart(2, backups(&empty, OTHER_KEY)).await;
+    assert_eq!(stored_data(&empty), Vec::<PathBuf>::new());
+
+    run(voters.elect(1).await, "INSERT INTO t VALUES (2)").await;
+    let content = backed_up(&voters.nodes[1]).await;
+    voters.close().await;
+    assert_eq!(restored(restore(&empty, KEY)).await.unwrap().hash, content.hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_changes_once_every_voter_has_the_new_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let mut voters = Voters::start(dir, [KEY, OTHER_KEY, OTHER_KEY]).await;
+    run(voters.elect(2).await, "INSERT INTO t VALUES (1)").await;
+    reports_the_key(&voters.nodes[2]).await;
+
+    voters.restart(0, backups(dir, OTHER_KEY)).await;
+    run(&voters.nodes[2], "INSERT INTO t VALUES (2)").await;
+    let content = backed_up(&voters.nodes[2]).await;
+    voters.close().await;
+    assert_eq!(restored(restore(dir, OTHER_KEY)).await.unwrap().hash, content.hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_node_that_lacks_its_key_uploads_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, backups(dir, KEY)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    let before = stored_data(dir);
+
+    let node = open(dir, backups(dir, None)).await;
+    run(&node, "INSERT INTO t VALUES (1)").await;
+    reports_the_key(&node).await;
+    node.close().await.unwrap();
+    assert_eq!(stored_data(dir), before);
+}
