@@ -7,13 +7,14 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_pages::store::file_index;
-use quorumlite_pages::{MAIN, Places};
-use quorumlite_system::Database;
+use quorumlite_pages::Places;
+use quorumlite_pages::store::{file_index, find_unlogged_file, sync_file};
+use quorumlite_system::{Catalog, Database};
 
 use crate::archive::TimelineFile;
 use crate::consensus::MemberInfo;
-use crate::consensus::integrity::{history, repair, startup_check};
+use crate::consensus::integrity::repair::{self, LogSummary};
+use crate::consensus::integrity::{history, startup_check};
 use crate::directory::{DataDirectory, StoredIdentity, hex};
 use crate::random::random_id;
 
@@ -53,25 +54,12 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     startup_check::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
     let summary = repair::summarize(&log, Some(&applied));
     let never_joined = summary.members.is_empty().then(|| nothing_to_recover(path));
-    if let Some(problem) = summary.problems.into_iter().next().or(never_joined) {
+    if let Some(problem) = summary.problems.first().cloned().or(never_joined) {
         return Err(refuse(problem));
     }
     let me = &identity.node_id;
     let last_log_index = summary.last.map_or(0, |last| last.index);
-    let (places, last) = (Places::load(path).map_err(refuse)?, last_log_index.max(applied.index()));
-    // A log that ends before the catalog is purged below, and can then no longer complete a file.
-    let needed = |index| (last_log_index < last).then_some(index);
-    let known = catalog.into_iter().map(|(name, state)| (name, needed(state.index)));
-    let new = summary.renewed.into_keys().chain([MAIN.to_owned()]).map(|name| (name, None));
-    let fits = |name: &str, first| (first..=Some(last)).contains(&file_index(&places, name));
-    if let Some((name, _)) = known.chain(new).find(|(name, first)| !fits(name, *first)) {
-        let message = format!(
-            "the node was still catching up, and {} does not match its log. Recover another \
-             directory, or load that file into a new cluster",
-            places.paths(&name).database.display()
-        );
-        return Err(refuse(Error::new(ErrorCode::ConfigRecovery, message)));
-    }
+    prepare_files(path, &catalog, applied.index(), &summary).map_err(refuse)?;
     let listed = summary.members.iter().find(|m| m.node_id == *me);
     let info = MemberInfo {
         address: listed.map(|m| m.info.address.clone()).unwrap_or_default(),
@@ -107,6 +95,45 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
         last_log_index,
         removed: summary.members.into_iter().map(|m| m.node_id).filter(|id| id != me).collect(),
     })
+}
+
+/// Checks that the files in `dir` agree with `log`, and with the `catalog` at the index `applied`.
+/// Makes them durable, since no other node can supply their commits any more.
+fn prepare_files(dir: &Path, catalog: &Catalog, applied: u64, log: &LogSummary) -> Result<()> {
+    let places = Places::load(dir)?;
+    let logged = log.last.map_or(0, |last| last.index);
+    let last = logged.max(applied);
+    // A log that ends before the catalog will be purged, and can then no longer complete a file.
+    let is_short = logged < applied;
+    let listed = catalog.iter().map(|(name, state)| (name, is_short.then_some(state.index)));
+    let renewed = log.renewed.keys().map(|name| (name, None));
+    let mut known = Vec::new();
+    for (name, needed) in listed.chain(renewed) {
+        let found = file_index(&places, name);
+        if found < needed || found > Some(last) {
+            let advice = "load that file into a new cluster";
+            return Err(mismatch(&places.paths(name).database, advice));
+        }
+        if found.is_some() {
+            sync_file(&places, name)?;
+        }
+        known.push(name.as_str());
+    }
+    if let Some(file) = find_unlogged_file(&places, &known, last)? {
+        let advice = "move that file and its -wal file away, recover again, and then load it. The \
+                      log has lost the creation of this database";
+        return Err(mismatch(&file, advice));
+    }
+    Ok(())
+}
+
+fn mismatch(file: &Path, advice: &str) -> Error {
+    let message = format!(
+        "the node was still catching up, and {} does not match its log. Recover another \
+         directory, or {advice}",
+        file.display()
+    );
+    Error::new(ErrorCode::ConfigRecovery, message)
 }
 
 fn nothing_to_recover(path: &Path) -> Error {

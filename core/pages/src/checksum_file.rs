@@ -3,6 +3,7 @@
 //! ```text
 //!    0  the stamp: which database file the checksums describe
 //!   64  the positions of the last commits, for readers in other processes
+//!  704  the intent: the positions before and after a commit that no log can repeat
 //!  960  the seal: the position at which the database file alone was last complete
 //! 1024  the checksum of each page of the database file, as 8 bytes
 //! ```
@@ -25,6 +26,7 @@ const POSITIONS_OFFSET: u64 = 64;
 const POSITIONS: u32 = 8;
 /// A position takes the six words of its index header, its own three, and the hash.
 const POSITION_WORDS: usize = 10;
+const INTENT_OFFSETS: [u64; 2] = [704, 736];
 const SEAL_OFFSET: u64 = 960;
 const CHECKSUMS_OFFSET: u64 = 1024;
 
@@ -89,7 +91,22 @@ impl ChecksumFile {
     /// All positions that are still recorded.
     pub(crate) fn positions(&self) -> Result<Vec<Position>> {
         let read = |change| self.read_record(position_offset(change)).transpose();
-        (0..POSITIONS).filter_map(read).map(|record| record.map(position)).collect()
+        let recent = (0..POSITIONS).filter_map(read).map(|record| record.map(position));
+        let intent = INTENT_OFFSETS.into_iter().filter_map(|at| self.read_position(at).transpose());
+        recent.chain(intent).collect()
+    }
+
+    /// Records that the files are at `current` or at `next`. An earlier record of `current` keeps
+    /// its place and its bytes, so a torn write cannot lose it.
+    pub(crate) fn set_intent(&self, current: Option<Position>, next: Position) -> Result<()> {
+        let [mut kept, mut free] = INTENT_OFFSETS;
+        if self.read_position(free)? == current {
+            std::mem::swap(&mut kept, &mut free);
+        }
+        if let Some(current) = current {
+            self.write_position(kept, current)?;
+        }
+        self.write_position(free, next)
     }
 
     /// Call this before `header` is published.
@@ -100,12 +117,11 @@ impl ChecksumFile {
     }
 
     pub(crate) fn seal(&self) -> Result<Option<Position>> {
-        let record = self.read_record(SEAL_OFFSET)?;
-        Ok(record.map(|[index, version, checksum, _]| Position { index, version, checksum }))
+        self.read_position(SEAL_OFFSET)
     }
 
-    pub(crate) fn set_seal(&self, Position { index, version, checksum }: Position) -> Result<()> {
-        self.write_record(SEAL_OFFSET, &[index, version, checksum])
+    pub(crate) fn set_seal(&self, position: Position) -> Result<()> {
+        self.write_position(SEAL_OFFSET, position)
     }
 
     pub(crate) fn remove_seal(&self) -> Result<()> {
@@ -130,6 +146,15 @@ impl ChecksumFile {
 
     pub(crate) fn truncate(&self, page_count: u32) -> Result<()> {
         self.0.set_len(checksum_offset(page_count + 1))
+    }
+
+    fn read_position(&self, offset: u64) -> Result<Option<Position>> {
+        let record = self.read_record(offset)?;
+        Ok(record.map(|[index, version, checksum, _]| Position { index, version, checksum }))
+    }
+
+    fn write_position(&self, offset: u64, position: Position) -> Result<()> {
+        self.write_record(offset, &[position.index, position.version, position.checksum])
     }
 
     /// `N` includes the hash. Returns `None` if that does not match.

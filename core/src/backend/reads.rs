@@ -34,10 +34,11 @@ impl Backend {
         }
     }
 
-    /// Makes later reads at `session` include the log index `index`.
+    /// Makes later reads at `session` include the log index `index`, which a connection has reached.
     pub(crate) fn advance_to(&self, mut index: u64) {
         // After a crash, the files of a device are ahead of its index until it connects again.
-        if self.sql.has_token {
+        // The node itself records the index of each write.
+        if index > self.position() && self.is_dial_out() {
             index = index.min(self.shared().applied());
         }
         // A needless store would invalidate the cache line on other cores.
@@ -144,7 +145,7 @@ impl Backend {
                     let (reads, after) = (&node.core()?.reads, self.position_upper_bound());
                     let (rows, index) =
                         reads.query_leader(database, &statement, after, &read).await?;
-                    self.advance_to(index);
+                    node.advance_to(index);
                     Ok(rows)
                 }
                 Route::Remote(node) => node.query_leader(database, &statement, options).await,

@@ -12,10 +12,12 @@
 
 mod backups;
 mod cluster_power_cut;
+mod devices;
 mod failing_disk;
 mod failing_member;
 mod ledger;
 mod power_cut;
+mod short_log;
 #[path = "../support/mod.rs"]
 mod support;
 mod torn_transaction;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorumlite::{
     CheckReport, Config, Consistency, ErrorKind, Node, Severity, check, params, recover_lost_quorum,
 };
+use quorumlite_pages::Places;
 
 use crate::support::files::{self, MAIN, SYSTEM, flip_bit};
 use crate::support::{
@@ -182,6 +183,44 @@ async fn recovery_refuses_a_database_that_does_not_match_the_log() {
         let refused = recover_lost_quorum(&path).expect_err(&format!("{times:?}"));
         assert_eq!(refused.code().as_str(), "CONFIG_RECOVERY");
         assert!(refused.message().contains("does not match its log"), "{times:?}: {refused}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_refuses_a_database_whose_creation_the_log_has_lost() {
+    for (has_place, loses_position) in [(false, false), (false, true), (true, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let places = Places::parse(&[dir.path().join("*.db")]).unwrap();
+        let path = places.dir().to_owned();
+        standalone(&path).await;
+        if has_place {
+            places.save().unwrap();
+        }
+        let early = tempfile::tempdir().unwrap();
+        copy_directory(&path, early.path());
+        let node = Node::open(Config::new(&path)).await.unwrap();
+        let database = node.create_database("new.db", None).await.unwrap();
+        database.execute("CREATE TABLE t(a)", ()).await.unwrap();
+        node.close().await.unwrap();
+        for folder in ["log", "state"] {
+            fs::remove_dir_all(path.join(folder)).unwrap();
+            copy_directory(&early.path().join(folder), &path.join(folder));
+        }
+        let files = Places::load(&path).unwrap().paths("new.db");
+        if loses_position {
+            fs::write(&files.checksums, []).unwrap();
+        }
+
+        let refused = recover_lost_quorum(&path).unwrap_err();
+        assert_eq!(refused.code().as_str(), "CONFIG_RECOVERY");
+        assert!(refused.message().contains(files.database.to_str().unwrap()), "{refused}");
+        // As the error advises.
+        fs::rename(&files.database, early.path().join("saved.db")).unwrap();
+        recover_lost_quorum(&path).unwrap();
+        let node = Node::open(Config::new(&path)).await.unwrap();
+        let database = node.create_database("new.db", None).await.unwrap();
+        database.execute("CREATE TABLE t(b)", ()).await.unwrap();
+        node.close().await.unwrap();
     }
 }
 

@@ -3,6 +3,9 @@
 //! The replica runs Raft without being a member, and hands it the entries that the member has
 //! applied as if a leader had sent and committed them. Storage, recovery and apply are thus those
 //! of any follower.
+//!
+//! Unlike a member, it must recover from a power cut without the cluster. So it applies an entry
+//! only once its own log has synced that, and applies its whole log when it starts.
 
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
@@ -86,7 +89,7 @@ impl Consensus {
     }
 
     /// Describes the applied state, unless that is damaged or has other databases than the `patterns` of the
-    /// token. After a crash the log may be longer, and its entries are requested again.
+    /// token. The log may be longer, and its entries are then requested again.
     pub(crate) fn follow_request(&self, patterns: Option<&[String]>) -> FollowRequest {
         let is_sound = self.database.health().check_sound().is_ok()
             && self.database.view_patterns().as_deref() == patterns;
@@ -123,15 +126,20 @@ impl Consensus {
         if entries.is_empty() {
             return Ok(true);
         }
-        let append = AppendEntriesRequest {
-            vote: self.anonymous_vote(last.term).await?,
-            prev_log_id: Some(codec::log_id_from_proto(&prev)),
-            leader_commit: Some(codec::log_id_from_proto(&last)),
-            entries,
-        };
-        let stored = self.raft.append_entries(append).await.map_err(|e| self.raft.stopped(&e))?;
-        if stored.is_err() {
-            return Ok(false);
+        let vote = self.anonymous_vote(last.term).await?;
+        // Raft answers the first request after the sync. The second commits the entries.
+        for (committed, entries) in [(prev, entries), (last, Vec::new())] {
+            let committed = Some(codec::log_id_from_proto(&committed));
+            let append = AppendEntriesRequest {
+                vote: vote.clone(),
+                prev_log_id: committed,
+                leader_commit: committed,
+                entries,
+            };
+            let stored = self.raft.append_entries(append).await;
+            if stored.map_err(|e| self.raft.stopped(&e))?.is_err() {
+                return Ok(false);
+            }
         }
         _ = self.apply.applied().wait_for(|index| *index >= last.index).await;
         Ok(true)

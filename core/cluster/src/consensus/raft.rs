@@ -111,7 +111,7 @@ impl Consensus {
             let options =
                 LogOptions { segment_bytes, owner: Some(directory_id), ..Default::default() };
             let log = log_span.in_scope(|| Log::open(&log_dir, options))?;
-            startup_check::establish(directory_id, &log, &database, &mut writer)
+            startup_check::establish(&state_dir, directory_id, &log, &database, &mut writer)
                 // Do not mark the log as cleanly closed.
                 .inspect_err(|e| log.set_failed(&std::io::Error::other(e.clone())))?;
             Ok((log, database, writer))

@@ -60,9 +60,13 @@ impl Databases {
                 return Ok(opened);
             }
             let owned = name.to_owned();
-            if let Some(opened) =
-                self.on_store(move |store| store.open_during_fetch(&owned)).await?
-            {
+            // A dial-out replica may be offline, and so cannot wait until it has caught up.
+            let is_dial_out = self.replica.is_dial_out();
+            let open_as_applied = move |store: &Store| match store.open_during_fetch(&owned) {
+                None if is_dial_out => store.open_before_creation(&owned),
+                opened => opened,
+            };
+            if let Some(opened) = self.on_store(open_as_applied).await? {
                 return Ok(opened);
             }
             match self.reconcile(name, deadline).await {
@@ -79,7 +83,7 @@ impl Databases {
                 }
                 Err(e)
                     if e.retryable()
-                        && e.code() != ErrorCode::OutOfResources
+                        && !matches!(e.code(), ErrorCode::OutOfResources | ErrorCode::Offline)
                         && env::now() < deadline =>
                 {
                     env::sleep(RETRY_INTERVAL).await

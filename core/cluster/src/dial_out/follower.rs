@@ -53,6 +53,7 @@ pub(crate) async fn enter(
         replica.wait_caught_up(consensus.commit_index(), deadline).await?;
     }
     if replica.identity.token().is_some() {
+        consensus.store().work_without_log();
         // After a crash, the files have commits that no log applies again.
         replica.memory().session_index.fetch_min(database.applied_index(), Ordering::AcqRel);
     }

@@ -1,11 +1,16 @@
-//! Checks the file of a database while no node has it open.
+//! Checks and syncs the files of databases while no node has them open.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::{fs, io};
 
 use quorumlite_base::error::{Error, Result};
 
 use super::damaged;
+use crate::file::at;
 use crate::files::Paths;
 use crate::page::Pages;
-use crate::places::Places;
+use crate::places::{FOLDER, MAIN, Places};
 use crate::writer::Writer;
 
 /// Reads all pages of the database `name`. `is_known` says whether the log has a state with a checksum.
@@ -36,6 +41,67 @@ pub fn check_file(places: &Places, name: &str, is_known: impl Fn(u64) -> bool) -
 pub fn file_index(places: &Places, name: &str) -> Option<u64> {
     let paths = Some(current_paths(places, name)).filter(|paths| paths.database.exists())?;
     Some(Writer::open(&paths, None).ok()?.position()?.index)
+}
+
+/// Makes the file of the database `name` durable, with the record of its position.
+///
+/// # Errors
+/// Those of [`Writer::open`] and [`Writer::sync`].
+pub fn sync_file(places: &Places, name: &str) -> Result<()> {
+    let mut writer = Writer::open(&current_paths(places, name), None)?;
+    writer.sync()?;
+    if let Some(position) = writer.position() {
+        writer.record_intent(position)?;
+    }
+    Ok(())
+}
+
+/// Finds a file that the node has written for none of the `known` databases, and that may have
+/// commits after the log index `last`. A power cut leaves one if the log loses its creation.
+///
+/// # Errors
+/// Disk errors; `DATABASE_UNAVAILABLE` if such a file is locked.
+pub fn find_unlogged_file(places: &Places, known: &[&str], last: u64) -> Result<Option<PathBuf>> {
+    let known: BTreeSet<_> = known.iter().map(|name| places.paths(name).checksums).collect();
+    let names = places.list().chain([MAIN.to_owned()]);
+    let named = names.map(|name| current_paths(places, &name));
+    // A file without checksums is the application's own.
+    let written = named.filter(|paths| paths.checksums.exists() && paths.database.exists());
+    for paths in written.chain(private_files(places)?) {
+        if !known.contains(&paths.checksums) && may_have_commits_after(&paths, last)? {
+            return Ok(Some(paths.database));
+        }
+    }
+    Ok(None)
+}
+
+fn may_have_commits_after(paths: &Paths, last: u64) -> Result<bool> {
+    let writer = match Writer::open(paths, None) {
+        Err(crate::Error::NotADatabase | crate::Error::NotWal) => return Ok(false),
+        opened => opened?,
+    };
+    Ok(match writer.position() {
+        Some(position) => position.index > last,
+        // A new file has one page until its first commit.
+        None => writer.shape().page_count > 1,
+    })
+}
+
+/// The databases in the data directory, whose names cannot be derived from their files.
+fn private_files(places: &Places) -> Result<Vec<Paths>> {
+    let folder = places.dir().join(FOLDER);
+    let entries = match fs::read_dir(&folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed.map_err(at(&folder))?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let database = entry.map_err(at(&folder))?.path();
+        if database.extension().is_some_and(|extension| extension == "db") {
+            files.push(Paths { checksums: database.with_extension("checksums"), database });
+        }
+    }
+    Ok(files)
 }
 
 /// After a restore, or with new places, the node has yet to move the file.

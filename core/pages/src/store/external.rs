@@ -85,6 +85,25 @@ impl Store {
         Ok(Found::Ready(Opened { id: state.id, epoch, owner }))
     }
 
+    /// Lets a connection see `name` as absent, if the applied log has no such database and the file
+    /// comes from a later creation, which a crash may have interrupted. [Inspect](Store::inspect)
+    /// the database first.
+    pub fn open_before_creation(&self, name: &str) -> Option<Opened> {
+        let database = self.database(name);
+        let file = database.file.lock();
+        self.check_available(&file).ok()?;
+        let opened = Opened { id: 0, epoch: self.memory().epoch(), owner: self.memory().owner() };
+        let is_ours = match &file.writer {
+            Some(writer) => writer.position().is_some() || writer.shape().page_count == 1,
+            // See `Writer::create`.
+            None => {
+                self.places.paths(name).checksums.metadata().is_ok_and(|found| found.len() == 0)
+            }
+        };
+        let exists = database.history.lock().state.exists();
+        (is_ours && !exists).then_some(opened)
+    }
+
     /// Makes a deletion or a change of `name` count as damage from now on. Returns whether the log had
     /// enough to repair it.
     pub fn reject(&self, name: &str) -> bool {

@@ -33,7 +33,7 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
 pub use self::backup::{BACKUP_MAGIC, Restoration};
-pub use self::check::{check_file, file_index};
+pub use self::check::{check_file, file_index, find_unlogged_file, sync_file};
 pub use self::external::Found;
 use self::history::History;
 pub use self::maintenance::stored_synced_index;
@@ -78,6 +78,8 @@ pub struct Store {
     /// The data directory has the folder for databases.
     is_used: AtomicBool,
     is_closed: AtomicBool,
+    /// See [`Store::work_without_log`].
+    has_log: AtomicBool,
 }
 
 /// `history` is locked only briefly, and may be locked while `file` is.
@@ -160,6 +162,7 @@ impl Store {
             failure: OnceLock::new(),
             is_used: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
+            has_log: AtomicBool::new(true),
         };
         let synced = store.load_synced(applied, !catalog.is_empty())?.max(purged);
         for index in synced + 1..=applied {
@@ -175,6 +178,12 @@ impl Store {
         store.memory().visible_index.store(applied, SeqCst);
         store.memory().set_applied(applied);
         Ok(store)
+    }
+
+    /// Says that later entries are in no log on this machine. Each file then records what it needs
+    /// to be readable after a power cut, which costs a sync for each batch. This does not block.
+    pub fn work_without_log(&self) {
+        self.has_log.store(false, SeqCst);
     }
 
     /// Where the databases are. This does not block.

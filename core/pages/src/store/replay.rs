@@ -154,6 +154,9 @@ impl Store {
     /// Applies `commits`, which lead to `state`, as one transaction.
     fn write(&self, writer: &mut Writer, commits: &[Commit], state: State) -> Result<()> {
         let mut position = state.position();
+        if !self.has_log.load(SeqCst) {
+            writer.record_intent(position)?;
+        }
         if commits.is_empty() {
             if InjectedBug::PublishUnverified.is_active() {
                 position.checksum = writer.checksum();

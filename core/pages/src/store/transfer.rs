@@ -202,8 +202,12 @@ impl Store {
         self.memory().visible_index.fetch_max(state.index, SeqCst);
         let is_newer = position.is_some_and(|at| at.index > state.index);
         if let Some(writer) = loan.writer.as_mut().filter(|_| !is_damaged)
-            && (is_newer || writer.identify(state.position())?)
+            && (is_newer || writer.checksum() == state.checksum)
         {
+            if !is_newer && position != Some(state.position()) {
+                writer.record_intent(state.position())?;
+                writer.identify(state.position())?;
+            }
             return Ok(writer.sync()?);
         }
         if is_newer {
@@ -232,6 +236,7 @@ impl Store {
             return Ok(());
         }
         let writer = loan.writer.insert(self.writer_for(&paths, own, state.page_size)?);
+        writer.record_intent(state.position())?;
         let mut transaction = writer.begin()?;
         transaction.resize(state.shape())?;
         loop {

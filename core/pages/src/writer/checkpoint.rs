@@ -4,6 +4,7 @@ use super::Writer;
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::Lock;
+use crate::page::Position;
 use crate::wal::WalState;
 use crate::wal_index::{MARKS, UNUSED_MARK};
 
@@ -25,6 +26,18 @@ impl Writer {
             self.sync_wal()?;
         }
         Ok(())
+    }
+
+    /// Prepares for a commit of `next` that no log can repeat or identify. Whenever the power
+    /// fails, [`Writer::open`] then finds the files at the current position or at `next`.
+    ///
+    /// This must precede the commit, because the system may store its frames at any time.
+    pub(crate) fn record_intent(&mut self, next: Position) -> Result<()> {
+        if self.synced != self.position {
+            self.sync_wal()?;
+        }
+        self.files.checksums.set_intent(self.position, next)?;
+        self.guard_sync(|writer| writer.files.checksums.0.sync())
     }
 
     /// Copies frames into the database file, as far as the snapshots of readers allow. Returns whether
@@ -103,6 +116,7 @@ impl Writer {
         }
         self.guard_sync(|writer| writer.files.wal.sync())?;
         self.inherited_frames = None;
+        self.synced = self.position;
         self.check_paths()?;
         self.check_not_overwritten()
     }

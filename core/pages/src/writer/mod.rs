@@ -50,6 +50,8 @@ pub struct Writer {
     has_failed_sync: bool,
     /// The position at which the files were opened, if they were sealed and so are durable.
     sealed: Option<Position>,
+    /// The position at this writer's last sync of the WAL.
+    synced: Option<Position>,
 }
 
 impl Writer {

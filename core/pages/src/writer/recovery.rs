@@ -19,7 +19,7 @@ use crate::page::{
 };
 use crate::places::RESERVED_SUFFIX;
 use crate::wal::{self, Recovered, WalState};
-use crate::wal_index::{Header, MARKS, UNUSED_MARK};
+use crate::wal_index::{MARKS, UNUSED_MARK};
 
 impl Writer {
     /// Creates a database without tables, whose pages are the same on every machine. Its position is
@@ -84,7 +84,7 @@ impl Writer {
             let checksums = ChecksumFile(File::open_beside(&paths.checksums, &database)?.into());
             checksums.0.set_len(0)?;
             checksums.set_checksums(1, &sums)?;
-            checksums.set_position(&Header::default(), position)?;
+            checksums.set_intent(None, position)?;
             checksums.set_stamp(Stamp::renew(&database)?)?;
             database.sync().and_then(|()| checksums.0.sync())?;
             drop(database);
@@ -155,6 +155,7 @@ impl Writer {
             has_damaged_wal: false,
             has_failed_sync: false,
             sealed: None,
+            synced: None,
         };
         // The next checkpoint copies all frames, because the previous one may not have reached the disk.
         writer.files.index.set_backfilled(0);

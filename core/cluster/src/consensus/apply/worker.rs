@@ -203,6 +203,12 @@ impl ApplyLoop {
             Err(error) if self.is_recoverable(&error) => return Err(error),
             applied => self.guarded(applied)?,
         }
+        // After a crash, only the catalog says which databases exist.
+        let mut changes = changed.iter().flat_map(|(_, changes)| changes);
+        if changes.any(|change| change.result().is_independent()) {
+            // The periodic flush tries again, and a lasting fault stops the node.
+            _ = self.database.flush();
+        }
         self.applied.send_replace(self.writer.applied().index());
         self.limit_wals(&changed);
         Ok(self.writer.applied().clone())

@@ -4,12 +4,15 @@
 //! same entry at that index. A part that was copied or restored alone fails one of these checks.
 
 use std::io;
+use std::path::Path;
 use std::sync::mpsc;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{self, Cause};
 use quorumlite_log::{Done, Log, LogPosition};
-use quorumlite_system::{Applied, Database, Writer};
+use quorumlite_pages::Places;
+use quorumlite_pages::store::{stored_synced_index, sync_file};
+use quorumlite_system::{Applied, Catalog, Database, Writer};
 
 use crate::consensus::codec;
 use crate::consensus::member::DirectoryId;
@@ -19,6 +22,7 @@ use crate::consensus::member::DirectoryId;
 /// # Errors
 /// `Corruption` (`CORRUPTION_DIRECTORY`) on a mismatch, `Unavailable` if the disk fails.
 pub(crate) fn establish(
+    dir: &Path,
     id: DirectoryId,
     log: &Log,
     database: &Database,
@@ -31,13 +35,29 @@ pub(crate) fn establish(
         writer.set_owner(id);
     }
     if gap(log, &applied).is_some() {
-        // The database must be durable before the log is purged.
+        // All databases must be durable before the log is purged.
         database.flush()?;
+        sync_files(dir, &writer.catalog()?)?;
     }
     close_gap(log, &applied)?;
     // This clears the log's clean-shutdown mark.
     if log.was_closed() {
         durable(|done| log.save_owner(id, done))?;
+    }
+    Ok(())
+}
+
+/// Syncs the files that a killed process may have left with unsynced commits.
+fn sync_files(dir: &Path, catalog: &Catalog) -> Result<()> {
+    let places = Places::load(dir)?;
+    let synced = stored_synced_index(dir);
+    for (name, _) in catalog.iter().filter(|(_, state)| state.index > synced) {
+        match sync_file(&places, name) {
+            Err(error) if error.code() == ErrorCode::StorageFailed => return Err(error),
+            // The other nodes have what a short log lacks, so they can repair this file.
+            Err(error) => tracing::warn!(%error, "a database was not synced after a crash"),
+            Ok(()) => {}
+        }
     }
     Ok(())
 }
@@ -208,7 +228,13 @@ mod tests {
         }
 
         fn establish(&mut self, directory: Option<DirectoryId>) -> Result<()> {
-            establish(directory.unwrap(), &self.log, &self.database, &mut self.writer)
+            establish(
+                self.dir.path(),
+                directory.unwrap(),
+                &self.log,
+                &self.database,
+                &mut self.writer,
+            )
         }
 
         fn append(&self, index: u64) {

@@ -18,6 +18,7 @@ use quorumlite_system::Database;
 use crate::consensus::apply::fast_path::FastPath;
 use crate::consensus::apply::worker::observed;
 use crate::consensus::codec;
+use crate::consensus::integrity::startup_check::has_dialled_out;
 use crate::consensus::types::{self, Entry, LogId, TypeConfig, Vote};
 use crate::proto;
 
@@ -196,6 +197,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        let last = self.log.state().last.map(log_id);
+        // A dial-out replica receives only committed entries.
+        if has_dialled_out(&self.log) {
+            return Ok(last);
+        }
         let committed = self
             .log
             .committed()
@@ -205,7 +211,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map(|id| codec::log_id_from_proto(&id));
         // The committed index is written without a sync of its own, and entries that were never
         // acknowledged may be cut by recovery: it can never be beyond the log.
-        let last = self.log.state().last.map(log_id);
         Ok(committed.min(last))
     }
 
