@@ -64,8 +64,12 @@ async fn serve(machine: usize) {
     world().machine(machine).has_opened = true;
     running(machine, |running| running.open = Some((Handle::current(), node.clone())));
     tokio::spawn(equal_state::run(machine, node.clone()));
-    tokio::spawn(live_query::run(machine, node.clone()));
-    let clients = tokio::spawn(workloads::run_clients(machine, node.clone()));
+    let clients = if world().has_token(machine) {
+        tokio::spawn(workloads::tokens::run(machine, node.clone()))
+    } else {
+        tokio::spawn(live_query::run(machine, node.clone()));
+        tokio::spawn(workloads::run_clients(machine, node.clone()))
+    };
     tokio::select! {
         () = watch(machine, &node, &clients) => {}
         () = terminate.notified() => {}
@@ -121,11 +125,16 @@ fn config(machine: usize) -> Config {
         BUILDS[usize::from(plan.is_upgraded && world.machine(machine).has_new_build)].clone();
     let mut config = Config::new(running(machine, |running| running.dir.clone()))
         .node_id(name(machine))
-        .insecure(true)
         .socket(false)
         .pretended_feature_versions(build)
         .max_log_bytes(MAX_LOG_BYTES)
         .check_interval(Duration::from_secs(4));
+    let token = world.machine(machine).token.clone();
+    config = match token {
+        Some(token) => config.token(token),
+        None if plan.token_devices > 0 => config.secret("the secret of the simulated cluster"),
+        None => config.insecure(true),
+    };
     if world.is_device(machine) {
         return config.role(Role::Learner).join(rng::order(plan.machines).into_iter().map(address));
     }

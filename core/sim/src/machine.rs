@@ -28,6 +28,8 @@ pub struct Machine {
     /// The number of process starts.
     pub starts: u32,
     pub has_opened: bool,
+    /// A device that needs a token does not start until it has one.
+    pub token: Option<String>,
     pub has_new_build: bool,
     /// Its removal was requested, and the request may still arrive at any time.
     pub may_be_removed: bool,
@@ -78,6 +80,7 @@ impl Machine {
             holds: u32::from(machine > 0 && plan.begins_alone()),
             starts: 0,
             has_opened: false,
+            token: None,
             has_new_build: !plan.is_upgraded || machine >= plan.machines,
             may_be_removed: false,
             has_replaced_disk: false,

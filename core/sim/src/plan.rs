@@ -51,6 +51,8 @@ pub struct Plan {
     pub checks_write_lock: bool,
     /// The number of dial-out replicas, whose machines are numbered after those of the members.
     pub devices: usize,
+    /// The number of devices with a token, whose machines come last. With any, all nodes use TLS.
+    pub token_devices: usize,
     /// Members are also suspended and resumed.
     pub suspends: bool,
     /// After the other faults, one member is slow while all members write.
@@ -121,6 +123,7 @@ impl Plan {
             has_places: one_in(random, 4),
             repeats_writes: voters >= 3 && one_in(random, 5),
             flag_reads: pick(random, &[Consistency::Acknowledged, Consistency::Linearizable]),
+            token_devices: pick(random, &[0, 0, 0, 0, 0, 0, 1, 2]),
         };
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
@@ -132,6 +135,10 @@ impl Plan {
         plan.repeats_writes &= plan.latency.as_millis() <= 20;
         if plan.has_small_databases() && (plan.checks_write_lock || one_in(random, 4)) {
             plan.workloads.push(Workload::SizeLimit);
+        }
+        if plan.faults.contains(&Fault::Duplicates) {
+            // The network cannot find the messages in a TLS connection.
+            plan.token_devices = 0;
         }
         if plan.removes_leader {
             // A second member that only joins does not vote.

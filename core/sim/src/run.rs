@@ -65,10 +65,13 @@ impl Run {
             if world.plan.checks_write_lock {
                 write_lock::check_commits();
             }
+            nemesis::issue_tokens();
         }
         nemesis::run();
         note!("ALL FAULTS REPAIRED");
         liveness::check();
+        nemesis::issue_tokens();
+        world.devices().chain(world.token_devices()).for_each(nemesis::restart_offline);
         if world.plan.ends_in_blackout {
             nemesis::blackout();
         }

@@ -17,7 +17,7 @@ use crate::{application, kernel, rng};
 /// Supervises all machines forever.
 pub fn run() {
     loop {
-        world().all_with_devices().for_each(supervise);
+        world().every_machine().for_each(supervise);
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -31,6 +31,9 @@ fn supervise(machine: usize) {
     let is_formed = world().is_formed();
     let mut this = world().machine(machine);
     if this.running.is_some() || this.holds > 0 || this.down_until > kernel::now() {
+        return;
+    }
+    if world().has_token(machine) && this.token.is_none() {
         return;
     }
     this.starts += 1;

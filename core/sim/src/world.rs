@@ -47,13 +47,12 @@ pub fn world() -> &'static World {
 impl World {
     /// Creates the global world, with all machines off.
     pub fn create(plan: Plan, root: PathBuf) -> &'static World {
+        let machines = plan.machines + plan.devices + plan.token_devices;
         WORLD.get_or_init(|| World {
             root,
-            network: Network::new(plan.machines + plan.devices, plan.latency),
+            network: Network::new(machines, plan.latency),
             is_quiescing: AtomicBool::new(false),
-            machines: (0..plan.machines + plan.devices)
-                .map(|i| Mutex::new(Machine::new(i, &plan)))
-                .collect(),
+            machines: (0..machines).map(|i| Mutex::new(Machine::new(i, &plan))).collect(),
             event_waiters: Mutex::default(),
             counts: Mutex::default(),
             plan,
@@ -65,17 +64,31 @@ impl World {
         0..self.plan.machines
     }
 
-    /// The numbers of the machines with a dial-out replica.
+    /// The numbers of the machines with a dial-out replica that has no token.
     pub fn devices(&self) -> std::ops::Range<usize> {
-        self.plan.machines..self.machines.len()
+        self.plan.machines..self.plan.machines + self.plan.devices
     }
 
+    /// The numbers of the machines that have all databases.
     pub fn all_with_devices(&self) -> std::ops::Range<usize> {
+        0..self.devices().end
+    }
+
+    /// The numbers of the machines that have only the databases of a token.
+    pub fn token_devices(&self) -> std::ops::Range<usize> {
+        self.devices().end..self.machines.len()
+    }
+
+    pub fn every_machine(&self) -> std::ops::Range<usize> {
         0..self.machines.len()
     }
 
+    pub fn has_token(&self, machine: usize) -> bool {
+        self.token_devices().contains(&machine)
+    }
+
     pub fn is_device(&self, machine: usize) -> bool {
-        self.devices().contains(&machine)
+        machine >= self.plan.machines
     }
 
     pub fn machine(&self, machine: usize) -> MutexGuard<'_, Machine> {

@@ -44,6 +44,7 @@ fn two_hundred_seeds_pass_and_cover_rare_events() {
         "busy-retries",
         "feed-commits",
         "device-faults",
+        "offline-restarts",
         "outbox-rejections",
         "suspensions",
         "sicknesses",

@@ -26,7 +26,7 @@ const HEAP_PER_MACHINE: u64 = MIB;
 
 pub fn check() {
     let max_heap = HEAP + HEAP_PER_MACHINE * world().plan.machines.max(3) as u64;
-    for machine in world().all_with_devices() {
+    for machine in world().every_machine() {
         let is_within =
             |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= max_heap;
         let holds = world().wait_until(CLEANUP_TIMEOUT, || sizes(machine).is_some_and(is_within));

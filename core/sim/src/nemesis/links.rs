@@ -19,8 +19,8 @@ fn degrade_links(
     repair: impl Fn(&mut Link),
 ) {
     let change_all = |change: &dyn Fn(&mut Link)| {
-        for from in world().all_with_devices() {
-            for to in world().all_with_devices().filter(|to| *to != from && hit(from, *to)) {
+        for from in world().every_machine() {
+            for to in world().every_machine().filter(|to| *to != from && hit(from, *to)) {
                 world().network.change_link(from, to, change);
             }
         }

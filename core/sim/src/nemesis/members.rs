@@ -97,7 +97,7 @@ pub fn begin_alone() {
             client.read("SELECT 1", Consistency::Strong).await;
         }
     });
-    world().all_with_devices().skip(1).for_each(|machine| world().machine(machine).holds -= 1);
+    world().every_machine().skip(1).for_each(|machine| world().machine(machine).holds -= 1);
 }
 
 /// Isolates `machine` for longer than an election takes, as soon as it has the beginning of the log.

@@ -19,6 +19,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 pub use bit_flips::edit_database;
+pub use devices::{issue_tokens, restart_offline};
 pub use handover::lose_inherited_commit;
 pub use members::begin_alone;
 pub use processes::blackout;
@@ -97,7 +98,7 @@ pub fn run() {
         for _ in 0..plan.overlap {
             threads.spawn(|| keep_doing(&any_fault));
         }
-        for device in world().devices() {
+        for device in world().devices().chain(world().token_devices()) {
             threads.spawn(move || devices::run(device));
         }
         if let Some(fault) = plan.member_fault {

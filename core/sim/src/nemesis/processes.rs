@@ -61,7 +61,7 @@ pub fn crash(cuts_power: bool) {
 
 /// All machines lose their power at once.
 pub fn blackout() {
-    keep_down(&rng::order(world().all_with_devices().len()), true, || ());
+    keep_down(&rng::order(world().every_machine().len()), true, || ());
 }
 
 pub fn close() {

@@ -33,12 +33,18 @@ pub fn check_devices() {
         retry_until(device, BOUND, workloads::probe);
         retry_until(device, BOUND, workloads::outbox::verify);
     }
+    for device in world().token_devices() {
+        retry_until(device, BOUND, workloads::tokens::flush);
+    }
+    for device in world().token_devices() {
+        retry_until(device, BOUND, workloads::tokens::verify);
+    }
 }
 
 /// Checks that no call hangs.
 pub fn check_calls_end() {
     let is_idle = |machine| world().machine(machine).running.as_ref().is_some_and(|r| r.is_idle);
-    let have_ended = world().wait_until(BOUND, || world().all_with_devices().all(is_idle));
+    let have_ended = world().wait_until(BOUND, || world().every_machine().all(is_idle));
     require!(have_ended, "some calls hang: {}", statuses());
 }
 
@@ -65,5 +71,5 @@ fn statuses() -> String {
             status.node_id, status.state, status.term, status.applied_index, status.last_log_index
         ),
     };
-    world().all_with_devices().map(of).collect::<Vec<_>>().join("; ")
+    world().every_machine().map(of).collect::<Vec<_>>().join("; ")
 }

@@ -26,6 +26,7 @@ mod set;
 pub mod size_limit;
 pub mod tally;
 mod tenants;
+pub mod tokens;
 mod unique;
 
 use std::collections::BTreeMap;
@@ -150,6 +151,9 @@ pub async fn run_clients(machine: usize, node: Node) {
     let mut clients = JoinSet::new();
     if world().is_device(machine) {
         clients.spawn(outbox::run(machine, client.clone()));
+    }
+    if plan.token_devices > 0 {
+        clients.spawn(tokens::run(machine, client.node.clone()));
     }
     for _ in (0..=plan.clients).filter(|_| plan.has_places) {
         clients.spawn(pages::run());
