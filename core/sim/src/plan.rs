@@ -152,6 +152,7 @@ impl Plan {
         let fills_log = self.faults.contains(&Fault::Purge)
             || self.faults.contains(&Fault::Snapshot)
             || self.devices > 0
+            || self.token_devices > 0
             || self.sickness.is_some();
         !(fills_log || self.has_places || self.workloads.contains(&Workload::Feed))
     }
