@@ -60,8 +60,7 @@ async fn step(machine: usize, node: Node) -> Option<()> {
     let database = rng::below(DATABASES.len());
     let client = Client::new(machine, node.database(DATABASES[database]).await.ok()?);
     let number = history(database).ledger.begin();
-    // The database must stay below the size limit that some runs have.
-    let bytes = if number < 50 { rng::pick(&[1, 1, 5000]) } else { 1 };
+    let bytes = rng::pick(&[1, 1, 5000]);
     let sql = format!("INSERT INTO sale VALUES ({number}, zeroblob({bytes}))");
     if world().has_token(machine) && rng::one_in(2) {
         let outbox = client.node.outbox();
