@@ -91,8 +91,7 @@ impl ReadLeaseKeeper {
             // Writes would have to wait for a holder that is still catching up.
             let index = *wanted.borrow();
             _ = self.consensus.apply.applied().wait_for(|applied| *applied >= index).await;
-            // With a slow disk, it would soon be behind again.
-            if !has_fast_disk(&self.consensus) && !self.consensus.leadership.is_leader() {
+            if self.would_delay_writes() {
                 continue;
             }
             let holding = self.holding.lock().await;
@@ -115,10 +114,18 @@ impl ReadLeaseKeeper {
         }
     }
 
-    /// Returns when the leader refuses a renewal, or this node no longer reads.
+    /// Whether writes would wait for this node's disk only because it holds a lease.
+    fn would_delay_writes(&self) -> bool {
+        !has_fast_disk(&self.consensus) && !self.consensus.leadership.is_leader()
+    }
+
+    /// Returns when the leader refuses a renewal, or this node no longer reads or has a slow disk.
     async fn keep_renewing(&self) {
         let mut last_read = (self.replica.memory().read_lease.reads(), env::now());
-        while env::since(last_read.1) < IDLE_TIMEOUT && self.replica.stopped().is_none() {
+        while env::since(last_read.1) < IDLE_TIMEOUT
+            && self.replica.stopped().is_none()
+            && !self.would_delay_writes()
+        {
             let (next, mut start) = (env::now() + RENEW_INTERVAL, ReadLease::now());
             match self.send(ReadLeaseAction::Renew).await {
                 Ok(Some(ReadLeaseResponse { term: 0, .. })) => return,

@@ -117,7 +117,7 @@ impl ReadLeases {
         }
         let expiry = now + READ_LEASE_WAIT;
         state.horizon = Some(expiry);
-        state.holders.retain(|_, holder| holder.expiry > now);
+        state.remove_expired(now);
         let new = || Holder { id, node_id: node_id.to_owned(), expiry, applied, overdue: None };
         state.holders.entry(id).or_insert_with(new).expiry = expiry;
         true
@@ -218,6 +218,19 @@ impl State {
         }
     }
 
+    /// Forgets the expired leases, but not their delays. A holder whose threads were blocked has had no
+    /// chance to report, and would delay writes again with each new lease.
+    fn remove_expired(&mut self, now: Instant) {
+        self.holders.retain(|_, holder| {
+            let is_valid = holder.expiry > now;
+            if !is_valid && let Some((_, since)) = holder.overdue {
+                let delays = self.delays.entry(holder.node_id.clone()).or_default();
+                delays.record(since.min(holder.expiry), holder.expiry);
+            }
+            is_valid
+        });
+    }
+
     /// The next expiry of a lease under which a read could miss `index`, or `None` if there is no
     /// such lease.
     fn blocked_until(&self, index: u64, exempt: u64) -> Option<Instant> {
@@ -265,6 +278,19 @@ mod tests {
         assert!(leases.may_acknowledge(commit(1, 5), 22));
         leases.release(22);
         assert!(leases.may_acknowledge(commit(1, 5), 0));
+    }
+
+    #[test]
+    fn a_holder_that_delays_a_write_until_its_lease_expires_is_refused_the_next() {
+        let leases = ReadLeases::default();
+        assert!(leases.register(1, 11, "a", 4));
+        let mut state = leases.state.lock();
+        let holder = state.holders.get_mut(&11).unwrap();
+        let expiry = holder.expiry;
+        holder.overdue = Some((5, expiry - READ_LEASE_WAIT));
+        state.remove_expired(expiry);
+        assert!(state.holders.is_empty());
+        assert!(state.delays["a"].is_refused(expiry));
     }
 
     #[test]
