@@ -30,7 +30,9 @@ pub fn lose_large_packets(choose: impl Fn() -> usize) {
     for direction in [Direction::Sent, Direction::Received, Direction::Both] {
         let sick = choose();
         let sound = others(sick);
-        let own_writers = any_writers();
+        let mut own_writers = any_writers();
+        // In this direction it gets the write lock, and then cannot commit.
+        own_writers.use_sessions |= matches!(direction, Direction::Sent);
         let writers = any_writers();
         note!("{} has {own_writers:?}, and the others have {writers:?}", name(sick));
         let lead_time = rng::millis(0..=1000);
