@@ -26,6 +26,8 @@ for number in itertools.count():
         break
     with db:
         db.execute("INSERT INTO t VALUES (?, ?)", (name, number))
+    with db:
+        db.execute("BEGIN IMMEDIATE")
     os.write(1, b"o" if node.is_owner else b"c")
 """
 

@@ -200,6 +200,9 @@ pub struct Commit {
     /// A commit without pages must not rely on a read lease.
     #[prost(bool, tag = "7")]
     pub is_linearizable: bool,
+    /// This only confirms the version of a transaction that has just begun, and keeps its write lock.
+    #[prost(bool, tag = "8")]
+    pub continues: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Resume {

@@ -55,7 +55,7 @@ impl State {
     }
 
     fn commit_pages(&mut self) -> Result<u64> {
-        // A client needs a request ID to learn the outcome from the next owner.
+        // With a request ID, a client learns the outcome even if the next owner cannot find it in its log.
         let (request, key) = (self.node.begin_request(), self.key);
         let receipt =
             transaction_receipt(request.as_ref().map(|request| request.to_external()), key);

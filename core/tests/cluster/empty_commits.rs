@@ -162,6 +162,35 @@ async fn every_way_to_change_nothing_is_confirmed_and_none_is_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn with_an_attached_file_the_result_of_a_commit_is_true() {
+    let cluster = start().await;
+    let follower = &cluster.nodes[1];
+    for mode in JOURNAL_MODES {
+        driver::set_journal_mode(follower, mode);
+        let db = driver::open(follower);
+        let plain = cluster.dir.path().join(mode);
+        db.execute("ATTACH ? AS plain", [plain.to_str().unwrap()]).unwrap();
+        db.execute_batch("CREATE TABLE plain.u(a); BEGIN IMMEDIATE; INSERT INTO u VALUES (1)")
+            .unwrap();
+        driver::set_options(&db, follower, Consistency::Linearizable, SHORT);
+        cluster.hold_back(|packet| packet.from == 1);
+        db.execute_batch("COMMIT").expect("the unchanged file does not fail the other one");
+
+        // This node still has the lease of the write lock.
+        eventually("no read lease", || async { read_with_lease(follower).is_none().then_some(()) })
+            .await;
+        driver::set_options(&db, follower, Consistency::None, SHORT);
+        db.busy_timeout(SHORT).unwrap();
+        assert!(
+            db.execute_batch("BEGIN IMMEDIATE; UPDATE t SET v = 'old'; COMMIT").is_err(),
+            "{mode}"
+        );
+        cluster.heal();
+    }
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_open_cursor_does_not_keep_the_write_lock() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();

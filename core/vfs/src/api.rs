@@ -176,13 +176,13 @@ impl Api {
         std::iter::successors(next(null_mut()), move |after| next(*after)).filter_map(describe)
     }
 
-    /// Whether `db` has a database besides `main` and `temp`. Always false before SQLite 3.39.
+    /// Whether `db` has a database besides `main` and `temp`. `None` before SQLite 3.39.
     ///
     /// # Safety
     /// `db` must be a connection of this SQLite that is calling the VFS.
-    pub(crate) unsafe fn has_attached(&self, db: *mut sqlite3) -> bool {
+    pub(crate) unsafe fn has_attached(&self, db: *mut sqlite3) -> Option<bool> {
         // SAFETY: see above.
-        self.db_name.is_some_and(|db_name| unsafe { !db_name(db, 2).is_null() })
+        self.db_name.map(|db_name| unsafe { !db_name(db, 2).is_null() })
     }
 
     /// The bytes of `value` as text, or `None` for NULL.

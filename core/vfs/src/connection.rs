@@ -437,20 +437,51 @@ impl Connection {
         if !self.attachment.is_logged() {
             self.attachment.receipts.clear();
         }
-        self.send_commit(Change {
+        self.send_commit(self.empty_change())
+    }
+
+    /// Confirms the version of a write transaction that has just begun, so that it need not commit unless
+    /// it changes something. A failure ends the transaction.
+    pub(crate) fn confirm_in_advance(&mut self) -> Result<Result<(), Refusal>> {
+        if self.is_speculative {
+            return Ok(Ok(()));
+        }
+        let commit = proto::Commit { keeps_lock: true, continues: true, ..self.confirmation() };
+        if let Err(error) = self.call(Call::Commit(commit)) {
+            _ = self.end_write();
+            let may_retry = is_node_gone(&error) || error.code() == ErrorCode::CommitConflict;
+            return if may_retry { Ok(Err(Refusal::Stale)) } else { Err(error) };
+        }
+        self.is_settled = true;
+        self.attachment.counts_as_read = true;
+        Ok(Ok(()))
+    }
+
+    fn confirmation(&self) -> proto::Commit {
+        new_commit(self.empty_change(), self.options, Attachment::default())
+    }
+
+    fn empty_change(&self) -> Change {
+        Change {
             database: self.name.clone(),
             base_version: self.snapshot.state.version,
             base_checksum: self.snapshot.state.checksum,
             ..Change::default()
-        })
+        }
     }
 
     /// Waits until the pending commits in the snapshot have succeeded, if it has any.
-    pub(crate) fn await_pending(&mut self) -> Result<()> {
+    fn await_pending(&mut self) -> Result<()> {
         if self.is_settled || !self.snapshot.has_pending() {
             return Ok(());
         }
-        let outcome = self.call(Call::AwaitPending(Empty {}));
+        let may_resume = self.lock != Lock::Free && !self.client.is_in_process();
+        let mut outcome = self.call(Call::AwaitPending(Empty {}));
+        if may_resume && outcome.as_ref().is_err_and(is_node_gone) {
+            let commit = Some(self.confirmation());
+            let request = Resume { commit, grant: Some(self.grant.clone()), sent_after: None };
+            outcome = resume(&self.mount, request, 0, self.options.timeout);
+        }
         // This transaction has written nothing, whatever becomes of the other.
         outcome.map_err(|cause| {
             let message = format!(
@@ -494,6 +525,7 @@ impl Connection {
         }
         self.lock = if self.is_speculative { Lock::Free } else { Lock::Held };
         self.phase = Phase::Writing;
+        self.attachment.counts_as_read = false;
         Ok(Ok(()))
     }
 
@@ -639,7 +671,7 @@ impl Connection {
             result => return result,
         };
         let was_sent = error.effect() == Effect::Unknown;
-        if was_sent && is_owner {
+        if is_owner && (was_sent || commit.is_confirmation()) {
             // This process has closed the node, and may be waiting for this thread to exit.
             return Err(error);
         }
@@ -659,7 +691,6 @@ impl Connection {
         self.unlock();
         let settled = self.settle();
         self.phase = Phase::Reading;
-        self.attachment.counts_as_read = false;
         settled
     }
 
@@ -723,6 +754,7 @@ fn new_commit(change: Change, options: Options, attachment: Attachment) -> proto
         fence: options.fence,
         id: if needs_id { env::random::u64().unwrap_or(0) } else { 0 },
         is_linearizable: is_linearizable(options.consistency),
+        continues: false,
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) trait Caller {
     fn keeps_reading(&self) -> bool;
     /// Whether a `ROLLBACK` statement is running. Errors roll back without one.
     fn is_rolling_back(&self) -> bool;
-    /// Whether the connection is known to have attached another database.
+    /// Whether the connection may have attached another database.
     fn has_attached(&self) -> bool;
     /// Runs the busy handler. Returns how long it wants to wait, or `None` if it gives up.
     fn busy(&self) -> Option<Duration>;
@@ -358,17 +358,16 @@ impl DatabaseFile {
     fn begin_write(&mut self, caller: &impl Caller) -> Status {
         self.require_snapshot()?;
         self.prediction.learn(true);
-        let begun = self.connection.begin_write(|| caller.busy());
+        let mut begun = self.connection.begin_write(|| caller.busy());
+        // With several files, `finish_commit` comes too late: another file may have committed by then,
+        // and with a super-journal SQLite ignores its result.
+        if matches!(begun, Ok(Ok(()))) && caller.has_attached() {
+            begun = self.connection.confirm_in_advance();
+        }
         self.check(begun, ffi::SQLITE_IOERR_LOCK)?.map_err(|refusal| match refusal {
             Refusal::Busy => ffi::SQLITE_BUSY,
             Refusal::Stale => ffi::SQLITE_BUSY_SNAPSHOT,
         })?;
-        if caller.has_attached() {
-            // When SQLite commits several files, it ignores the result of `finish_commit`.
-            let settled = self.connection.await_pending();
-            let settled = settled.inspect_err(|_| _ = self.connection.end_write());
-            self.check(settled, ffi::SQLITE_IOERR_LOCK)?;
-        }
         self.outcome = Ok(());
         self.is_unlock_delayed = false;
         if let Some(wal) = &mut self.wal {

@@ -31,6 +31,7 @@ mod link;
 mod methods;
 mod mount;
 mod native;
+mod opened_files;
 mod prediction;
 mod private_wal;
 mod recorded;

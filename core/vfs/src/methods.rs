@@ -91,7 +91,8 @@ impl Caller for Sqlite {
 
     fn has_attached(&self) -> bool {
         // SAFETY: SQLite has provided the pointer, and `self` is borrowed only during its calls.
-        unsafe { self.db.as_ref().is_some_and(|db| self.api.has_attached(*db)) }
+        let known = unsafe { self.db.as_ref().and_then(|db| self.api.has_attached(*db)) };
+        known.unwrap_or_else(crate::opened_files::are_several)
     }
 
     fn busy(&self) -> Option<Duration> {

@@ -264,6 +264,10 @@ unsafe extern "C" fn open(
     flags: c_int,
     out_flags: *mut c_int,
 ) -> c_int {
+    if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 && !name.is_null() {
+        // SAFETY: see the top of the file.
+        crate::opened_files::record(unsafe { CStr::from_ptr(name) });
+    }
     let kinds = [ffi::SQLITE_OPEN_MAIN_DB, ffi::SQLITE_OPEN_WAL, ffi::SQLITE_OPEN_MAIN_JOURNAL];
     let kind = kinds.into_iter().zip(["", "-wal", "-journal"]).find(|(kind, _)| flags & kind != 0);
     // SAFETY: see the top of the file. The name of a WAL leads to its database file.

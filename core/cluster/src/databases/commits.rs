@@ -85,7 +85,7 @@ impl Databases {
         self.replica.check_not_claimed()?;
         let deadline = env::now() + commit_timeout(&commit, timeout);
         let is_confirmation = commit.is_confirmation();
-        let Commit { change, keeps_lock, conditions, receipts, fence, id, is_linearizable } =
+        let Commit { change, keeps_lock, conditions, receipts, fence, id, is_linearizable, .. } =
             commit;
         let change = codec::present(change, "a commit")?;
 
@@ -107,7 +107,8 @@ impl Databases {
             {
                 return Err(conflict());
             }
-            let growth = limits.check_growth(head, change.result())?;
+            let growth = limits.check_growth(head, change.result());
+            let growth = growth.inspect_err(|error| self.record_failure(&ticket.name, error))?;
             let is_conditional =
                 has_conditions || !is_confirmation && limits.may_lack_space(growth);
             let outcome = Outcome::default();
@@ -212,6 +213,10 @@ impl Databases {
         };
         // A panic must not reach the thread that happens to run the group.
         self.commit_tasks().spawn(AssertUnwindSafe(task).catch_unwind().map(drop));
+    }
+
+    fn record_failure(&self, name: &str, error: &Error) {
+        *self.commit_error.lock() = Some(error.clone().context(name));
     }
 
     pub(super) fn commit_tasks(&self) -> &TaskGroup {
@@ -425,6 +430,9 @@ impl Databases {
             lock.inherited.take_if(|it| index > 0 || it.outcome.borrow().is_some());
             (lock.index, lock.moved.0) = (lock.index.max(index), env::now());
             if let Some(cause) = failure {
+                if !lock.pending.is_empty() {
+                    self.record_failure(name, cause);
+                }
                 let error = conflict().with_advice(format_args!(
                     "the earlier commit failed with: {}",
                     cause.message()

@@ -12,15 +12,17 @@ use tokio::sync::watch;
 
 /// How long to wait for a transaction, which may have rolled back or ended with the owner.
 const GRACE_TIME: Duration = Duration::from_secs(1);
+/// How long new writers wait at most, while the commits that have arrived wait for a leader or a lock.
+const MAX_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct GracePeriod(watch::Sender<State>);
 
 #[derive(Default)]
 struct State {
-    /// How many commits have yet to arrive, and until when they may.
+    began: Option<Instant>,
+    /// How many commits have yet to arrive.
     expected: u64,
-    until: Option<Instant>,
     /// How many have arrived in time, and are not finished.
     running: u64,
 }
@@ -34,18 +36,17 @@ pub(super) struct OpenWrite<'a>(&'a Store);
 impl GracePeriod {
     /// Starts to wait for the commits of `open_writes` transactions.
     pub(super) fn begin(&self, open_writes: u64) {
-        let until = Some(env::now() + GRACE_TIME);
-        self.0.send_replace(State { expected: open_writes, until, running: 0 });
+        self.0.send_replace(State { began: Some(env::now()), expected: open_writes, running: 0 });
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.0.borrow().is_over()
+        self.0.borrow().end().is_none()
     }
 
     /// Counts a commit, unless it comes too late.
     pub(super) fn arrive(&self) -> Option<Arrival<'_>> {
         let is_in_time = self.0.send_if_modified(|state| {
-            if state.is_over() {
+            if state.end().is_none() {
                 return false;
             }
             state.expected = state.expected.saturating_sub(1);
@@ -59,26 +60,23 @@ impl GracePeriod {
     pub(super) async fn wait(&self, deadline: Instant) -> bool {
         let mut changes = self.0.subscribe();
         loop {
-            let expiry = self.0.borrow().expiry();
-            if self.is_over() {
-                return true;
-            } else if env::now() >= deadline {
+            let Some(end) = self.0.borrow().end() else { return true };
+            if env::now() >= deadline {
                 return false;
             }
-            let wake = expiry.map_or(deadline, |expiry| expiry.min(deadline));
-            _ = env::timeout_at(wake, changes.changed()).await;
+            _ = env::timeout_at(end.min(deadline), changes.changed()).await;
         }
     }
 }
 
 impl State {
-    /// Until when more commits are expected, if any still are.
-    fn expiry(&self) -> Option<Instant> {
-        self.until.filter(|until| self.expected > 0 && env::now() < *until)
-    }
-
-    fn is_over(&self) -> bool {
-        self.running == 0 && self.expiry().is_none()
+    /// When the period ends unless a commit arrives or finishes. `None` if it is over.
+    fn end(&self) -> Option<Instant> {
+        if self.expected == 0 && self.running == 0 {
+            return None;
+        }
+        let length = if self.running > 0 { MAX_TIME } else { GRACE_TIME };
+        Some(self.began? + length).filter(|end| env::now() < *end)
     }
 }
 

@@ -11,7 +11,6 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_system::Fence;
 
 use super::Databases;
-use super::locks::LEASE_TIME;
 
 /// The shortest timeout of an instance's commit. Without a majority, the supervisor ends the instance
 /// much sooner.
@@ -28,11 +27,10 @@ impl Databases {
         self.active.borrow().contains(&Some(fence))
     }
 
-    /// Runs a `commit` of the instance with `fence`, whose transaction has begun in the Raft `term`.
+    /// Runs a `commit` of the instance with `fence`.
     pub(super) async fn commit_or_end_instance(
         &self,
         fence: Fence,
-        term: u64,
         commit: impl Future<Output = Result<u64>>,
     ) -> Result<u64> {
         let began = env::now();
@@ -44,8 +42,7 @@ impl Databases {
             }
         };
         let Err(error) = result else { return result };
-        let has_new_term = self.replica.consensus.leadership.term() != term;
-        if is_lost(&error, has_new_term, env::since(began)) {
+        if self.is_lost(&error) || env::since(began) >= INSTANCE_TIMEOUT {
             tracing::warn!(%error, "a commit of the active instance is lost");
             *self.lost_commit.lock() = Some(fence);
             self.instance_ended(fence).await;
@@ -56,14 +53,16 @@ impl Databases {
     async fn instance_ended(&self, fence: Fence) {
         _ = self.active.subscribe().wait_for(|active| !active.contains(&Some(fence))).await;
     }
-}
 
-/// Whether a commit that has `waited` so long has failed through a failover, rather than been refused.
-fn is_lost(error: &Error, has_new_term: bool, waited: Duration) -> bool {
-    match error.code() {
-        ErrorCode::InstanceReplaced | ErrorCode::NodeStopped => true,
-        // Another node has got the write lock, from a new leader or because this one was cut off.
-        ErrorCode::CommitConflict => has_new_term || waited >= LEASE_TIME,
-        _ => error.effect() == Effect::Unknown || waited >= INSTANCE_TIMEOUT,
+    /// Whether a commit has failed with `error` through a failover, rather than been refused.
+    fn is_lost(&self, error: &Error) -> bool {
+        match error.code() {
+            ErrorCode::InstanceReplaced | ErrorCode::NodeStopped => true,
+            // Either an earlier commit did not fit on the disk, or the write lock has gone to another node.
+            ErrorCode::CommitConflict => {
+                self.commit_error.lock().as_ref().map(Error::code) != Some(ErrorCode::SQLITE_FULL)
+            }
+            _ => error.effect() == Effect::Unknown,
+        }
     }
 }

@@ -39,8 +39,6 @@ pub(super) struct Session {
     /// Until then the lock's requests wait for a leader. Only the first of them has a timeout.
     lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
-    /// The Raft term in which the lock was granted.
-    term: u64,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
@@ -334,7 +332,7 @@ impl Session {
             self.user.as_ref().filter(|_| is_new && databases.replica.stopped().is_none())?;
         let ticket = databases.locks.try_acquire(user.name(), request.is_early, self.thread)?;
         let (grant, predecessor) = ticket.grant(databases.store.memory().applied()).ok()?;
-        self.hold(databases, ticket, predecessor);
+        self.hold(ticket, predecessor);
         Some(Reply { grant: Some(grant), ..Reply::default() })
     }
 
@@ -369,13 +367,12 @@ impl Session {
             }
         };
         let (grant, predecessor) = databases.grant(&ticket, deadline).await?;
-        self.hold(databases, ticket, predecessor);
+        self.hold(ticket, predecessor);
         Ok(Some(grant))
     }
 
-    fn hold(&mut self, databases: &Databases, ticket: Ticket, predecessor: Option<Outcome>) {
+    fn hold(&mut self, ticket: Ticket, predecessor: Option<Outcome>) {
         self.lock = Some(ticket);
-        self.term = databases.replica.consensus.leadership.term();
         self.predecessor = predecessor;
         self.chunk = None;
     }
@@ -393,11 +390,13 @@ impl Session {
         let is_batch = codec::decode::<Receipts>(commit.receipts.clone(), "a commit")
             .is_ok_and(|receipts| receipts.skips_read_leases);
         let began = env::now();
-        let committed = match commit.fence.filter(|fence| databases.is_supervised(*fence)) {
+        // A lock that this node has revoked is no failover, and drivers do report a failure to begin.
+        let can_be_lost = self.lock.is_some() && !commit.continues;
+        let instance = commit.fence.filter(|fence| can_be_lost && databases.is_supervised(*fence));
+        let committed = match instance {
             Some(fence) => {
-                let term = self.term;
                 let submitted = self.submit(databases, commit, timeout.max(INSTANCE_TIMEOUT));
-                databases.commit_or_end_instance(fence, term, submitted).await
+                databases.commit_or_end_instance(fence, submitted).await
             }
             None => self.submit(databases, commit, timeout).await,
         };
@@ -411,7 +410,7 @@ impl Session {
         committed
     }
 
-    /// Queues `commit`. Unless it is a chunk, this releases the lock and waits for the outcome.
+    /// Queues `commit`. Unless it is a chunk, this waits for the outcome.
     async fn submit(
         &mut self,
         databases: &Arc<Databases>,
@@ -430,9 +429,10 @@ impl Session {
             return Ok(0);
         }
         let wait = commit_timeout(&commit, timeout);
+        let continues = commit.continues;
         let submit = || {
             let outcome = databases.submit(&ticket, commit, timeout)?;
-            drop(ticket);
+            self.lock = continues.then_some(ticket);
             Ok::<_, Error>(databases.result_within(outcome, wait))
         };
         // An application's thread may have a small stack.

@@ -21,11 +21,11 @@ use quorumlite_pages::proto::{Change, Commit, Grant, Resume};
 
 use super::Databases;
 use super::commits::result_of;
+use super::confirmation::not_confirmed;
 use super::decider::conflict;
 use super::grace_period::Arrival;
 use super::locks::Ticket;
 use crate::consensus::codec;
-use crate::routing::leader::maybe_applied;
 
 struct Chain {
     database: String,
@@ -71,14 +71,15 @@ impl Databases {
             sent_after: request.sent_after,
             may_send_earlier: was_sent || arrival.is_some(),
         };
-        let index = match self.finish_chain(&chain, arrival, deadline).await {
-            Ok(decided) => decided?,
-            Err(error) if was_sent => return Err(undecided(error)),
-            Err(error) => return Err(error),
+        let result = match self.finish_chain(&chain, arrival, deadline).await {
+            Ok(Ok(index)) => {
+                self.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
+                self.acknowledger.acknowledge(index, deadline).await.map(|()| index)
+            }
+            Err(error) if was_sent => Err(undecided(error)),
+            Ok(Err(error)) | Err(error) => Err(error),
         };
-        self.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
-        self.acknowledger.acknowledge(index, deadline).await?;
-        Ok(index)
+        if chain.commit.is_confirmation() { result.map_err(not_confirmed) } else { result }
     }
 
     /// The inner error says that no attempt will ever succeed. The outer one concerns only this attempt.
@@ -169,12 +170,20 @@ impl Databases {
     }
 
     async fn find_in_own_log(&self, chain: &Chain) -> Result<Option<u64>> {
+        let consensus = self.replica.consensus.clone();
+        // Without other nodes, the write lock proves that a version was current, provided it has committed.
+        if chain.commit.is_confirmation() && !self.locks.needs_lease {
+            if chain.grant.pending.is_empty() {
+                return Ok(Some(self.store.applied()));
+            }
+            let version = chain.base_version;
+            return Ok(blocking(move || consensus.find_commit(version, 0)).await.unwrap_or(None));
+        }
         let Some(after) = chain.sent_after else { return Ok(None) };
         let id = chain.commit.log_id();
         if id == 0 {
             return Err(codec::malformed("a commit"));
         }
-        let consensus = self.replica.consensus.clone();
         blocking(move || consensus.find_commit(id, after)).await
     }
 
@@ -202,8 +211,12 @@ fn is_refusal(error: &Error, commit: &Commit) -> bool {
 /// The error for a commit whose earlier attempt may have succeeded.
 fn undecided(cause: Error) -> Error {
     // The connection recognizes a closed node, and asks the next owner.
-    if cause.kind() == ErrorKind::Closed || cause.effect() == Effect::Unknown {
+    if cause.kind() == ErrorKind::Closed {
         return cause.with_effect(Effect::Unknown);
     }
-    maybe_applied(cause.message())
+    let message = format!(
+        "the process that owned the node has ended during the commit, which may have been applied: {}",
+        cause.message()
+    );
+    Error::new(ErrorCode::StoppedMaybeApplied, message).with_effect(Effect::Unknown)
 }
