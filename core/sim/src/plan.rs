@@ -81,6 +81,7 @@ impl Plan {
         self.workloads = vec![Workload::Counter];
         self.member_fault = None;
         self.devices = 0;
+        self.token_devices = 0;
         self.has_places = false;
     }
 
