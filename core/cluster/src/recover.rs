@@ -8,7 +8,10 @@ use std::path::Path;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_pages::Places;
-use quorumlite_pages::store::{file_index, find_unlogged_file, sync_file};
+use quorumlite_pages::proto::State;
+use quorumlite_pages::store::{
+    check_file, file_index, find_unlogged_file, stored_synced_index, sync_file,
+};
 use quorumlite_system::{Catalog, Database};
 
 use crate::archive::TimelineFile;
@@ -105,12 +108,18 @@ fn prepare_files(dir: &Path, catalog: &Catalog, applied: u64, log: &LogSummary) 
     let last = logged.max(applied);
     // A log that ends before the catalog will be purged, and can then no longer complete a file.
     let is_short = logged < applied;
-    let listed = catalog.iter().map(|(name, state)| (name, is_short.then_some(state.index)));
+    let listed = catalog.iter().map(|(name, state)| (name, Some(state)));
     let renewed = log.renewed.keys().map(|name| (name, None));
     let mut known = Vec::new();
-    for (name, needed) in listed.chain(renewed) {
+    for (name, state) in listed.chain(renewed) {
         let found = file_index(&places, name);
-        if found < needed || found > Some(last) {
+        let is_ahead = found.is_some_and(|index| index > last);
+        let can_complete = match state {
+            Some(state) if is_short => found.is_some_and(|index| index >= state.index),
+            Some(state) => can_replay_onto(&places, name, found, state, log),
+            None => true,
+        };
+        if is_ahead || !can_complete {
             let advice = "load that file into a new cluster";
             return Err(mismatch(&places.paths(name).database, advice));
         }
@@ -125,6 +134,30 @@ fn prepare_files(dir: &Path, catalog: &Catalog, applied: u64, log: &LogSummary) 
         return Err(mismatch(&file, advice));
     }
     Ok(())
+}
+
+/// Whether `log` continues the file of `name`, which is at the index `found` if it says so. The catalog
+/// has `state` for it.
+fn can_replay_onto(
+    places: &Places,
+    name: &str,
+    found: Option<u64>,
+    state: &State,
+    log: &LogSummary,
+) -> bool {
+    let synced = stored_synced_index(places.dir());
+    if log.renewed.get(name).is_some_and(|index| *index > synced) {
+        // The next start builds the file from the log alone.
+        return true;
+    }
+    if let Some(index) = found {
+        // A start since the power cut may have purged a short log.
+        let purged = log.purged.map_or(0, |purged| purged.index);
+        return index >= state.index || state.index > purged;
+    }
+    let is_known = |checksum| checksum == state.checksum || log.checksums.contains(&checksum);
+    // A file that the operator has moved away does not keep the other databases from being recovered.
+    !places.paths(name).database.exists() || check_file(places, name, is_known).is_ok()
 }
 
 fn mismatch(file: &Path, advice: &str) -> Error {

@@ -183,6 +183,21 @@ async fn recovery_refuses_a_database_that_does_not_match_the_log() {
         let refused = recover_lost_quorum(&path).expect_err(&format!("{times:?}"));
         assert_eq!(refused.code().as_str(), "CONFIG_RECOVERY");
         assert!(refused.message().contains("does not match its log"), "{times:?}: {refused}");
+
+        // It is also refused after a start has purged the short log, or without the file's position.
+        match times {
+            ["early", ..] => {
+                if let Ok(node) = Node::open(Config::new(&path)).await {
+                    _ = node.close().await;
+                }
+            }
+            [.., "early"] => {
+                fs::write(Places::load(&path).unwrap().paths("main").checksums, []).unwrap();
+            }
+            _ => continue,
+        }
+        let refused = recover_lost_quorum(&path).expect_err(&format!("{times:?} again"));
+        assert!(refused.message().contains("does not match its log"), "{times:?}: {refused}");
     }
 }
 
