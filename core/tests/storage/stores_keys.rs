@@ -165,9 +165,36 @@ async fn a_standalone_node_that_lacks_its_key_uploads_nothing() {
     node.close().await.unwrap();
     let before = stored_data(dir);
 
-    let node = open(dir, backups(dir, None)).await;
-    run(&node, "INSERT INTO t VALUES (1)").await;
-    reports_the_key(&node).await;
-    node.close().await.unwrap();
-    assert_eq!(stored_data(dir), before);
+    for recovers in [false, true] {
+        if recovers {
+            quorumlite::recover_lost_quorum(dir.join("node")).unwrap();
+        }
+        let node = open(dir, backups(dir, None)).await;
+        run(&node, "INSERT INTO t VALUES (1)").await;
+        reports_the_key(&node).await;
+        node.close().await.unwrap();
+        assert_eq!(stored_data(dir), before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_does_not_overrule_the_key_of_a_learner() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let address = free_address();
+    let config = |key| member(dir, "n0", &address, &[]).backups(backups(dir, key));
+    let voter = Node::open(config(KEY)).await.unwrap();
+    let learner = member(dir, "n1", &free_address(), &[&address]).backups(backups(dir, KEY));
+    let learner = Node::open(learner).await.unwrap();
+    run(&voter, "CREATE TABLE t(a)").await;
+    backed_up(&voter).await;
+    voter.close().await.unwrap();
+    let before = objects(dir, "base-");
+
+    let voter = Node::open(config(OTHER_KEY)).await.unwrap();
+    run(&voter, "INSERT INTO t VALUES (1)").await;
+    reports_the_key(&voter).await;
+    assert_eq!(objects(dir, "base-"), before);
+    voter.close().await.unwrap();
+    learner.close().await.unwrap();
 }

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | has this node's key | always |
 //! | is encrypted, and this node has no key | never |
-//! | has another key, or none | if all voters with `backups` have its key |
+//! | has another key, or none | if all voters with `backups` have its key, and no learner has another |
 //! | does not exist | if most of them have it, or none has another |
 
 use quorumlite_base::error::{Error, Result};
@@ -26,6 +26,8 @@ struct Voters {
     different: Vec<String>,
     /// Those that have not answered since this node started.
     unknown: Vec<String>,
+    /// The other members that have another key. The second of two members does not vote.
+    different_learners: Vec<String>,
 }
 
 impl Voters {
@@ -33,7 +35,17 @@ impl Voters {
         backups.peers.poll_membership().await;
         let members = backups.consensus.membership.members();
         let mut voters = Voters::default();
-        for voter in members.into_iter().filter(|member| member.role == Role::Voter) {
+        let (voting, learners): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|member| member.role == Role::Voter);
+        for learner in learners {
+            let options = backups.peers.options(&learner.node_id);
+            if options.is_some_and(|options| options.has_backups())
+                && !backups.shares_key_with(&learner.node_id)
+            {
+                voters.different_learners.push(learner.node_id);
+            }
+        }
+        for voter in voting {
             voters.total += 1;
             match backups.peers.options(&voter.node_id) {
                 None => voters.unknown.push(voter.node_id),
@@ -46,7 +58,7 @@ impl Voters {
     }
 
     fn allow_new_key(&self) -> bool {
-        self.different.is_empty() && self.unknown.is_empty()
+        self.different.is_empty() && self.unknown.is_empty() && self.different_learners.is_empty()
     }
 
     fn allow_first_key(&self, is_closing: bool) -> bool {
@@ -58,7 +70,8 @@ impl Voters {
     }
 
     fn describe(&self) -> String {
-        let different = self.different.iter().map(|id| format!("{id} differs"));
+        let different =
+            self.different.iter().chain(&self.different_learners).map(|id| format!("{id} differs"));
         let unknown = self.unknown.iter().map(|id| format!("{id} has not answered"));
         different.chain(unknown).collect::<Vec<_>>().join(", ")
     }
@@ -96,7 +109,7 @@ impl BackupWriter {
         }
         Ok(Some(format!(
             "the backup key of {me} is not known to be the cluster's ({}), so nothing is backed \
-             up: transfer the leadership to another voter, and give all voters the same key",
+             up: transfer the leadership to another voter, and give all members the same key",
             voters.describe()
         )))
     }

@@ -29,6 +29,12 @@ impl BackupWriter {
         let mut catalog = self.archive.catalog(file.timeline()).await?;
         self.confirm().await?;
         self.check_key(&catalog).await?;
+        // The first backup after a recovery supersedes those of the old cluster.
+        if let Some(origin) = &file.origin
+            && self.archive.has_key_of(&catalog).await?.is_none()
+        {
+            self.check_key(&self.archive.catalog(&origin.other).await?).await?;
+        }
         let shared = self.last_shared_write(&catalog).await?;
         if is_standalone && (is_copy || shared.is_none()) {
             let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;
