@@ -176,8 +176,9 @@ async fn with_an_attached_file_the_result_of_a_commit_is_true() {
         cluster.hold_back(|packet| packet.from == 1);
         db.execute_batch("COMMIT").expect("the unchanged file does not fail the other one");
 
-        // This node still has the lease of the write lock.
-        eventually("no read lease", || async { read_with_lease(follower).is_none().then_some(()) })
+        // The read lease ends before the lease of the write lock.
+        driver::set_options(&db, follower, Consistency::Acknowledged, SHORT);
+        eventually("no read lease", || async { db.query_row(COUNT_NEW, [], |_| Ok(())).err() })
             .await;
         driver::set_options(&db, follower, Consistency::None, SHORT);
         db.busy_timeout(SHORT).unwrap();
