@@ -8,6 +8,7 @@ mod backup_writer;
 pub(super) mod backups;
 mod clock_warning;
 pub(crate) mod fenced_locks;
+pub(crate) mod network_check;
 pub(super) mod observer;
 pub(super) mod repair;
 pub(super) mod shipper;

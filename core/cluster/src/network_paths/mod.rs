@@ -9,7 +9,7 @@
 //! faulty member gets no write lock, and a faulty leader resigns. Safety depends on none of this.
 
 mod probe;
-pub(crate) mod rounds;
+mod rounds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
