@@ -76,6 +76,9 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       }
       assert.equal(column(db, "SELECT a FROM t").length, calls.length);
       assert.equal(db.prepare("DELETE FROM t WHERE 0 RETURNING a").get(), undefined);
+      // A query still stops at its first row. The second one would fail.
+      const query = "SELECT 'delete returning' AS n UNION ALL SELECT json('x') FROM t";
+      assert.equal(db.prepare(query).get().n, "delete returning");
     });
 
     test("the native API and a live query on another node see its commits", async (t) => {

@@ -3,9 +3,10 @@
  * ignores a failure of the commit, so for such a statement we make it call `all` instead.
  */
 
-/** A query that merely contains these words gives the same result, but reads all its rows. */
+/** A WITH query that merely contains these words is taken for one, and reads all its rows. */
 export function isWriteWithRows(sql: string): boolean {
-  return /\breturning\b/i.test(sql) && /\b(insert|replace|update|delete)\b/i.test(sql);
+  const isWrite = !/^\s*select\b/i.test(sql) && /\b(into|update|delete)\b/i.test(sql);
+  return isWrite && /\breturning\b/i.test(sql);
 }
 
 /** The replacement for `get`. */

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import json
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,14 +12,14 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG, until
+from conftest import HANG, Fleet, find_free_port, until
 
 # Prints a letter for each insert that has returned: "o" as the owner, or "c" as a client.
 WRITER = """
-import itertools, os, sys, quorumlite
+import itertools, json, os, sys, quorumlite
 from quorumlite import dbapi2
-name, mode = sys.argv[1:]
-node = quorumlite.open("node", timeout=60)
+name, mode, size, options = sys.argv[1:]
+node = quorumlite.open("node", timeout=60, **json.loads(options))
 db = dbapi2.connect(node, timeout=60)
 db.execute(f"PRAGMA journal_mode = {mode}")
 for number in itertools.count():
@@ -26,6 +27,7 @@ for number in itertools.count():
         break
     with db:
         db.execute("INSERT INTO t VALUES (?, ?)", (name, number))
+        db.execute("REPLACE INTO blob(rowid, a) VALUES (1, randomblob(?))", (size,))
     with db:
         db.execute("BEGIN IMMEDIATE")
     os.write(1, b"o" if node.is_owner else b"c")
@@ -33,11 +35,11 @@ for number in itertools.count():
 
 
 class Writer:
-    def __init__(self, folder: Path, name: str, mode: str) -> None:
+    def __init__(self, folder: Path, name: str, arguments: list[str]) -> None:
         self.name = name
         self.output = folder / name
         with self.output.open("w") as output:
-            command = [sys.executable, "-c", WRITER, name, mode]
+            command = [sys.executable, "-c", WRITER, name, *arguments]
             self.process = subprocess.Popen(command, cwd=folder, stdout=output)
 
     def commits(self) -> int:
@@ -47,7 +49,7 @@ class Writer:
         return self.output.read_bytes().endswith(b"o")
 
     def await_commits(self) -> None:
-        wanted = self.commits() + 5
+        wanted = self.commits() + 2
         until(lambda: self.commits() >= wanted or self.process.poll() is not None)
         assert self.process.poll() is None, "an insert has failed"
 
@@ -62,23 +64,49 @@ def cleanup() -> Iterator[contextlib.ExitStack]:
         yield stack
 
 
-@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+def start_other_members(folder: Path, cleanup: contextlib.ExitStack) -> dict[str, object]:
+    """Open two nodes, and return the options of a third voter."""
+    first, second, third = (f"127.0.0.1:{find_free_port()}" for _ in range(3))
+    joining = {"join": [first], "secret": Fleet.SECRET, "role": "voter"}
+    cleanup.enter_context(quorumlite.open(folder / "first", listen=first, secret=Fleet.SECRET))
+    cleanup.enter_context(quorumlite.open(folder / "second", listen=second, **joining))
+    return {"listen": third, **joining}
+
+
+@pytest.mark.parametrize(
+    ("mode", "role", "size"),
+    [
+        ("DELETE", "standalone", 1),
+        ("WAL", "standalone", 1),
+        pytest.param("DELETE", "follower", 1, marks=pytest.mark.slow),
+        pytest.param("WAL", "leader", 1, marks=pytest.mark.slow),
+        # These commits are sent in chunks.
+        pytest.param("DELETE", "standalone", 1_200_000, marks=pytest.mark.slow),
+        pytest.param("WAL", "follower", 1_200_000, marks=pytest.mark.slow),
+    ],
+)
 def test_killing_the_owner_fails_no_commit_of_another_process(
-    tmp_path: Path, cleanup: contextlib.ExitStack, mode: str
+    tmp_path: Path, cleanup: contextlib.ExitStack, mode: str, role: str, size: int
 ) -> None:
-    with quorumlite.open(tmp_path / "node") as node, node.session() as session:
+    options = {} if role == "standalone" else start_other_members(tmp_path, cleanup)
+    with quorumlite.open(tmp_path / "node", **options) as node, node.session() as session:
         session.execute("CREATE TABLE t(name, number)")
+        session.execute("CREATE TABLE blob(a)")
         session.execute(f"PRAGMA journal_mode = {mode}")
     names = (f"writer-{number}" for number in itertools.count())
 
     def start() -> Writer:
-        writer = Writer(tmp_path, next(names), mode)
+        writer = Writer(tmp_path, next(names), [mode, str(size), json.dumps(options)])
         cleanup.callback(writer.kill)
         return writer
 
     running = [start() for _ in range(4)]
     killed = []
-    for _ in range(10):
+    for _ in range(10 if size == 1 else 2):
+        if role == "leader":
+            running[0].await_commits()
+            with quorumlite.open(tmp_path / "node", **options) as node:
+                node.transfer_leadership(node.status().node_id)
         for writer in running:
             writer.await_commits()
         until(lambda: any(writer.is_owner() for writer in running))
@@ -90,7 +118,7 @@ def test_killing_the_owner_fails_no_commit_of_another_process(
     (tmp_path / "stop").touch()
     assert [writer.process.wait(HANG) for writer in running] == [0] * 4
 
-    with quorumlite.open(tmp_path / "node") as node:
+    with quorumlite.open(tmp_path / "node", **options) as node:
         for writer in running + killed:
             rows = node.query("SELECT number FROM t WHERE name = ? ORDER BY 1", [writer.name])
             assert [row[0] for row in rows] == list(range(len(rows)))

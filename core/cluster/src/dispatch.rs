@@ -296,7 +296,7 @@ impl Services {
             Method::Ping => self.peers.handle_ping(body, self.backups.own_report()),
             Method::ReportPath => {
                 let report = codec::decode(body, "a report")?;
-                Ok(codec::encode(&self.peers.paths.answer_report(report)))
+                Ok(codec::encode(&self.peers.paths.answer_report(report)?))
             }
             Method::ProbePath => Ok(answer_probe(&codec::decode(body, "a probe")?)),
             Method::RequestPages => self.consensus.donate_pages(body).await,

@@ -113,7 +113,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -157,6 +157,9 @@ pub mod request {
         /// Finishes a commit whose write lock an earlier owner of the node has granted. It needs no `open`.
         #[prost(message, tag = "14")]
         Resume(super::Resume),
+        /// Waits until the chunks that this connection has sent are in the log, or have failed.
+        #[prost(message, tag = "15")]
+        AwaitChunks(super::Empty),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -200,7 +203,7 @@ pub struct Commit {
     /// A commit without pages must not rely on a read lease.
     #[prost(bool, tag = "7")]
     pub is_linearizable: bool,
-    /// This only confirms the version of a transaction that has just begun, and keeps its write lock.
+    /// This only confirms the version of a transaction that goes on, and keeps its write lock.
     #[prost(bool, tag = "8")]
     pub continues: bool,
 }
@@ -286,4 +289,7 @@ pub struct Grant {
     /// `Shared::failed_commits` before the lock was granted.
     #[prost(uint64, tag = "5")]
     pub failed_commits: u64,
+    /// `RecentCommits::count` at that time.
+    #[prost(uint64, tag = "6")]
+    pub queued_commits: u64,
 }

@@ -50,6 +50,7 @@ mod page;
 mod places;
 pub mod proto;
 mod reader;
+mod recent_commits;
 mod shared_memory;
 pub mod store;
 mod wal;
@@ -65,6 +66,7 @@ pub use page::{
 };
 pub use places::{FOLDER, MAIN, Places, check_name, resolve};
 pub use reader::Reader;
+pub use recent_commits::RecentCommits;
 pub use shared_memory::{ClosableMemory, MemoryGuard, Shared, SharedMemory};
 pub use wal_index::empty_index_header;
 pub use writer::{Transaction, Writer};

@@ -14,6 +14,7 @@ use quorumlite_base::read_lease::ReadLease;
 
 use crate::error::{Error, Result};
 use crate::file::{File, at};
+use crate::recent_commits::RecentCommits;
 
 pub(crate) const FILE: &str = "quorumlite-shm";
 const EARLY_LOCKS: usize = 256;
@@ -40,6 +41,9 @@ pub struct Shared {
     pub open_writes: AtomicU64,
     /// How many callers were told that a pending commit has failed, by this owner and earlier ones.
     pub failed_commits: AtomicU64,
+    /// The last commits that this owner and earlier ones have queued.
+    pub recent_commits: RecentCommits,
+    is_dial_out: AtomicU64,
 }
 
 /// A [`Shared`] in a file of the data directory.
@@ -150,6 +154,16 @@ impl Shared {
     /// See [`Shared::has_failed`].
     pub fn set_failed(&self) {
         self.has_failed.store(1, SeqCst);
+    }
+
+    /// Whether the node is a dial-out replica, which is often offline.
+    pub fn is_dial_out(&self) -> bool {
+        self.is_dial_out.load(SeqCst) != 0
+    }
+
+    /// See [`Shared::is_dial_out`].
+    pub fn set_dial_out(&self, is_dial_out: bool) {
+        self.is_dial_out.store(is_dial_out.into(), SeqCst);
     }
 
     /// A number that changes when some file is replaced or falls behind the log. Every connection must

@@ -207,7 +207,7 @@ impl Action<'_> {
         let (code, message) = match self.code {
             ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (
                 ErrorCode::ForbiddenStatement,
-                "load_extension() is not available: register functions with a session instead",
+                "load_extension() is not available: the application can register functions with a session instead",
             ),
             ffi::SQLITE_FUNCTION if self.handles_addresses() => (
                 ErrorCode::ForbiddenStatement,

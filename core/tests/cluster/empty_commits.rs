@@ -89,6 +89,21 @@ async fn a_replaced_leader_does_not_confirm_its_old_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_leader_does_not_confirm_its_old_schema() {
+    let cluster = start().await;
+    let options = SessionOptions { timeout: Some(SHORT), ..Default::default() };
+    let session = cluster.nodes[0].session(options).unwrap();
+    cluster.replace_leader().await;
+    cluster.nodes[1].execute("ALTER TABLE t RENAME TO u", ()).await.unwrap();
+
+    for sql in ["DROP TABLE IF EXISTS u", "/* again */ create table if not exists t(a)"] {
+        let error = session.execute(sql, ()).await.expect_err(sql);
+        assert_eq!(error.effect(), Effect::None, "{error}");
+    }
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_update_waits_for_the_holders_of_read_leases() {
     let cluster = start().await;
     let [leader, follower, holder] = &cluster.nodes[..] else { panic!("three nodes") };

@@ -5,10 +5,11 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::env::socket::{self, Listener, Stream};
+use quorumlite_base::sync::Mutex;
 use tokio::sync::{Notify, watch};
 
 /// The interval of probes while no peer is connected.
@@ -27,6 +28,8 @@ pub(super) struct Acceptor {
     /// Requests a probe.
     suspect: Notify,
     accepted: Notify,
+    /// When `accept` last failed.
+    last_failure: Mutex<Option<Instant>>,
 }
 
 /// Frees the address when dropped, even if a forked child has a copy of the socket.
@@ -49,8 +52,7 @@ impl Acceptor {
     ) {
         loop {
             let bound = Bound(listener);
-            let accept =
-                || async { bound.0.accept().await.inspect_err(|_| self.suspect.notify_one()) };
+            let accept = || async { bound.0.accept().await.inspect_err(|_| self.record_failure()) };
             let accepting = accept_loop(accept, |stream, from| {
                 self.accepted.notify_waiters();
                 serve(stream, from);
@@ -74,6 +76,16 @@ impl Acceptor {
             listener = self.bind(address).await;
             self.is_unbound.send_replace(false);
         }
+    }
+
+    fn record_failure(&self) {
+        *self.last_failure.lock() = Some(env::now());
+        self.suspect.notify_one();
+    }
+
+    /// Whether `accept` has failed so recently that connections may still wait for its next attempt.
+    pub(super) fn is_failing(&self) -> bool {
+        self.last_failure.lock().is_some_and(|failure| env::since(failure) < 2 * MAX_PAUSE)
     }
 
     /// Closes or binds the socket, and waits up to a second for that.

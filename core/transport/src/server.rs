@@ -133,6 +133,11 @@ impl Server {
         self.shared.last_refusal.lock().clone()
     }
 
+    /// Whether new connections wait unanswered, usually because the process has no free descriptor.
+    pub fn cannot_accept(&self) -> bool {
+        self.shared.acceptor.is_failing()
+    }
+
     /// Closes the listener and all connections, or listens again at the same address. A failed
     /// `bind` is retried in the background.
     pub async fn set_suspended(&self, is_suspended: bool) {

@@ -29,6 +29,7 @@ use crate::client::{Client, is_node_gone, should_retry};
 use crate::dirty_pages::split;
 use crate::errors::exclusive_mode;
 use crate::mount::{Mount, Options};
+use crate::prediction::Prediction;
 use crate::resume::resume;
 use crate::snapshot::Snapshot;
 
@@ -182,11 +183,20 @@ impl Connection {
         self.committed.max(self.snapshot.state.index)
     }
 
-    /// Takes a snapshot, and first the write lock if the transaction probably `writes`. Returns whether
+    /// Takes a snapshot, and first the write lock if the transaction probably writes. Returns whether
     /// SQLite must drop its page cache.
-    pub(crate) fn begin_read(&mut self, writes: bool) -> Result<bool> {
-        let writes = writes && !self.is_speculative && !InjectedBug::LockLate.is_active();
-        self.begin(self.options.consistency, writes)?;
+    pub(crate) fn begin_read(&mut self, prediction: &Prediction) -> Result<bool> {
+        let writes =
+            prediction.writes && !self.is_speculative && !InjectedBug::LockLate.is_active();
+        let consistency = match self.options.consistency {
+            Consistency::None | Consistency::Session
+                if writes && prediction.changes_schema && !self.is_on_device() =>
+            {
+                Consistency::Linearizable
+            }
+            chosen => chosen,
+        };
+        self.begin(consistency, writes)?;
         let has_pending_pages = std::mem::take(&mut self.has_read_pending);
         if has_pending_pages && !InjectedBug::KeepPendingPagesInCache.is_active() {
             self.invalidate_cache();
@@ -196,6 +206,14 @@ impl Connection {
             self.cache.pages.fill(0);
         }
         Ok(is_stale)
+    }
+
+    /// A device must be able to check its schema offline.
+    fn is_on_device(&self) -> bool {
+        match &self.opened {
+            Some((memory, ..)) => memory.is_dial_out(),
+            None => SharedMemory::open(self.mount.dir()).is_ok_and(|memory| memory.is_dial_out()),
+        }
     }
 
     /// Reads the header for a connection that SQLite is opening, or gives zeros. The first transaction
@@ -591,31 +609,15 @@ impl Connection {
             self.invalidate_cache();
             return Ok(());
         }
-        let (base, timeout) = (self.snapshot.state, self.options.timeout);
+        let base = self.snapshot.state;
         let replaces = shape.page_size != base.page_size;
-        let mut numbers = numbers.into_iter().peekable();
-        let has_header = numbers.peek() == Some(&1) && !replaces;
-        let old_header = if has_header { self.header()? } else { [0; HEADER_BYTES] };
-        let read = |number, page: &mut [u8]| {
-            self.cache.add(number);
-            read(number, page)?;
-            if number == 1 {
-                // The real file stays in WAL mode, and each connection has its own change counter.
-                let shows_wal = page[18] == 2;
-                page[18..20].fill(2);
-                page[24..28].copy_from_slice(&old_header[24..28]);
-                page[92..96].copy_from_slice(&old_header[92..96]);
-                set_shows_wal(page, shows_wal);
-            }
-            Ok(())
-        };
-        let send = |chunk| {
-            let commit = new_commit(chunk, self.options, Attachment::default());
-            self.client.call(Call::Commit(commit), timeout).map(drop)
-        };
-        let old = (!replaces).then_some(&mut self.snapshot as &mut dyn Pages);
-        let encoded =
-            ChangeEncoder { database: &self.name, base, shape }.encode(old, numbers, read, send);
+        let numbers = Vec::from_iter(numbers);
+        let is_owner = self.client.is_in_process();
+        let mut encoded = self.encode(shape, &numbers, &mut read);
+        while !is_owner && self.is_writing() && encoded.as_ref().is_err_and(is_node_gone) {
+            self.reclaim_lock()?;
+            encoded = self.encode(shape, &numbers, &mut read);
+        }
         let change = encoded.inspect_err(|error| {
             if error.code() == ErrorCode::CorruptionPages {
                 _ = self.open(true);
@@ -648,6 +650,59 @@ impl Connection {
             _ = self.pin_again();
         }
         Ok(())
+    }
+
+    /// Returns the last part of a commit, once any chunks before it are in the log. The node's next owner
+    /// then needs only that part.
+    fn encode(
+        &mut self,
+        shape: Shape,
+        numbers: &[u32],
+        mut read: impl FnMut(u32, &mut [u8]) -> Result<()>,
+    ) -> Result<Change> {
+        let base = self.snapshot.state;
+        let timeout = self.options.timeout;
+        let replaces = shape.page_size != base.page_size;
+        let has_header = numbers.first() == Some(&1) && !replaces;
+        let old_header = if has_header { self.header()? } else { [0; HEADER_BYTES] };
+        let read = |number, page: &mut [u8]| {
+            self.cache.add(number);
+            read(number, page)?;
+            if number == 1 {
+                // The real file stays in WAL mode, and each connection has its own change counter.
+                let shows_wal = page[18] == 2;
+                page[18..20].fill(2);
+                page[24..28].copy_from_slice(&old_header[24..28]);
+                page[92..96].copy_from_slice(&old_header[92..96]);
+                set_shows_wal(page, shows_wal);
+            }
+            Ok(())
+        };
+        let send = |chunk| {
+            let commit = new_commit(chunk, self.options, Attachment::default());
+            self.client.call(Call::Commit(commit), timeout).map(drop)
+        };
+        let old = (!replaces).then_some(&mut self.snapshot as &mut dyn Pages);
+        let encoder = ChangeEncoder { database: &self.name, base, shape };
+        let change = encoder.encode(old, numbers.iter().copied(), read, send)?;
+        if change.chunks > 0 {
+            self.call(Call::AwaitChunks(Empty {}))?;
+        }
+        Ok(change)
+    }
+
+    /// Gets the transaction's write lock back from the node's next owner.
+    fn reclaim_lock(&mut self) -> Result<()> {
+        let commit = Some(proto::Commit { continues: true, ..self.confirmation() });
+        let request = Resume { commit, grant: Some(self.grant.clone()), sent_after: None };
+        let mut deadline = None;
+        loop {
+            self.client = Client::default();
+            match self.attach(false).and_then(|_| self.call(Call::Resume(request.clone()))) {
+                Err(error) if should_retry(&error, &mut deadline, self.options.timeout) => {}
+                result => return result.map(|_| self.lock = Lock::Held),
+            }
+        }
     }
 
     /// Waits until `change` and the attachment are acknowledged, and with them the pending commits.

@@ -334,7 +334,7 @@ impl DatabaseFile {
 
     /// Returns whether SQLite must drop its cache.
     fn begin_read(&mut self, prediction: Prediction) -> std::result::Result<bool, c_int> {
-        let begun = self.connection.begin_read(prediction.writes);
+        let begun = self.connection.begin_read(&prediction);
         let is_stale = self.check(begun, ffi::SQLITE_IOERR_RDLOCK)?;
         if is_stale {
             // A failed commit has incremented the counter in SQLite's cache.

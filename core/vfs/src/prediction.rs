@@ -7,6 +7,8 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 
+use quorumlite_base::sql::{after_blanks, starts_with};
+
 use crate::api::Running;
 
 /// Saturating counters, by a hash of a transaction's first statement. A write counts for more than a
@@ -18,6 +20,9 @@ const MAX_COUNT: u8 = 3;
 #[derive(Default)]
 pub(crate) struct Prediction {
     pub(crate) writes: bool,
+    /// SQLite runs `CREATE … IF NOT EXISTS` and `DROP … IF EXISTS` as reads if they have nothing to do.
+    /// No commit confirms them then, so they need a current snapshot.
+    pub(crate) changes_schema: bool,
     counter: Option<&'static AtomicU8>,
 }
 
@@ -29,8 +34,9 @@ impl Prediction {
         };
         if !is_read_only {
             // `PRAGMA journal_mode` counts as a write, and many applications run it for each connection.
-            let verb = sql.trim_ascii_start().get(..6).unwrap_or_default();
-            return Prediction { writes: !verb.eq_ignore_ascii_case(b"PRAGMA"), counter: None };
+            let sql = after_blanks(str::from_utf8(sql).unwrap_or_default());
+            let writes = !starts_with(sql, "PRAGMA");
+            return Prediction { writes, changes_schema: changes_schema(sql), counter: None };
         }
         let counter = is_in_transaction.then(|| {
             // Without its digits, a statement with literal values is recognized again.
@@ -38,7 +44,8 @@ impl Prediction {
             sql.split(u8::is_ascii_digit).for_each(|part| hasher.write(part));
             &COUNTERS[hasher.finish() as usize % COUNTERS.len()]
         });
-        Prediction { writes: counter.is_some_and(|it| it.load(Relaxed) >= WRITE_WEIGHT), counter }
+        let writes = counter.is_some_and(|counter| counter.load(Relaxed) >= WRITE_WEIGHT);
+        Prediction { writes, changes_schema: false, counter }
     }
 
     /// Records whether the transaction has written. Only the first call counts.
@@ -49,4 +56,13 @@ impl Prediction {
             counter.store(count.min(MAX_COUNT), Relaxed);
         }
     }
+}
+
+/// `sql` must begin with its first keyword.
+fn changes_schema(sql: &str) -> bool {
+    if !starts_with(sql, "CREATE") {
+        return starts_with(sql, "DROP");
+    }
+    let rest = after_blanks(&sql["CREATE".len()..]);
+    !starts_with(rest, "TEMP") && !starts_with(rest, "TEMPORARY")
 }

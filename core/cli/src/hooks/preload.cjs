@@ -27,9 +27,10 @@ function registerIn(library) {
   dlopen.call(process, { exports: { library } }, extension);
 }
 
-/** A query that merely contains these words gives the same result, but reads all its rows. */
+/** A WITH query that merely contains these words is taken for one, and reads all its rows. */
 function isWriteWithRows(sql) {
-  return /\breturning\b/i.test(sql) && /\b(insert|replace|update|delete)\b/i.test(sql);
+  const isWrite = !/^\s*select\b/i.test(sql) && /\b(into|update|delete)\b/i.test(sql);
+  return isWrite && /\breturning\b/i.test(sql);
 }
 
 function firstOfAll(...parameters) {

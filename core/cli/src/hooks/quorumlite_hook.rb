@@ -25,8 +25,8 @@ module QuorumliteHook
   # failure of the commit. Its get_first_row reads all rows.
   ruby2_keywords def get_first_value(sql, *parameters)
     text = sql.to_s.b
-    is_write = text.match?(/\breturning\b/i) && text.match?(/\b(insert|replace|update|delete)\b/i)
-    return super unless is_write
+    is_write = !text.match?(/\A\s*select\b/i) && text.match?(/\b(into|update|delete)\b/i)
+    return super unless is_write && text.match?(/\breturning\b/i)
 
     row = get_first_row(sql, parameters)
     row.is_a?(Hash) ? row.values.first : row&.first

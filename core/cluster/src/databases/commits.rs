@@ -111,6 +111,9 @@ impl Databases {
             let growth = growth.inspect_err(|error| self.record_failure(&ticket.name, error))?;
             let is_conditional =
                 has_conditions || !is_confirmation && limits.may_lack_space(growth);
+            if let Some(state) = change.state.filter(|_| !change.is_chunk) {
+                self.store.memory().recent_commits.record(change.base_version, state.version);
+            }
             let outcome = Outcome::default();
             lock.pending.push_back(Pending {
                 change,
@@ -433,10 +436,12 @@ impl Databases {
                 if !lock.pending.is_empty() {
                     self.record_failure(name, cause);
                 }
-                let error = conflict().with_advice(format_args!(
-                    "the earlier commit failed with: {}",
-                    cause.message()
-                ));
+                let mut error = conflict();
+                if cause.code() != error.code() {
+                    let cause = cause.message();
+                    error =
+                        error.with_advice(format_args!("the earlier commit failed with: {cause}"));
+                }
                 lock.fail_pending(&error);
             }
             self.send_next(name, lock, false);

@@ -42,27 +42,28 @@ impl Databases {
             }
         };
         let Err(error) = result else { return result };
-        if self.is_lost(&error) || env::since(began) >= INSTANCE_TIMEOUT {
-            tracing::warn!(%error, "a commit of the active instance is lost");
-            *self.lost_commit.lock() = Some(fence);
-            self.instance_ended(fence).await;
+        if is_lost(&error) || env::since(began) >= INSTANCE_TIMEOUT {
+            self.end_instance(fence, &error).await;
         }
         Err(error)
+    }
+
+    /// Tells the supervisor about a commit that was lost with `error`, and waits until it has acted.
+    pub(super) async fn end_instance(&self, fence: Fence, error: &Error) {
+        tracing::warn!(%error, "a commit of the active instance is lost");
+        *self.lost_commit.lock() = Some(fence);
+        self.instance_ended(fence).await;
     }
 
     async fn instance_ended(&self, fence: Fence) {
         _ = self.active.subscribe().wait_for(|active| !active.contains(&Some(fence))).await;
     }
+}
 
-    /// Whether a commit has failed with `error` through a failover, rather than been refused.
-    fn is_lost(&self, error: &Error) -> bool {
-        match error.code() {
-            ErrorCode::InstanceReplaced | ErrorCode::NodeStopped => true,
-            // Either an earlier commit did not fit on the disk, or the write lock has gone to another node.
-            ErrorCode::CommitConflict => {
-                self.commit_error.lock().as_ref().map(Error::code) != Some(ErrorCode::SQLITE_FULL)
-            }
-            _ => error.effect() == Effect::Unknown,
-        }
+/// Whether a commit has failed with `error` through no fault of its own, rather than been refused.
+pub(super) fn is_lost(error: &Error) -> bool {
+    match error.code() {
+        ErrorCode::InstanceReplaced | ErrorCode::NodeStopped | ErrorCode::CommitConflict => true,
+        _ => error.effect() == Effect::Unknown,
     }
 }

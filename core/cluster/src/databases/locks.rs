@@ -513,6 +513,7 @@ impl Ticket {
                 early: self.early(lock),
                 local_commits: local_commits.collect(),
                 failed_commits: self.locks.store.memory().failed_commits.load(Ordering::SeqCst),
+                queued_commits: self.locks.store.memory().recent_commits.count(),
             };
             Ok((grant, outcome))
         })

@@ -191,6 +191,7 @@ impl Databases {
             let index = self.replica.consensus.commit_index();
             self.replica.memory().read_lease.renew(index, ReadLease::now() + env::FOREVER);
         }
+        self.replica.memory().set_dial_out(self.replica.is_dial_out());
         let open_writes = self.replica.memory().open_writes.swap(0, Ordering::SeqCst);
         if config.socket {
             self.grace_period.begin(open_writes);

@@ -234,6 +234,13 @@ impl Session {
                 is_lock_wanted: self.lock.as_ref().is_some_and(Ticket::is_wanted),
                 ..done
             }),
+            Some(Call::AwaitChunks(_)) => {
+                if let Some(chunk) = &self.chunk {
+                    // The last part of the commit reports a failure.
+                    _ = result_of(chunk).await;
+                }
+                Ok(done)
+            }
             Some(Call::AwaitPending(_)) => match &self.predecessor {
                 Some(predecessor) => {
                     self.user.iter().for_each(|user| databases.send_pending(user.name()));
@@ -277,7 +284,7 @@ impl Session {
             Some(Call::Reach(index)) => reply.index = databases.reach(index, deadline).await?,
             Some(Call::Lock(lock)) => reply.grant = self.lock(databases, lock, deadline).await?,
             Some(Call::Resume(request)) => {
-                reply.index = databases.resume(request, deadline).await?
+                reply.index = databases.resume(request, &mut self.lock, deadline).await?
             }
             Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
             Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,

@@ -24,6 +24,7 @@ use super::commits::result_of;
 use super::confirmation::not_confirmed;
 use super::decider::conflict;
 use super::grace_period::Arrival;
+use super::instance::is_lost;
 use super::locks::Ticket;
 use crate::consensus::codec;
 
@@ -49,13 +50,15 @@ enum Step {
 }
 
 impl Databases {
-    /// Returns the log index of the commit in `request`, once that is acknowledged.
+    /// Returns the log index of the commit in `request`, once that is acknowledged. If its transaction
+    /// continues, it gets the write lock in `lock`.
     ///
     /// # Errors
     /// Those of a commit. Their effect also covers the attempts with earlier owners.
     pub(super) async fn resume(
         self: &Arc<Self>,
         request: Resume,
+        lock: &mut Option<Ticket>,
         deadline: Instant,
     ) -> Result<u64> {
         let arrival = self.grace_period.arrive();
@@ -71,7 +74,11 @@ impl Databases {
             sent_after: request.sent_after,
             may_send_earlier: was_sent || arrival.is_some(),
         };
-        let result = match self.finish_chain(&chain, arrival, deadline).await {
+        let finished = self.finish_chain(&chain, arrival, lock, deadline).await;
+        if !chain.commit.continues {
+            *lock = None;
+        }
+        let result = match finished {
             Ok(Ok(index)) => {
                 self.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
                 self.acknowledger.acknowledge(index, deadline).await.map(|()| index)
@@ -79,6 +86,17 @@ impl Databases {
             Err(error) if was_sent => Err(undecided(error)),
             Ok(Err(error)) | Err(error) => Err(error),
         };
+        if result.is_err() {
+            *lock = None;
+        }
+        if let Err(error) = &result
+            && let Some(fence) = chain.commit.fence
+            && !chain.commit.continues
+            && self.is_supervised(fence)
+            && is_lost(error)
+        {
+            self.end_instance(fence, error).await;
+        }
         if chain.commit.is_confirmation() { result.map_err(not_confirmed) } else { result }
     }
 
@@ -87,9 +105,9 @@ impl Databases {
         self: &Arc<Self>,
         chain: &Chain,
         mut arrival: Option<Arrival<'_>>,
+        ticket: &mut Option<Ticket>,
         deadline: Instant,
     ) -> Result<Result<u64>> {
-        let mut ticket = None;
         let mut refusal = None;
         loop {
             self.refresh(Consistency::Linearizable, deadline).await?;
@@ -109,14 +127,14 @@ impl Databases {
                 _ if chain.sent_after.is_none() => return Err(conflict()),
                 _ => {
                     // Any other commit decides this one.
-                    ticket = None;
+                    *ticket = None;
                     drop(arrival.take());
                     self.await_other_version(&chain.database, state.version, deadline).await?;
                     continue;
                 }
             };
-            let Some(held) = &ticket else {
-                ticket = Some(self.lock_settled(&chain.database, deadline).await?);
+            let Some(held) = ticket.as_ref() else {
+                *ticket = Some(self.lock_settled(&chain.database, deadline).await?);
                 continue;
             };
             match self.send_again(held, commit, deadline).await {
@@ -170,21 +188,33 @@ impl Databases {
     }
 
     async fn find_in_own_log(&self, chain: &Chain) -> Result<Option<u64>> {
-        let consensus = self.replica.consensus.clone();
-        // Without other nodes, the write lock proves that a version was current, provided it has committed.
-        if chain.commit.is_confirmation() && !self.locks.needs_lease {
-            if chain.grant.pending.is_empty() {
-                return Ok(Some(self.store.applied()));
-            }
-            let version = chain.base_version;
-            return Ok(blocking(move || consensus.find_commit(version, 0)).await.unwrap_or(None));
+        if chain.commit.is_confirmation() {
+            return Ok(self.confirm_replaced_version(chain).await);
         }
+        let consensus = self.replica.consensus.clone();
         let Some(after) = chain.sent_after else { return Ok(None) };
         let id = chain.commit.log_id();
         if id == 0 {
             return Err(codec::malformed("a commit"));
         }
         blocking(move || consensus.find_commit(id, after)).await
+    }
+
+    /// Confirms a transaction without changes whose version is no longer current. That version was still
+    /// current after the transaction began if a later holder of this node's lock has replaced it.
+    async fn confirm_replaced_version(&self, chain: &Chain) -> Option<u64> {
+        let consensus = self.replica.consensus.clone();
+        consensus.database().leases().check_fence(chain.commit.fence).ok()?;
+        // Without other nodes, the write lock alone proves that.
+        if !self.locks.needs_lease && chain.grant.pending.is_empty() {
+            return Some(self.store.applied());
+        }
+        let successors = self.locks.change(&chain.database, |_| {
+            let memory = self.store.memory();
+            memory.recent_commits.successors(chain.base_version, chain.grant.queued_commits)
+        });
+        let find = move |version| consensus.find_commit(version, 0).ok()?;
+        blocking(move || Ok(successors.into_iter().find_map(find))).await.ok()?
     }
 
     async fn await_other_version(&self, name: &str, version: u64, deadline: Instant) -> Result<()> {

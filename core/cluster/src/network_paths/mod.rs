@@ -15,8 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_transport::Lane;
+use quorumlite_transport::{Lane, Server};
 use tokio::sync::Notify;
 
 pub(crate) use self::probe::answer_probe;
@@ -106,13 +107,21 @@ impl NetworkPaths {
     ///
     /// A lost probe of the sender counts only with this node's next round. Until that has tried the other
     /// paths too, an isolated leader would take the write lock from the first member that tells it.
-    pub(crate) fn answer_report(&self, report: PathReport) -> PathReport {
+    ///
+    /// # Errors
+    /// `OUT_OF_RESOURCES` while this node accepts no connections. The sender would otherwise take the
+    /// unanswered handshake of its probe for a lost packet.
+    pub(crate) fn answer_report(&self, report: PathReport) -> Result<PathReport> {
+        if self.replica.server.as_ref().is_some_and(Server::cannot_accept) {
+            let message = "this node cannot accept connections: raise its limit on open files";
+            return Err(Error::new(ErrorCode::OutOfResources, message));
+        }
         self.record_isolation(&report.node_id, report.is_isolated);
         if !report.suspects.is_empty() {
             self.requested.lock().extend(report.suspects);
             self.has_request.notify_one();
         }
-        self.report_for(&report.node_id)
+        Ok(self.report_for(&report.node_id))
     }
 
     /// Sends this node's report to `member`, and returns that of the member if it arrives in time.

@@ -90,6 +90,8 @@ async fn every_route_refuses_what_is_not_listed() {
         for sql in [
             "SELECT fts3_tokenizer(NULL)",
             "CREATE VIRTUAL TABLE x USING dbstat",
+            "CREATE VIRTUAL TABLE x USING missing(option = vec_debug)",
+            "CREATE VIRTUAL TABLE x USING missing(option='dbstat')",
             "CREATE VIEW x AS SELECT * FROM missing, main.\"pragma_database_list\"",
             "ALTER TABLE missing ADD b CHECK (vec_debug())",
             "SELECT 1 FROM missing NATURAL JOIN dbstat",
@@ -132,6 +134,7 @@ async fn ordinary_sql_works_and_its_dump_loads() {
         "ALTER TABLE t ADD d CHECK (abs(d) < 9)",
         "ALTER TABLE t RENAME d TO e",
         "ALTER TABLE t DROP e",
+        "CREATE TABLE IF NOT EXISTS vec_debug(id, dbstat CHECK (dbstat IN ('x', 'dbstat')))",
         "SELECT c ->> 0, rank() OVER (), a REGEXP 'x' FROM t JOIN (SELECT a FROM t) USING (a)",
         "SELECT * FROM PRAGMA_table_list AS l, pragma_table_xinfo(l.name)",
         "CREATE VIRTUAL TABLE five USING fts5(a)",

@@ -52,7 +52,9 @@ pub fn replace_leader() {
     let is_elected: EventFilter = |what| matches!(what, Observed::Voted { is_elected: true, .. });
     links::isolate_during(leader, || {
         let Some(next) = world().wait_for_event(is_elected, TIMEOUT) else { return };
-        if next != leader && (0..2).any(|_| increment(next).is_some()) {
+        // A device reports an election too, when it learns of one.
+        let is_successor = next != leader && world().all().contains(&next);
+        if is_successor && (0..2).any(|_| increment(next).is_some()) {
             world().count("replaced-leaders");
             read(leader, rng::pick(&[Consistency::Acknowledged, Consistency::Linearizable]));
         }

@@ -62,6 +62,11 @@ const PRAGMAS: &str = "\
     table_xinfo temp_store threads trusted_schema user_version wal_autocheckpoint wal_checkpoint \
     writable_schema";
 
+/// The tokens that the name of a table can follow.
+const BEFORE_TABLE: &[&str] = &["FROM", "JOIN", "IN", "INTO", "UPDATE", ",", "(", "."];
+/// A name after one of these is not that of a function, even if a parenthesis follows it.
+const BEFORE_OBJECT: &[&str] = &["USING", "TABLE", "INTO", "REFERENCES", "JOIN", "EXISTS"];
+
 /// What one connection has beyond the allow-list.
 ///
 /// Names that it does not have need no refusal. A DEFAULT may call a function of the application's
@@ -116,13 +121,20 @@ impl Unlisted {
         if !is_definition && !has("using") && !has("natural") {
             return Ok(());
         }
+        let has_module_options = is_definition && has("virtual") && has("using");
+        let has_query =
+            !is_definition || has("select") || has("view") || has("trigger") || has_module_options;
         let mut tokens = tokens(sql).peekable();
         let mut previous = "";
         while let Some(token) = tokens.next() {
-            if is_one_of(previous, &["FROM", "JOIN", "IN", "INTO", "UPDATE", ",", "(", "."]) {
+            if has_query && is_one_of(previous, BEFORE_TABLE) {
                 self.check_table(&unquote(token))?;
             }
-            let names_object = is_one_of(previous, &["USING", "TABLE", "INTO", "REFERENCES"]);
+            if has_module_options && previous == "=" {
+                self.check_table(&unquote(token))?;
+                self.check_function(&unquote(token))?;
+            }
+            let names_object = is_one_of(previous, BEFORE_OBJECT);
             if tokens.peek() == Some(&"(") && !names_object {
                 self.check_function(&unquote(token))?;
             }

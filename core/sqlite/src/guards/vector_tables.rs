@@ -21,7 +21,9 @@ pub(crate) fn check_change(action: &Action<'_>) -> Result<()> {
     };
     let is_from_module = action.is_running && action.accessor.is_none();
     if holds_vectors(table) && !is_from_module {
-        return Err(sqlite_error(format!("table {table} may not be modified")));
+        return Err(sqlite_error(format!(
+            "table {table} may not be modified: sqlite-vec reserves such names"
+        )));
     }
     Ok(())
 }
