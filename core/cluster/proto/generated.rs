@@ -114,6 +114,9 @@ pub struct CommitRequest {
     /// Set if these are the last commits under a lease, which the leader ends as soon as they are in its log.
     #[prost(message, optional, tag = "10")]
     pub ends_lease: ::core::option::Option<LeaseId>,
+    /// Set if the commits create the database: the log index that the sender had applied at its first attempt.
+    #[prost(uint64, optional, tag = "11")]
+    pub creates_after: ::core::option::Option<u64>,
 }
 /// See `LeasesRequest.instance` and `DatabaseLease.id`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -50,6 +50,11 @@ impl Change {
         self.state.unwrap_or_default()
     }
 
+    /// Whether it commits the first version of a database that did not exist.
+    pub fn is_creation(&self) -> bool {
+        self.base_version == 0 && self.result().exists() && !self.is_chunk
+    }
+
     /// The ranges of [`Delta::ranges`]. They may lie outside the database unless the change [fits](Change::fits).
     pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &[u8])> {
         unchecked_ranges(&self.delta)

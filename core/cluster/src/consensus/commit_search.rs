@@ -1,4 +1,4 @@
-//! Finds a commit in the log, for a caller that has lost the answer.
+//! Searches the log for commits, where the current state of a database does not tell enough.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_system::proto::Commits;
@@ -16,6 +16,25 @@ impl Consensus {
     /// # Errors
     /// `EXPIRED_IDENTITY` if it may be among the entries that the log no longer has; disk errors.
     pub(crate) fn find_commit(&self, id: u64, after: u64) -> Result<Option<u64>> {
+        self.find_commits(after, |commits| has(commits, id))
+    }
+
+    /// Whether an applied entry after the index `after` has changed `database`. Blocks.
+    ///
+    /// # Errors
+    /// As [`Consensus::find_commit`].
+    pub(crate) fn has_changed(&self, database: &str, after: u64) -> Result<bool> {
+        let changes = |commits: &Commits| {
+            commits.database == database && commits.changes.iter().any(|change| !change.is_chunk)
+        };
+        Ok(self.store().applied() > after && self.find_commits(after, changes)?.is_some())
+    }
+
+    fn find_commits(
+        &self,
+        after: u64,
+        is_wanted: impl Fn(&Commits) -> bool,
+    ) -> Result<Option<u64>> {
         let applied = self.database.applied().position;
         // Just after a snapshot, the log may still hold uncommitted entries.
         let applied = applied.filter(|at| self.log.term_at(at.index) == Some(at.term));
@@ -27,7 +46,7 @@ impl Consensus {
             let records = self.log.read(next..last + 1, BATCH_BYTES).map_err(|e| read_error(&e))?;
             next = records.last().ok_or_else(purged)?.index + 1;
             for record in records {
-                if codec::commits_of(&record.payload)?.is_some_and(|commits| has(&commits, id)) {
+                if codec::commits_of(&record.payload)?.is_some_and(|commits| is_wanted(&commits)) {
                     return Ok(Some(record.index));
                 }
                 searched += 1;

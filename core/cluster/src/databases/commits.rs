@@ -51,6 +51,8 @@ struct Group {
     receipts: Bytes,
     skips_read_leases: bool,
     ends_lease: Option<LeaseId>,
+    /// See `CommitRequest.creates_after`.
+    creates_after: Option<u64>,
     /// See `Commit.id`. A commit that needs it is conditional, and so alone in its group.
     id: u64,
     may_use_read_lease: bool,
@@ -178,6 +180,8 @@ impl Databases {
         };
         let skips_read_leases = members.clone().all(|it| it.skips_read_leases);
         let may_use_read_lease = members.clone().all(|commit| commit.may_use_read_lease);
+        let creates = members.clone().any(|commit| commit.change.is_creation());
+        let creates_after = creates.then(|| lock.index.max(self.store.applied()));
         let sent = env::now();
         let deadline = members.clone().map(|commit| commit.deadline).fold(sent, Instant::max);
         let (changes, outcomes) = members.map(|it| (it.change.clone(), it.outcome.clone())).unzip();
@@ -191,6 +195,7 @@ impl Databases {
                 receipts,
                 skips_read_leases,
                 ends_lease,
+                creates_after,
                 id,
                 may_use_read_lease,
                 sent,
@@ -403,6 +408,7 @@ impl Databases {
             timeout_ms: remaining_ms(deadline),
             skips_read_leases: false,
             ends_lease: group.ends_lease,
+            creates_after: group.creates_after,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
         let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);

@@ -30,7 +30,8 @@ use crate::routing::leader::replaced;
 /// A commit is refused if its last chunk is older. The replicas keep chunks for twice as long.
 pub(super) const UPLOAD_TIME: Duration = Duration::from_secs(60);
 
-pub(crate) struct Decider {
+/// Decides the commits of all nodes.
+pub struct Decider {
     pub(super) replica: Arc<Replica>,
     pub(super) gates: Gates,
     lease_table: Arc<LeaseTable>,
@@ -72,7 +73,7 @@ impl Decider {
     ///
     /// # Errors
     /// `LEADER_CHANGED`, `SQLITE_FULL`, `BUSY_LIMIT`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
-    pub(crate) async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
+    pub async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let (consensus, read_lease) = (&self.replica.consensus, request.read_lease);
         let (skips_read_leases, ends_lease) = (request.skips_read_leases, request.ends_lease);
         within(request.timeout_ms, async {
@@ -172,6 +173,7 @@ impl Decider {
             receipts,
             fence,
             ends_lease,
+            creates_after,
             ..
         } = request;
         let (consensus, store) = (&self.replica.consensus, self.replica.consensus.store());
@@ -190,6 +192,11 @@ impl Decider {
                 return Ok(Decision::Refused(conflict()));
             }
             _ => {}
+        }
+        if let Some(index) = creates_after
+            && self.may_have_existed(&database, index).await
+        {
+            return Ok(Decision::Refused(conflict()));
         }
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
         let is_bare = conditions.is_empty() && receipts.is_empty();
@@ -241,6 +248,14 @@ impl Decider {
             self.lease_table.forget_appended(&commits.database);
         }
         Ok(Decision::Appended(appended?.0))
+    }
+
+    /// Version 0 is the only one that a database can have twice. Without this check, a late copy of a
+    /// creation would bring back a database that was dropped after the log index `after`.
+    async fn may_have_existed(&self, database: &str, after: u64) -> bool {
+        let consensus = self.replica.consensus.clone();
+        let database = database.to_owned();
+        blocking(move || consensus.has_changed(&database, after)).await.unwrap_or(true)
     }
 
     fn check_conditions(&self, conditions: &[Condition]) -> Result<()> {

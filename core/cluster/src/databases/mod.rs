@@ -86,7 +86,8 @@ pub struct Databases {
     pub(crate) mount: Arc<Mount>,
     store: Arc<Store>,
     locks: Arc<Locks>,
-    pub(crate) decider: Arc<Decider>,
+    /// Checks and appends commits while this node leads.
+    pub decider: Arc<Decider>,
     pub(crate) lease_table: Arc<LeaseTable>,
     /// The fence of each `quorumlite run` whose application is the active instance on this machine.
     active: watch::Sender<Vec<Option<Fence>>>,

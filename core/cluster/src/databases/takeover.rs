@@ -120,6 +120,12 @@ impl Databases {
                 let found = self.find_in_own_log(chain).await?;
                 return Ok(found.ok_or_else(|| refusal.unwrap_or_else(conflict)));
             }
+            // The database may have been created by an earlier attempt, and dropped since.
+            if chain.commit.change.as_ref().is_some_and(Change::is_creation)
+                && let Some(index) = self.find_in_own_log(chain).await?
+            {
+                return Ok(Ok(index));
+            }
             let is_own = matches!(step, Step::SendOwn);
             let commit = match step {
                 Step::SendOwn => chain.commit.clone(),

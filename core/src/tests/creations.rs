@@ -1,0 +1,45 @@
+//! Requests to create a database that reach the leader late, or twice.
+
+use quorumlite_cluster::proto::CommitRequest;
+use quorumlite_pages::proto::State;
+use quorumlite_pages::{ChangeEncoder, Shape};
+
+use super::TEST_TIMEOUT;
+use crate::{Config, Node};
+
+fn creation(node: &Node, database: &str) -> CommitRequest {
+    let shape = Shape { page_size: 4096, page_count: 1 };
+    let encoder = ChangeEncoder { database, base: State::default(), shape };
+    let change = encoder.encode(None, [], |_, _| Ok(()), |_| Ok(())).unwrap();
+    CommitRequest {
+        database: database.to_owned(),
+        id: change.result().version,
+        changes: vec![change],
+        timeout_ms: TEST_TIMEOUT.as_millis() as u64,
+        creates_after: Some(node.status().unwrap().applied_index),
+        ..CommitRequest::default()
+    }
+}
+
+async fn is_accepted(node: &Node, request: &CommitRequest) -> bool {
+    let decider = &node.core_for_test().databases.decider;
+    decider.handle(request.clone()).await.unwrap().refusal.is_none()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_creation_does_not_bring_a_dropped_database_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
+    let winner = creation(&node, "ann");
+    let loser = creation(&node, "ann");
+    let unrelated = creation(&node, "bob");
+    assert!(is_accepted(&node, &winner).await);
+    assert!(!is_accepted(&node, &loser).await);
+    node.drop_database("ann").await.unwrap();
+
+    assert!(!is_accepted(&node, &winner).await);
+    assert!(!is_accepted(&node, &loser).await);
+    assert!(is_accepted(&node, &unrelated).await);
+    node.create_database("ann", None).await.unwrap();
+    node.close().await.unwrap();
+}
