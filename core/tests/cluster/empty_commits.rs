@@ -96,7 +96,11 @@ async fn a_replaced_leader_does_not_confirm_its_old_schema() {
     cluster.replace_leader().await;
     cluster.nodes[1].execute("ALTER TABLE t RENAME TO u", ()).await.unwrap();
 
-    for sql in ["DROP TABLE IF EXISTS u", "/* again */ create table if not exists t(a)"] {
+    for sql in [
+        "DROP TABLE IF EXISTS u",
+        "DROP TRIGGER IF EXISTS g",
+        "/* again */ create table if not exists t(a)",
+    ] {
         let error = session.execute(sql, ()).await.expect_err(sql);
         assert_eq!(error.effect(), Effect::None, "{error}");
     }

@@ -190,7 +190,7 @@ impl Connection {
             prediction.writes && !self.is_speculative && !InjectedBug::LockLate.is_active();
         let consistency = match self.options.consistency {
             Consistency::None | Consistency::Session
-                if writes && prediction.changes_schema && !self.is_on_device() =>
+                if prediction.changes_schema && !self.is_speculative && !self.is_on_device() =>
             {
                 Consistency::Linearizable
             }
@@ -496,7 +496,8 @@ impl Connection {
         let may_resume = self.lock != Lock::Free && !self.client.is_in_process();
         let mut outcome = self.call(Call::AwaitPending(Empty {}));
         if may_resume && outcome.as_ref().is_err_and(is_node_gone) {
-            let commit = Some(self.confirmation());
+            // This commits nothing, so its failure must not end the instance that has the fence.
+            let commit = Some(proto::Commit { fence: None, ..self.confirmation() });
             let request = Resume { commit, grant: Some(self.grant.clone()), sent_after: None };
             outcome = resume(&self.mount, request, 0, self.options.timeout);
         }

@@ -32,11 +32,12 @@ impl Prediction {
         let Some(Running { sql, is_read_only, is_in_transaction }) = statement else {
             return Prediction::default();
         };
+        let text = after_blanks(str::from_utf8(sql).unwrap_or_default());
+        let changes_schema = changes_schema(text);
         if !is_read_only {
             // `PRAGMA journal_mode` counts as a write, and many applications run it for each connection.
-            let sql = after_blanks(str::from_utf8(sql).unwrap_or_default());
-            let writes = !starts_with(sql, "PRAGMA");
-            return Prediction { writes, changes_schema: changes_schema(sql), counter: None };
+            let writes = !starts_with(text, "PRAGMA");
+            return Prediction { writes, changes_schema, counter: None };
         }
         let counter = is_in_transaction.then(|| {
             // Without its digits, a statement with literal values is recognized again.
@@ -45,7 +46,7 @@ impl Prediction {
             &COUNTERS[hasher.finish() as usize % COUNTERS.len()]
         });
         let writes = counter.is_some_and(|counter| counter.load(Relaxed) >= WRITE_WEIGHT);
-        Prediction { writes, changes_schema: false, counter }
+        Prediction { writes, changes_schema, counter }
     }
 
     /// Records whether the transaction has written. Only the first call counts.

@@ -194,7 +194,7 @@ impl Decider {
             _ => {}
         }
         if let Some(index) = creates_after
-            && self.may_have_existed(&database, index).await
+            && self.has_existed(&database, index).await?
         {
             return Ok(Decision::Refused(conflict()));
         }
@@ -252,10 +252,13 @@ impl Decider {
 
     /// Version 0 is the only one that a database can have twice. Without this check, a late copy of a
     /// creation would bring back a database that was dropped after the log index `after`.
-    async fn may_have_existed(&self, database: &str, after: u64) -> bool {
+    ///
+    /// # Errors
+    /// `COMMIT_CONFLICT` if the log no longer shows it. That is no refusal, because the next leader's may.
+    async fn has_existed(&self, database: &str, after: u64) -> Result<bool> {
         let consensus = self.replica.consensus.clone();
         let database = database.to_owned();
-        blocking(move || consensus.has_changed(&database, after)).await.unwrap_or(true)
+        blocking(move || consensus.has_changed(&database, after)).await.map_err(|_| conflict())
     }
 
     fn check_conditions(&self, conditions: &[Condition]) -> Result<()> {

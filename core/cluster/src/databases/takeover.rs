@@ -91,7 +91,6 @@ impl Databases {
         }
         if let Err(error) = &result
             && let Some(fence) = chain.commit.fence
-            && !chain.commit.continues
             && self.is_supervised(fence)
             && is_lost(error)
         {
@@ -194,6 +193,10 @@ impl Databases {
     }
 
     async fn find_in_own_log(&self, chain: &Chain) -> Result<Option<u64>> {
+        if chain.commit.continues {
+            // The transaction could not commit on a replaced version.
+            return Ok(None);
+        }
         if chain.commit.is_confirmation() {
             return Ok(self.confirm_replaced_version(chain).await);
         }
