@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorumlite_base::env::{self, InjectedBug, TaskGroup};
-use quorumlite_base::error::{Effect, Error, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change, Commit, Condition};
 use quorumlite_system::Fence;
 use quorumlite_system::proto::{Receipt, Receipts};
@@ -295,8 +295,8 @@ impl Databases {
         }
         let deadline = group.deadline.max(group.sent + self.timeout);
         if applied.is_none() {
-            // After a refusal, this shows whether an earlier attempt has committed.
-            let waits = is_accepted || is_unknown;
+            // After a refusal, this shows whether another copy of the request has committed.
+            let waits = is_accepted || is_unknown || response.as_ref().is_ok_and(is_conflict);
             let begun = env::now();
             self.locks.change(&group.name, |lock| lock.is_decided = response.is_ok() && !is_chunk);
             let has_caught_up = !waits
@@ -453,6 +453,11 @@ impl Databases {
             self.send_next(name, lock, false);
         });
     }
+}
+
+fn is_conflict(response: &CommitResponse) -> bool {
+    let refusal = response.refusal.clone().map(Error::from);
+    refusal.is_some_and(|error| error.code() == ErrorCode::CommitConflict)
 }
 
 /// How long a caller with that `timeout` waits for `commit`.

@@ -111,6 +111,11 @@ impl Databases {
         // After a power cut, the file may have commits that this node has not applied again yet.
         self.refresh(Consistency::Linearizable, deadline).await?;
         let mut found = self.inspect(name).await;
+        if matches!(found, Ok(Found::New)) {
+            let owned = name.to_owned();
+            self.on_store(move |store| store.drop_leftover(&owned)).await??;
+            found = self.inspect(name).await;
+        }
         if self.action(&found).is_some() {
             let _adoption = self.adoptions.read().await;
             let ticket = self.lock_settled(name, deadline).await?;

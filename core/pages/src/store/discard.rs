@@ -14,7 +14,7 @@ use super::Store;
 use super::replay::{create_folder, stamp_at};
 use crate::file::at;
 use crate::files::{Paths, remove, sync_folder, with_suffix};
-use crate::places::{FOLDER, RESERVED_SUFFIX};
+use crate::places::{FOLDER, MAIN, RESERVED_SUFFIX};
 
 /// How long the files of a dropped database are kept.
 const RETENTION: Duration = Duration::from_secs(3600);
@@ -52,6 +52,35 @@ impl Store {
             self.discard(name, paths, &["-wal", "-shm"])?;
         }
         forget(paths)
+    }
+
+    /// Removes our file of a dropped database, which a power cut or damage has made unrecognizable. It
+    /// would otherwise be adopted as a new database.
+    pub(super) fn drop_unrecognized(&self, name: &str, paths: &Paths) -> Result<()> {
+        if self.holds_data(paths)? {
+            self.keep_aside(paths)
+        } else {
+            self.drop_files(name, paths, true)
+        }
+    }
+
+    /// Removes the file of `name` if the log has no such database and only this node can have written
+    /// it. A snapshot can skip both the creation and the drop. The node must have caught up.
+    ///
+    /// # Errors
+    /// Disk errors; `Unavailable` while the database is being copied.
+    pub fn drop_leftover(&self, name: &str) -> Result<()> {
+        let paths = self.places.paths(name);
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        self.check_available(&file)?;
+        let is_ours = name != MAIN && !self.places.has_place(name) && paths.checksums.exists();
+        let is_identified = file.writer.as_ref().is_some_and(|writer| writer.position().is_some());
+        if !is_ours || is_identified || database.history.lock().state.exists() {
+            return Ok(());
+        }
+        file.writer = None;
+        self.drop_unrecognized(name, &paths)
     }
 
     /// Moves the files with these `suffixes` to the data directory, or deletes them if that is on

@@ -121,7 +121,11 @@ impl Store {
         let paths = self.places.paths(&database.name);
         if !state.exists() {
             (file.writer, file.is_damaged) = (None, false);
-            self.drop_files(&database.name, &paths, is_ours)?;
+            if !is_ours && paths.checksums.exists() && file.touched != Some(Touch::Whole) {
+                self.drop_unrecognized(&database.name, &paths)?;
+            } else {
+                self.drop_files(&database.name, &paths, is_ours)?;
+            }
             // That is durable, and any later file at this path is a new one.
             let last = commits.last().map(|commit| commit.state.index);
             database.history.lock().unsynced.retain(|commit| Some(commit.state.index) > last);
@@ -249,7 +253,7 @@ impl Store {
     }
 
     /// Whether there is a file, other than one that was created just before a crash.
-    fn holds_data(&self, paths: &Paths) -> Result<bool> {
+    pub(super) fn holds_data(&self, paths: &Paths) -> Result<bool> {
         let is_new =
             |it: Box<Writer>| it.checksum() == EmptyDatabase(it.shape().page_size).checksum();
         let is_small = fs::metadata(&paths.database).is_ok_and(|found| found.len() <= 1 << 16);

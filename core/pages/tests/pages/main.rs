@@ -4,6 +4,7 @@ mod damage;
 mod deltas;
 #[cfg(target_os = "linux")]
 mod disk_faults;
+mod drops;
 mod history;
 #[cfg(unix)]
 mod kills;

@@ -1,0 +1,44 @@
+//! What a power cut has left of a dropped database is not taken for a new one.
+
+use quorumlite_pages::proto::State;
+use quorumlite_pages::store::{Found, Store};
+use quorumlite_pages::{ChangeEncoder, FOLDER, Places, Shape, Writer};
+use tempfile::TempDir;
+
+const NAME: &str = "ann";
+
+/// A store that has created the file of [`NAME`], and has lost its first commit.
+fn open_after_power_cut() -> (Store, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let places = Places::load(dir.path()).unwrap();
+    std::fs::create_dir(dir.path().join(FOLDER)).unwrap();
+    Writer::create(&places.paths(NAME), 4096).unwrap();
+    let store = Store::open(places, Vec::new(), (0, 0, 0), Box::new(|_| Ok(Vec::new())));
+    (store.unwrap(), dir)
+}
+
+fn assert_absent(store: &Store) {
+    let found = store.inspect(NAME).unwrap();
+    assert!(matches!(&found, Found::Ready(opened) if opened.id == 0), "{found:?}");
+    assert_eq!(store.notice(), None);
+}
+
+#[test]
+fn the_creation_and_the_drop_are_replayed_together() {
+    let (store, _dir) = open_after_power_cut();
+    let shape = Shape { page_size: 4096, page_count: 2 };
+    let encoder = ChangeEncoder { database: NAME, base: State::default(), shape };
+    let creation = encoder.encode(None, [], |_, _| Ok(()), |_| Ok(())).unwrap();
+    let drop = ChangeEncoder::drop(NAME, creation.result()).unwrap();
+    store.apply(&[(1, vec![creation]), (2, vec![drop])], 2);
+    assert_absent(&store);
+}
+
+#[test]
+fn a_snapshot_skips_the_creation_and_the_drop() {
+    let (store, _dir) = open_after_power_cut();
+    store.reset(Vec::new(), 2);
+    assert!(matches!(store.inspect(NAME), Ok(Found::New)));
+    store.drop_leftover(NAME).unwrap();
+    assert_absent(&store);
+}
