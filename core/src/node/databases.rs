@@ -50,6 +50,9 @@ impl Node {
         match self.backend.route() {
             Route::Local(node) => {
                 let catalog = node.core()?.consensus.store().select(&patterns);
+                // A later read through the leader must find these too, although it may apply them later.
+                let newest = catalog.iter().map(|(_, state)| state.index).max();
+                self.backend.advance_to(newest.unwrap_or(0));
                 Ok(catalog.into_iter().map(|(name, _)| name).collect())
             }
             Route::Remote(node) => {

@@ -321,9 +321,7 @@ impl Databases {
                 Err(error) if is_chunk => Some(error.clone().with_effect(Effect::None)),
                 Err(error) => Some(error.clone()),
                 Ok(response)
-                    if !is_unknown
-                        || is_chunk
-                        || has_caught_up && seen == Err(TryRecvError::Empty) =>
+                    if !waits || is_chunk || has_caught_up && seen == Err(TryRecvError::Empty) =>
                 {
                     // The reason may be the request ID of another commit in the group.
                     let is_own = group.outcomes.len() == 1 || group.receipts.is_empty();

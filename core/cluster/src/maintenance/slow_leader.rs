@@ -82,6 +82,8 @@ async fn hand_over(peers: &Peers) {
         if !is_running || missing.is_none() && own.has_fast_disk() {
             return;
         }
+        // While a commit waits for its database file, the log is idle and would forget the delays.
+        consensus.probe_disk();
         env::sleep(HEARTBEAT).await;
     };
     match consensus.leadership.transfer_leadership(&successor).await {
