@@ -253,6 +253,16 @@ impl Services {
                 Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
             }
             Method::FetchDatabase => self.databases.serve_pages(body, None).await,
+            Method::Transfer => {
+                let request: proto::TransferRequest = codec::decode(body.clone(), "a transfer")?;
+                let response = self.consensus.service.handle(method, body).await?;
+                // A leader resigns with a transfer to itself.
+                if let Some(vote) = request.from_leader.filter(|vote| vote.node_id == request.to) {
+                    let round_trip = self.peers.longest_round_trip();
+                    self.failover.resigned(vote.node_id, vote.term, round_trip);
+                }
+                Ok(response)
+            }
             Method::LogBarrier => {
                 let request: proto::BarrierRequest = codec::decode(body, "a read")?;
                 let index = within(request.timeout_ms, self.consensus.log_barrier()).await?;

@@ -215,6 +215,10 @@ impl Databases {
             }
         };
         fetched.map_err(|cause| {
+            // The user must free space then, and not look for a backup.
+            if cause.code() == ErrorCode::SQLITE_FULL {
+                return cause;
+            }
             let error = error.with_advice(format_args!(
                 "no other node has provided a copy ({})",
                 cause.message()

@@ -1,4 +1,5 @@
-//! [`Failover`]: replaces a leader whose process has exited, without waiting for its lease.
+//! [`Failover`]: replaces a leader whose process has exited, or that has resigned, without waiting for
+//! its lease.
 //!
 //! If the connection closes and nothing listens at the leader's address, the voters campaign in
 //! turn. Pre-vote makes a false alarm harmless, because the other voters still honor the lease.
@@ -63,10 +64,20 @@ impl Failover {
         let (failover, instance) = (self.clone(), peer.instance.clone());
         self.replica.runtime.spawn(async move {
             if let Some(round_trip) = failover.probe_exit(&address, &instance).await {
+                tracing::info!(leader, "the leader's process has ended");
                 failover.replace(&leader, round_trip).await;
             }
             failover.probing.store(false, Ordering::Release);
         });
+    }
+
+    /// Starts a failover because `leader` has resigned in `term`. Its log is the longest, so it votes for
+    /// nobody, and election timeouts would take seconds to resolve a split vote.
+    pub(crate) fn resigned(self: &Arc<Self>, leader: String, term: u64, round_trip: Duration) {
+        if self.consensus.status().term == term {
+            let failover = self.clone();
+            self.replica.runtime.spawn(async move { failover.replace(&leader, round_trip).await });
+        }
     }
 
     /// Returns the round-trip time if `address` refuses connections, or if another process has
@@ -101,7 +112,6 @@ impl Failover {
     /// Ends the lease of `leader`, and campaigns after this node's stagger delay.
     async fn replace(&self, leader: &str, round_trip: Duration) {
         let Some(ended) = self.consensus.leadership.end_lease(leader).await else { return };
-        tracing::info!(leader, "the leader's process has ended");
         let mut voters = self.consensus.membership.voter_ids();
         voters.retain(|id| id != leader);
         let Some(rank) = voters.iter().position(|id| id == self.replica.node_id()) else { return };
