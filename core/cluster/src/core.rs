@@ -343,7 +343,12 @@ impl ClusterCore {
                         backup_watch::start(&core.backups);
                         observer::start_polling(&core.observer);
                         slow_leader::start(&core.peers, &core.writes);
-                        network_check::start(&core.peers, &core.client_tasks, &core.stop_clients);
+                        network_check::start(
+                            &core.peers,
+                            &core.databases.lease_table,
+                            &core.client_tasks,
+                            &core.stop_clients,
+                        );
                         fenced_locks::start(&core.peers, &core.writes);
                         removal::start(&core.membership);
                         voter_manager::start(&core.membership);

@@ -88,6 +88,8 @@ struct Queued {
     is_granted: bool,
     /// It gives way to a node that reports a grant: see `DatabaseLease.is_ending`.
     is_ending: bool,
+    /// When this leader granted it, until the node reports that it has the lease.
+    unconfirmed_since: Option<Instant>,
 }
 
 impl LeaseTable {
@@ -212,6 +214,16 @@ impl LeaseTable {
             .map(|it| it.node_id.clone())
     }
 
+    /// For how long `node_id` has kept asking for a lease that it was granted. A grant can include the
+    /// previous holder's commits, so it is lost with other large packets.
+    pub(crate) fn unconfirmed_for(&self, node_id: &str) -> Duration {
+        let state = self.state.lock();
+        let is_asking = |node: &Node| node.node_id == node_id && node.expiry > env::now();
+        let held = state.queues.values().filter_map(VecDeque::front);
+        let own = held.filter(|lease| state.nodes.get(&lease.instance).is_some_and(is_asking));
+        own.filter_map(|lease| lease.unconfirmed_since).min().map_or(Duration::ZERO, env::since)
+    }
+
     /// Passes a lease on, because its last commits are decided in `term`. Unless they are applied or refused,
     /// they must be `appended`, until [`LeaseTable::forget_appended`].
     pub(super) fn end(&self, term: u64, lease: LeaseId, appended: Option<AppendedCommits>) {
@@ -287,7 +299,13 @@ impl State {
             }
             queue.insert(
                 if is_granted { 0 } else { queue.len() },
-                Queued { instance, id: lease.id, is_granted, is_ending: lease.is_ending },
+                Queued {
+                    instance,
+                    id: lease.id,
+                    is_granted,
+                    is_ending: lease.is_ending,
+                    unconfirmed_since: None,
+                },
             );
         }
     }
@@ -346,6 +364,11 @@ impl State {
                 if (first.instance, first.id) == (instance, lease.id)
                     && (first.is_granted || is_open) =>
             {
+                if lease.status() != LeaseStatus::Waiting {
+                    first.unconfirmed_since = None;
+                } else if !first.is_granted {
+                    first.unconfirmed_since = Some(env::now());
+                }
                 first.is_granted = true;
                 if is_contended { LeaseStatus::Recalled } else { LeaseStatus::Held }
             }

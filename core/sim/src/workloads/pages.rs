@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorumlite::pages::{Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places};
+use quorumlite::pages::{
+    Mount, Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places,
+};
 use rusqlite::{Connection, OpenFlags, Result};
 
 use super::histories;
@@ -58,6 +60,9 @@ fn plain(database: usize, flags: OpenFlags) -> Result<Connection> {
 /// Runs transactions in bursts until the run quiesces.
 pub async fn run() {
     let work = || {
+        // As under `run`, the mount outlives the node. A new connection would otherwise use the plain file.
+        let dir = world().machine(caller()).running.as_ref().expect("this process").dir.clone();
+        let Ok(mount) = Mount::open(&dir) else { return };
         let mut client = None;
         while !world().is_quiescing() {
             if client.is_none() || rng::one_in(10) {
@@ -71,6 +76,7 @@ pub async fn run() {
             }
             sleep(rng::up_to(world().plan.think_time));
         }
+        mount.close();
     };
     tokio::task::spawn_blocking(work).await.expect("it does not panic");
 }
