@@ -71,8 +71,11 @@ impl Store {
     fn replay(&self, database: &Arc<Database>, file: &mut File) -> Result<()> {
         // Read first, so that the history includes it.
         let applied = self.applied.load(SeqCst);
+        let mut had_checksums = true;
         if file.writer.is_none() {
             self.notice_changes(&database.name, file);
+            // Opening creates them, even for a file of the application.
+            had_checksums = self.places.paths(&database.name).checksums.exists();
             self.open_writer(database, file)?;
         }
         let position = file.writer.as_ref().and_then(|writer| writer.position());
@@ -121,7 +124,7 @@ impl Store {
         let paths = self.places.paths(&database.name);
         if !state.exists() {
             (file.writer, file.is_damaged) = (None, false);
-            if !is_ours && paths.checksums.exists() && file.touched != Some(Touch::Whole) {
+            if !is_ours && had_checksums && file.touched != Some(Touch::Whole) {
                 self.drop_unrecognized(&database.name, &paths)?;
             } else {
                 self.drop_files(&database.name, &paths, is_ours)?;

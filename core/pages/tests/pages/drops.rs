@@ -23,15 +23,33 @@ fn assert_absent(store: &Store) {
     assert_eq!(store.notice(), None);
 }
 
-#[test]
-fn the_creation_and_the_drop_are_replayed_together() {
-    let (store, _dir) = open_after_power_cut();
+fn apply_creation_and_drop(store: &Store) {
     let shape = Shape { page_size: 4096, page_count: 2 };
     let encoder = ChangeEncoder { database: NAME, base: State::default(), shape };
     let creation = encoder.encode(None, [], |_, _| Ok(()), |_| Ok(())).unwrap();
     let drop = ChangeEncoder::drop(NAME, creation.result()).unwrap();
     store.apply(&[(1, vec![creation]), (2, vec![drop])], 2);
+}
+
+#[test]
+fn the_creation_and_the_drop_are_replayed_together() {
+    let (store, _dir) = open_after_power_cut();
+    apply_creation_and_drop(&store);
     assert_absent(&store);
+}
+
+#[test]
+fn a_replayed_drop_leaves_the_file_that_the_application_has_put_there_since() {
+    let (store, _dir) = open_after_power_cut();
+    let paths = store.places().paths(NAME);
+    std::fs::remove_file(&paths.checksums).unwrap();
+    let application = rusqlite::Connection::open(&paths.database).unwrap();
+    application.execute_batch("PRAGMA journal_mode = WAL; CREATE TABLE t(a)").unwrap();
+    drop(application);
+
+    apply_creation_and_drop(&store);
+    assert!(matches!(store.inspect(NAME), Ok(Found::New)));
+    assert_eq!(store.notice(), None);
 }
 
 #[test]
