@@ -117,6 +117,9 @@ pub struct CommitRequest {
     /// Set if the commits create the database: the log index that the sender had applied at its first attempt.
     #[prost(uint64, optional, tag = "11")]
     pub creates_after: ::core::option::Option<u64>,
+    /// Set if the commits build on `AppendedCommits`: their term.
+    #[prost(uint64, optional, tag = "12")]
+    pub inherited_term: ::core::option::Option<u64>,
 }
 /// See `LeasesRequest.instance` and `DatabaseLease.id`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

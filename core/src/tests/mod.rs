@@ -1,11 +1,11 @@
 //! Tests that stall a node's internals, which integration tests cannot reach.
 
 mod acknowledged;
-mod creations;
 mod failure;
 mod feature_versions;
 mod instructions;
 mod keys;
+mod late_commits;
 mod live_queries;
 mod lost_locks;
 mod members;

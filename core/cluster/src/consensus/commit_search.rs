@@ -30,6 +30,11 @@ impl Consensus {
         Ok(self.store().applied() > after && self.find_commits(after, changes)?.is_some())
     }
 
+    /// The term of the entry at `index`, if the log still has it.
+    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
+        self.log.term_at(index)
+    }
+
     fn find_commits(
         &self,
         after: u64,

@@ -53,6 +53,8 @@ struct Group {
     ends_lease: Option<LeaseId>,
     /// See `CommitRequest.creates_after`.
     creates_after: Option<u64>,
+    /// See `CommitRequest.inherited_term`.
+    inherited_term: Option<u64>,
     /// See `Commit.id`. A commit that needs it is conditional, and so alone in its group.
     id: u64,
     may_use_read_lease: bool,
@@ -196,6 +198,7 @@ impl Databases {
                 skips_read_leases,
                 ends_lease,
                 creates_after,
+                inherited_term: lock.inherited.as_ref().map(|inherited| inherited.term),
                 id,
                 may_use_read_lease,
                 sent,
@@ -407,6 +410,7 @@ impl Databases {
             skips_read_leases: false,
             ends_lease: group.ends_lease,
             creates_after: group.creates_after,
+            inherited_term: group.inherited_term,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
         let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);

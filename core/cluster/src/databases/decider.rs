@@ -174,6 +174,7 @@ impl Decider {
             fence,
             ends_lease,
             creates_after,
+            inherited_term,
             ..
         } = request;
         let (consensus, store) = (&self.replica.consensus, self.replica.consensus.store());
@@ -192,6 +193,11 @@ impl Decider {
                 return Ok(Decision::Refused(conflict()));
             }
             _ => {}
+        }
+        if let Some(inherited_term) = inherited_term
+            && consensus.term_at(base.index).is_some_and(|term| term != inherited_term)
+        {
+            return Ok(Decision::Refused(conflict()));
         }
         if let Some(index) = creates_after
             && self.has_existed(&database, index).await?

@@ -6,6 +6,9 @@
 //!
 //! The next leader may lack them. That is safe, because every commit names the version on which it has built,
 //! and a leader refuses a version that is not the last in its log. The transactions get `COMMIT_CONFLICT`.
+//!
+//! That refusal must be final, although the last holder may send its commits again. So a commit also names their
+//! term, and a delayed copy of it cannot succeed on the entry of a later leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +34,11 @@ impl Databases {
             |it: &&AppendedCommits| it.changes.first().is_some_and(|it| it.database == name);
         let Some(commits) = grant.inherited.iter().find(is_ours).cloned() else { return };
         let outcome = Outcome::default();
-        lock.inherited =
-            Some(Inherited { changes: commits.changes.clone(), outcome: outcome.clone() });
+        lock.inherited = Some(Inherited {
+            changes: commits.changes.clone(),
+            term: commits.term,
+            outcome: outcome.clone(),
+        });
         let (this, name, index) = (self.clone(), name.to_owned(), grant.index);
         self.replica.runtime.spawn(async move {
             let begun = env::now();

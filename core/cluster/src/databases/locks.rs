@@ -115,6 +115,8 @@ pub(super) struct Pending {
 /// The last commits of another node, on which the pending commits build. See [`super::inherited`].
 pub(super) struct Inherited {
     pub(super) changes: Vec<Change>,
+    /// That of the leader that has appended them.
+    pub(super) term: u64,
     pub(super) outcome: Outcome,
 }
 

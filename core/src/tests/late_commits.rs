@@ -1,7 +1,7 @@
-//! Requests to create a database that reach the leader late, or twice.
+//! Commits that reach the leader late, or twice.
 
 use quorumlite_cluster::proto::CommitRequest;
-use quorumlite_pages::proto::State;
+use quorumlite_pages::proto::{Change, State};
 use quorumlite_pages::{ChangeEncoder, Shape};
 
 use super::TEST_TIMEOUT;
@@ -41,5 +41,21 @@ async fn a_repeated_creation_does_not_bring_a_dropped_database_back() {
     assert!(!is_accepted(&node, &loser).await);
     assert!(is_accepted(&node, &unrelated).await);
     node.create_database("ann", None).await.unwrap();
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_does_not_succeed_on_a_base_that_a_later_leader_has_appended_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
+    let base = creation(&node, "ann");
+    assert!(is_accepted(&node, &base).await);
+    let change = Change { database: "ann".to_owned(), base_version: base.id, ..Change::default() };
+    let commit = CommitRequest { id: 1, changes: vec![change], creates_after: None, ..base };
+    let inherited_in = |term| CommitRequest { inherited_term: Some(term), ..commit.clone() };
+
+    let term = node.status().unwrap().term;
+    assert!(!is_accepted(&node, &inherited_in(term - 1)).await);
+    assert!(is_accepted(&node, &inherited_in(term)).await);
     node.close().await.unwrap();
 }
