@@ -79,7 +79,7 @@ class Network:
         rows = map(str.split, Path("/proc/net/tcp").read_text().splitlines())
         names = {f"socket:[{row[9]}]" for row in rows if [row[1][-4:], row[2][-4:]] == ports}
         for machine in self._machines:
-            if machine.processes and not names.isdisjoint(open_files(machine.process.pid)):
+            if any(names.intersection(open_files(it.pid)) for it in machine.processes):
                 return machine
         return None
 

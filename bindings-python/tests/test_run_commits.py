@@ -23,6 +23,8 @@ slow = pytest.mark.slow
 
 # In seconds. `run` ends the command after about 11 without a majority.
 SHORT_TIMEOUT = 4
+# In seconds. For this long, a node's new owner assumes that every instance is supervised.
+SUPERVISOR_DELAY = 10
 MAX_BYTES = 100_000
 # It runs the statements that appear in the file `request`. Like an application that finishes its
 # requests before it stops, it does not end at SIGTERM.
@@ -122,8 +124,8 @@ def test_a_commit_waits_beyond_its_timeout_for_the_majority(machines: list[Machi
     assert count_starts(machines) == 1
 
 
-def test_a_lost_commit_ends_the_instance(machines: list[Machine], network: Network) -> None:
-    instance = Instance(machines)
+def check_lost_commit(instance: Instance, network: Network) -> None:
+    machines = [instance.machine, *instance.standbys]
     instance.begin_insert()
     with network.without(instance.machine):
         instance.send("COMMIT")
@@ -132,6 +134,28 @@ def test_a_lost_commit_ends_the_instance(machines: list[Machine], network: Netwo
     assert instance.outcome("COMMIT") == "ended"
     eventually(lambda: count_starts(machines) == 2)
     assert find_active(machines).query("SELECT v FROM t") == ["other"]
+
+
+def test_a_lost_commit_ends_the_instance(machines: list[Machine], network: Network) -> None:
+    check_lost_commit(Instance(machines), network)
+
+
+@slow
+@pytest.mark.parametrize("pause", [0, SUPERVISOR_DELAY + 1])
+def test_a_lost_commit_ends_the_instance_after_run_has_taken_the_node_over(
+    machines: list[Machine], network: Network, pause: int
+) -> None:
+    for machine in machines:
+        machine.spawn("serve", "app.db.quorumlite")
+    for machine in machines:
+        machine.wait_for("ready")
+    instance = Instance(machines)
+    server = instance.machine.processes[0]
+    server.terminate()
+    server.wait()
+    eventually(lambda: has_leader([instance.machine]))
+    time.sleep(pause)
+    check_lost_commit(instance, network)
 
 
 @slow

@@ -16,7 +16,7 @@ use quorumlite_base::host::fork::{self, ForkGuard};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::{Mutex, RwLock};
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Open, Opened, Supervise};
+use quorumlite_pages::proto::{Empty, Open, Opened, Supervise};
 use quorumlite_pages::{Paths, Places, Reader, SharedMemory, resolve};
 
 use crate::client::Client;
@@ -333,6 +333,18 @@ impl Mount {
 }
 
 impl Supervision {
+    /// Tells the node again that the application is active, if another process has taken it over.
+    ///
+    /// # Errors
+    /// As [`Mount::supervise`].
+    pub fn renew(&mut self) -> Result<()> {
+        if self.1.call(Call::IsLockWanted(Empty {}), env::FOREVER).is_ok() {
+            return Ok(());
+        }
+        self.1 = Client::default();
+        self.send(true, false)
+    }
+
     /// Records what the application has done to the files, and ends the supervision.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use quorumlite::supervision::{Fence, Instance};
 use super::held_node::HeldNode;
 use super::monitor::{Condition, Monitor};
 use super::process::{ProcessTree, Signals};
-use super::replication::{self, WriterWatch};
+use super::replication::WriterWatch;
 use super::say;
 use crate::hooks;
 
@@ -101,7 +101,7 @@ pub async fn run(
         (_, end) => end,
     };
     if let Some(supervision) = supervision {
-        replication::finish(supervision, time).await;
+        supervision.finish(time).await;
     }
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {

@@ -6,11 +6,11 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorumlite::host::create_data_directory;
-use quorumlite::pages::{Mount, Options, Places, Supervision, check_format, set_places};
+use quorumlite::pages::{Mount, Options, Places, check_format, set_places};
 use quorumlite::supervision::{Fence, Instance};
 use quorumlite::{Error, ErrorCode, Result};
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::options::Variables;
 use super::say;
@@ -19,6 +19,8 @@ use crate::{hooks, paths};
 
 /// The variable that lists places, separated as in `PATH`.
 const DATABASES: &str = "QUORUMLITE_DATABASES";
+/// How often `run` checks whether another process has taken the node over.
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 
 pub struct Replication {
     /// The first place, as the user has named it.
@@ -77,12 +79,26 @@ impl Replication {
 
     /// Tells the node whether the application `is_active` here, and waits until it has adopted any
     /// new files.
-    pub async fn supervise(&self, fence: Option<Fence>, is_active: bool) -> Option<Supervision> {
+    pub async fn supervise(
+        &self,
+        fence: Option<Fence>,
+        is_active: bool,
+    ) -> Option<SupervisionTask> {
         let (mount, options) = (self.mount.clone(), Options { fence, ..self.options });
-        let (supervision, result) =
+        let (mut supervision, result) =
             spawn_blocking(move || mount.supervise(options, is_active)).await.ok()?;
         warn(result).await;
-        Some(supervision)
+        let (stop, stopped) = mpsc::channel();
+        let finished = spawn_blocking(move || {
+            while stopped.recv_timeout(RENEW_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                if is_active {
+                    // Between two owners, the next attempt succeeds. The status reports a bad file.
+                    _ = supervision.renew();
+                }
+            }
+            supervision.finish()
+        });
+        Some(SupervisionTask { stop, finished })
     }
 
     /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.
@@ -125,13 +141,21 @@ impl WriterWatch {
     }
 }
 
-/// Lets the node record what the application has done to the files, for at most `timeout`.
-pub async fn finish(supervision: Supervision, timeout: Duration) {
-    let finished = spawn_blocking(move || supervision.finish());
-    match tokio::time::timeout(timeout, finished).await {
-        Ok(result) => warn(result.unwrap_or(Ok(()))).await,
-        Err(_) if timeout.is_zero() => {}
-        Err(_) => say("warning: a changed file was not replicated in time: see `status`").await,
+/// Keeps the node informed that the application runs here, whichever process owns the node.
+pub struct SupervisionTask {
+    stop: mpsc::Sender<()>,
+    finished: JoinHandle<Result<()>>,
+}
+
+impl SupervisionTask {
+    /// Lets the node record what the application has done to the files, for at most `timeout`.
+    pub async fn finish(self, timeout: Duration) {
+        drop(self.stop);
+        match tokio::time::timeout(timeout, self.finished).await {
+            Ok(result) => warn(result.unwrap_or(Ok(()))).await,
+            Err(_) if timeout.is_zero() => {}
+            Err(_) => say("warning: a changed file was not replicated in time: see `status`").await,
+        }
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn not_confirmed(cause: Error) -> Error {
     if cause.effect() == Effect::None || cause.kind() == ErrorKind::Closed {
         return cause.with_effect(Effect::None);
     }
-    let message = "the transaction has changed nothing, but a majority of the voters did not confirm in \
-                   time that it saw current data: run it again";
+    let message = "the transaction was not committed, because a majority of the voters did not confirm \
+                   in time that it saw current data: run it again";
     Error::new(ErrorCode::Timeout, message)
 }

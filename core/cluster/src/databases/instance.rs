@@ -3,6 +3,9 @@
 //! `INSERT … RETURNING` commits when the driver resets the statement, and several drivers ignore that
 //! result. The application would take the rows for saved. So the commit waits for its outcome, and if it
 //! is lost, the supervisor kills the instance while it still waits. To the application, that is a crash.
+//!
+//! When another process takes the node over, the instance's commits can reach it before the supervisor
+//! does. A new owner therefore assumes at first that every fence is supervised.
 
 use std::time::Duration;
 
@@ -22,46 +25,47 @@ impl Databases {
         *self.lost_commit.lock() == Some(fence)
     }
 
-    /// Whether a supervisor on this machine runs the instance that has `fence`.
-    pub(super) fn is_supervised(&self, fence: Fence) -> bool {
-        self.active.borrow().contains(&Some(fence))
+    /// Whether a supervisor on this machine may be running the instance that has `fence`.
+    pub(super) fn may_be_supervised(&self, fence: Fence) -> bool {
+        !self.knows_supervisors.is_cancelled() || self.active.borrow().contains(&Some(fence))
     }
 
-    /// Runs a `commit` of the instance with `fence`.
+    /// Runs a `commit` of the instance with `fence`. If it is lost, this waits until the supervisor has acted.
+    ///
+    /// # Errors
+    /// A refusal of the commit; `CLOSED` once the supervision has ended. If that is because this node
+    /// closes, the connection takes the commit to the next owner.
     pub(super) async fn commit_or_end_instance(
         &self,
         fence: Fence,
         commit: impl Future<Output = Result<u64>>,
     ) -> Result<u64> {
         let began = env::now();
-        let result = tokio::select! {
-            biased;
-            result = commit => result,
-            () = self.instance_ended(fence) => {
-                return Err(Error::closed().with_effect(Effect::Unknown));
+        let unless_lost = async {
+            match commit.await {
+                Err(error) if is_lost(&error) || env::since(began) >= INSTANCE_TIMEOUT => {
+                    tracing::warn!(%error, "a commit of the active instance is lost");
+                    *self.lost_commit.lock() = Some(fence);
+                    std::future::pending().await
+                }
+                result => result,
             }
         };
-        let Err(error) = result else { return result };
-        if is_lost(&error) || env::since(began) >= INSTANCE_TIMEOUT {
-            self.end_instance(fence, &error).await;
+        tokio::select! {
+            biased;
+            result = unless_lost => result,
+            () = self.supervision_ended(fence) => Err(Error::closed().with_effect(Effect::Unknown)),
         }
-        Err(error)
     }
 
-    /// Tells the supervisor about a commit that was lost with `error`, and waits until it has acted.
-    pub(super) async fn end_instance(&self, fence: Fence, error: &Error) {
-        tracing::warn!(%error, "a commit of the active instance is lost");
-        *self.lost_commit.lock() = Some(fence);
-        self.instance_ended(fence).await;
-    }
-
-    async fn instance_ended(&self, fence: Fence) {
+    async fn supervision_ended(&self, fence: Fence) {
+        self.knows_supervisors.cancelled().await;
         _ = self.active.subscribe().wait_for(|active| !active.contains(&Some(fence))).await;
     }
 }
 
 /// Whether a commit has failed with `error` through no fault of its own, rather than been refused.
-pub(super) fn is_lost(error: &Error) -> bool {
+fn is_lost(error: &Error) -> bool {
     match error.code() {
         ErrorCode::InstanceReplaced | ErrorCode::NodeStopped | ErrorCode::CommitConflict => true,
         _ => error.effect() == Effect::Unknown,

@@ -93,6 +93,8 @@ pub struct Databases {
     active: watch::Sender<Vec<Option<Fence>>>,
     /// The last of those of which a failover has lost a commit.
     lost_commit: Mutex<Option<Fence>>,
+    /// Is cancelled once `active` can be trusted. Until then, a supervisor may have yet to connect.
+    knows_supervisors: CancellationToken,
     grace_period: GracePeriod,
     /// What the leader has sent with its last answer about leases.
     leader_limits: Mutex<SizeLimits>,
@@ -130,6 +132,10 @@ impl Databases {
         let is_alone = replica.server.is_none() && !replica.is_dial_out();
         let first_adoption = (!store.places().is_empty()).then(Arc::default);
         *peers.adoption.lock() = first_adoption.as_ref().map(Arc::downgrade).unwrap_or_default();
+        let knows_supervisors = CancellationToken::new();
+        if !config.socket || store.places().is_empty() {
+            knows_supervisors.cancel();
+        }
         let lease_table = Arc::new(LeaseTable::new(replica, &peers.paths));
         Arc::new(Databases {
             replica: replica.clone(),
@@ -144,6 +150,7 @@ impl Databases {
             store,
             active: watch::Sender::default(),
             lost_commit: Mutex::default(),
+            knows_supervisors,
             grace_period: GracePeriod::default(),
             leader_limits: Mutex::default(),
             first_adoption: Mutex::new(first_adoption),
@@ -179,6 +186,7 @@ impl Databases {
                 async {
                     env::sleep(SUPERVISOR_DELAY).await;
                     this.first_adoption.lock().take();
+                    this.knows_supervisors.cancel();
                 },
                 this.keep_checking(),
                 this.hand_over_after_faults(),

@@ -11,7 +11,7 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{
-    Commit, Condition, Grant, Lock, Open, Opened, Reply, Request, Supervise,
+    Commit, Condition, Grant, Lock, Open, Opened, Reply, Request, Resume, Supervise,
 };
 use quorumlite_pages::store::User;
 use quorumlite_sqlite::with_stack;
@@ -284,7 +284,7 @@ impl Session {
             Some(Call::Reach(index)) => reply.index = databases.reach(index, deadline).await?,
             Some(Call::Lock(lock)) => reply.grant = self.lock(databases, lock, deadline).await?,
             Some(Call::Resume(request)) => {
-                reply.index = databases.resume(request, &mut self.lock, deadline).await?
+                reply.index = self.resume(databases, request, deadline).await?
             }
             Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
             Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,
@@ -399,7 +399,8 @@ impl Session {
         let began = env::now();
         // A lock that this node has revoked is no failover, and drivers do report a failure to begin.
         let can_be_lost = self.lock.is_some() && !commit.continues;
-        let instance = commit.fence.filter(|fence| can_be_lost && databases.is_supervised(*fence));
+        let instance =
+            commit.fence.filter(|fence| can_be_lost && databases.may_be_supervised(*fence));
         let committed = match instance {
             Some(fence) => {
                 let submitted = self.submit(databases, commit, timeout.max(INSTANCE_TIMEOUT));
@@ -415,6 +416,27 @@ impl Session {
             databases.counters.wrote(&committed);
         }
         committed
+    }
+
+    /// As [`Session::commit`], for a commit that an earlier owner of the node has not answered.
+    async fn resume(
+        &mut self,
+        databases: &Arc<Databases>,
+        request: Resume,
+        deadline: Instant,
+    ) -> Result<u64> {
+        let commit = request.commit.as_ref();
+        let is_confirmation = commit.is_some_and(Commit::is_confirmation);
+        let fence = commit.and_then(|commit| commit.fence);
+        let resumed = match fence.filter(|fence| databases.may_be_supervised(*fence)) {
+            Some(fence) => {
+                let deadline = deadline.max(env::now() + INSTANCE_TIMEOUT);
+                let resumed = databases.resume(request, &mut self.lock, deadline);
+                databases.commit_or_end_instance(fence, resumed).await
+            }
+            None => databases.resume(request, &mut self.lock, deadline).await,
+        };
+        if is_confirmation { resumed.map_err(not_confirmed) } else { resumed }
     }
 
     /// Queues `commit`. Unless it is a chunk, this waits for the outcome.
@@ -489,6 +511,7 @@ impl Session {
             }
             active.extend(fence);
         });
+        databases.knows_supervisors.cancel();
         self.active = fence;
     }
 }

@@ -21,10 +21,8 @@ use quorumlite_pages::proto::{Change, Commit, Grant, Resume};
 
 use super::Databases;
 use super::commits::result_of;
-use super::confirmation::not_confirmed;
 use super::decider::conflict;
 use super::grace_period::Arrival;
-use super::instance::is_lost;
 use super::locks::Ticket;
 use crate::consensus::codec;
 
@@ -89,14 +87,7 @@ impl Databases {
         if result.is_err() {
             *lock = None;
         }
-        if let Err(error) = &result
-            && let Some(fence) = chain.commit.fence
-            && self.is_supervised(fence)
-            && is_lost(error)
-        {
-            self.end_instance(fence, error).await;
-        }
-        if chain.commit.is_confirmation() { result.map_err(not_confirmed) } else { result }
+        result
     }
 
     /// The inner error says that no attempt will ever succeed. The outer one concerns only this attempt.
