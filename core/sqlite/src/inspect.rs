@@ -89,19 +89,30 @@ impl Connection {
         Ok(Some(tables).filter(|tables| !tables.is_empty()))
     }
 
-    /// Whether `statement` is a `CREATE … IF NOT EXISTS` with nothing to do.
-    pub fn is_no_op(&mut self, statement: &Statement, limits: &Limits) -> bool {
-        let creates = crate::sql::begins_with(&statement.sql, &["CREATE"]);
-        let Some(Ok(program)) =
-            creates.then(|| self.run(&format!("EXPLAIN {}", statement.sql), limits))
-        else {
-            return false;
-        };
-        // P2 of this instruction is 0 for a read.
-        let mut begins =
-            program.values().iter().filter(|it| it[1].as_str() == Some("Transaction")).peekable();
-        begins.peek().is_some() && begins.all(|it| it[3].as_i64() == Some(0))
+    /// Where the object is, if `statement` is a `CREATE … IF NOT EXISTS` with nothing to do.
+    pub fn find_existing(&mut self, statement: &Statement, limits: &Limits) -> Option<Schema> {
+        if !crate::sql::begins_with(&statement.sql, &["CREATE"]) {
+            return None;
+        }
+        let program = self.run(&format!("EXPLAIN {}", statement.sql), limits).ok()?;
+        // P1 of this instruction is 1 for the temporary database, and P2 is 0 for a read.
+        let begins = program.values().iter().filter(|it| it[1].as_str() == Some("Transaction"));
+        let begins: Vec<_> = begins.collect();
+        if begins.is_empty() || begins.iter().any(|it| it[3].as_i64() != Some(0)) {
+            return None;
+        }
+        let is_temporary = begins.iter().all(|it| it[2].as_i64() == Some(1));
+        Some(if is_temporary { Schema::Temporary } else { Schema::Stored })
     }
+}
+
+/// The kind of schema that has an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Schema {
+    /// That of a database file.
+    Stored,
+    /// The connection's own.
+    Temporary,
 }
 
 /// Runs `PRAGMA quick_check`, and returns the first damage that it finds.

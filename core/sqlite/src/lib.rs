@@ -42,7 +42,7 @@ pub use connection::{Connection, Cursor, Limits, MAX_RESULT_BYTES, Outcome, init
 pub use copy::with_sequences;
 pub use error::{deferred_violation, locate, sqlite_error, write_in_query};
 pub use hooks::timed_out;
-pub use inspect::{ColumnInfo, StatementInfo, integrity_check, quick_check};
+pub use inspect::{ColumnInfo, Schema, StatementInfo, integrity_check, quick_check};
 pub use per_database::PerDatabase;
 pub use plain_file::prepare_plain_file;
 pub use pool::{HolderPermit, Pool, Pooled, Read};

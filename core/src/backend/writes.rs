@@ -53,7 +53,7 @@ impl Backend {
         }
         let all = statements.to_vec();
         let found = self.inspect(move |connection, limits| {
-            Ok(all.iter().all(|it| connection.is_no_op(it, limits)))
+            Ok(all.iter().all(|it| connection.find_existing(it, limits).is_some()))
         });
         found.await.unwrap_or(false)
     }

@@ -10,7 +10,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    Access, Connection, Control, Digest, Limits, Observed, Step, digest_error, mentions,
+    Access, Connection, Control, Digest, Limits, Observed, Schema, Step, digest_error, mentions,
 };
 use quorumlite_vfs::{CONDITIONS_TABLE, with_recorded};
 
@@ -30,6 +30,7 @@ pub(super) struct Record {
     pub(super) changes_schema: bool,
     /// A statement uses both temporary and replicated tables, so the leader cannot run it.
     pub(super) needs_connection: bool,
+    is_on_device: bool,
 }
 
 struct Entry {
@@ -43,6 +44,10 @@ struct Entry {
 }
 
 impl Record {
+    pub(super) fn new(is_on_device: bool) -> Record {
+        Record { is_on_device, ..Record::default() }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -56,10 +61,15 @@ impl Record {
         limits: &Limits,
         sink: Sink<'_>,
     ) -> Result<TransactionResult> {
-        // A device starts offline, and may not change the schema.
-        let is_no_op = access.writes_main()
-            && access.tables.is_empty()
-            && connection.is_no_op(&statement, limits);
+        let may_be_no_op = access.writes_main() && access.tables.is_empty();
+        let existing = may_be_no_op.then(|| connection.find_existing(&statement, limits));
+        let is_no_op = match existing.flatten() {
+            // The object may have been dropped since the snapshot, which only the leader can tell. But a
+            // device starts offline, and may not change the schema.
+            Some(Schema::Stored) => self.is_on_device,
+            Some(Schema::Temporary) => true,
+            None => false,
+        };
         let is_stored = || {
             ["user_version", "application_id", "defer_foreign_keys"]
                 .iter()

@@ -284,8 +284,9 @@ impl State {
         connection.native().set_speculative(is_recorded || is_read_only);
         let has_snapshot = is_immediate && !is_read_only;
         connection.run(if has_snapshot { "BEGIN IMMEDIATE" } else { "BEGIN" }, limits)?;
-        let (now, cancel, record) =
-            (env::now(), limits.cancel.clone(), is_recorded.then(Record::default));
+        let now = env::now();
+        let cancel = limits.cancel.clone();
+        let record = is_recorded.then(|| Record::new(self.node.is_dial_out()));
         let (savepoints, is_savepoint, wants_keys_off, expiry, watched) = Default::default();
         self.open = Some(Open {
             mode,

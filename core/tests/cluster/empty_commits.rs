@@ -103,6 +103,12 @@ async fn a_replaced_leader_does_not_confirm_its_old_schema() {
     ] {
         let error = session.execute(sql, ()).await.expect_err(sql);
         assert_eq!(error.effect(), Effect::None, "{error}");
+
+        let mode = TransactionMode::Optimistic;
+        let options = TransactionOptions { mode, timeout: Some(SHORT), ..Default::default() };
+        let transaction = cluster.nodes[0].begin(options).unwrap();
+        transaction.execute(sql, ()).await.unwrap();
+        transaction.commit().await.expect_err(sql);
     }
     cluster.close().await;
 }

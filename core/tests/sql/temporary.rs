@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumlite::{
     BackupOptions, Config, Consistency, ErrorKind, LoadOptions, Node, Session, SessionOptions,
-    Statement, Value, params,
+    Statement, TransactionMode, Value, params,
 };
 
 use crate::support::{Cluster, equal_content, eventually};
@@ -44,6 +44,18 @@ async fn all(session: &Session, sql: &str) -> String {
 
 async fn code(session: &Session, sql: &str) -> String {
     session.execute(sql, ()).await.expect_err(sql).code().as_str().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_optimistic_transaction_keeps_an_existing_temporary_index_from_the_leader() {
+    let (_dir, node, _) = standalone().await;
+    let options =
+        SessionOptions { transaction_mode: TransactionMode::Optimistic, ..Default::default() };
+    let session = node.session(options).unwrap();
+    run(&session, "CREATE TEMP TABLE x(a); CREATE INDEX xa ON x(a)").await;
+    run(&session, "BEGIN; CREATE INDEX IF NOT EXISTS xa ON x(a); INSERT INTO t VALUES (3); COMMIT")
+        .await;
+    assert_eq!(all(&session, "SELECT * FROM t").await, "1 2 3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
