@@ -30,7 +30,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// What this node knows about its paths to the other members.
 pub(crate) struct NetworkPaths {
     replica: Arc<Replica>,
-    /// By member ID, for those that have sent a report and were still connected in the last round.
+    /// By member ID, for those that have sent a report and were connected during the last round.
     paths: Mutex<BTreeMap<String, Path>>,
     /// The members that other nodes have asked this one to probe.
     requested: Mutex<BTreeSet<String>>,

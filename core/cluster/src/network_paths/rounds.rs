@@ -52,6 +52,7 @@ impl NetworkPaths {
     /// fastest successful probe, or zero.
     async fn run_round(&self, suspects: &BTreeSet<String>, is_late: &Notify) -> Duration {
         let others: Vec<_> = self.replica.consensus.membership.others().collect();
+        let mut connected = self.connected_members();
         let mut probes = Vec::new();
         for member in &others {
             if member.role == Role::Voter || suspects.contains(&member.node_id) {
@@ -65,8 +66,8 @@ impl NetworkPaths {
         }
         let results = join_all(probes).await;
 
-        let connected = others.iter().filter(|member| self.is_connected(member));
-        let connected: BTreeSet<_> = connected.map(|member| &member.node_id).collect();
+        // A lost packet stalls its connection until that is closed, which must not count as a repair.
+        connected.extend(self.connected_members());
         let mut durations = Vec::new();
         let mut paths = self.paths.lock();
         for (member, report, result) in results.into_iter().flatten() {
@@ -95,6 +96,11 @@ impl NetworkPaths {
             requests.push(self.exchange_reports(member, suspects.clone()));
         }
         join_all(requests).await;
+    }
+
+    fn connected_members(&self) -> BTreeSet<String> {
+        let others = self.replica.consensus.membership.others();
+        others.filter(|member| self.is_connected(member)).map(|member| member.node_id).collect()
     }
 
     pub(crate) fn is_connected(&self, member: &MemberEntry) -> bool {
