@@ -19,6 +19,8 @@ const LOG: u64 = MAX_LOG_BYTES * 5 / 2;
 /// The log, databases of up to 2 MiB, an interrupted snapshot of the same size, and a WAL, which is
 /// rewound after the commit that takes it to 8 MiB.
 const DIRECTORY: u64 = LOG + (2 + 2 + 8 + 2) * MIB;
+/// The WALs of the two further databases that the devices with tokens fill.
+const TOKEN_DATABASES: u64 = 2 * 8 * MIB;
 /// The log's cache and write buffer. Excludes SQLite's allocations.
 const HEAP: u64 = 3 * MIB;
 /// The buffers of six connections.
@@ -26,9 +28,11 @@ const HEAP_PER_MACHINE: u64 = MIB;
 
 pub fn check() {
     let max_heap = HEAP + HEAP_PER_MACHINE * world().plan.machines.max(3) as u64;
+    let max_directory =
+        DIRECTORY + if world().plan.token_devices > 0 { TOKEN_DATABASES } else { 0 };
     for machine in world().every_machine() {
         let is_within =
-            |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= max_heap;
+            |(log, directory, heap)| log <= LOG && directory <= max_directory && heap <= max_heap;
         let holds = world().wait_until(CLEANUP_TIMEOUT, || sizes(machine).is_some_and(is_within));
         let (log, directory, heap) = sizes(machine).unwrap_or_default();
         let found = format!(
@@ -36,7 +40,7 @@ pub fn check() {
             name(machine)
         );
         if !holds {
-            broken!("{found}; the bounds are {LOG}, {DIRECTORY} and {max_heap}")
+            broken!("{found}; the bounds are {LOG}, {max_directory} and {max_heap}")
         }
         // Omit the heap size: it depends on path lengths, which the seed does not determine.
         note!("{} has a log of {log} and files of {directory} bytes", name(machine));

@@ -142,11 +142,7 @@ pub fn duplicate() {
 
 pub fn slow_down() {
     let rate = rng::pick(&[8_000, 100_000, 1_000_000]);
-    degrade_some(
-        format!("{rate} bytes a second"),
-        |link| link.rate = Some(rate),
-        |link| link.rate = None,
-    );
+    degrade_some(format!("{rate} bytes a second"), |link| link.rate = Some(rate), Link::speed_up);
 }
 
 pub fn reset() {

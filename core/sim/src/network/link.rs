@@ -49,6 +49,12 @@ impl Link {
         }
     }
 
+    /// Ends the throttling. New packets no longer wait for those that were queued at the slow rate.
+    pub fn speed_up(&mut self) {
+        self.rate = None;
+        self.busy_until = Duration::ZERO;
+    }
+
     /// The arrival time of `bytes` bytes sent now.
     pub(super) fn arrival(&mut self, bytes: usize) -> Duration {
         let sending =
