@@ -287,7 +287,8 @@ impl Bootstrap {
             if ready.as_ref().is_err_and(|e| e.code() != ErrorCode::NoLeader) {
                 ready = or_while_replaying(ready);
             }
-            if ready.as_ref().is_err_and(|e| e.retryable()) {
+            // If it already leads at the deadline, its first read times out instead.
+            if ready.as_ref().is_err_and(|e| e.retryable() || e.code() == ErrorCode::Timeout) {
                 ready = self.lead_and_catch_up(env::now() + GRACE).await;
             }
         }
