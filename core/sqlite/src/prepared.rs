@@ -15,6 +15,7 @@ use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
 use crate::authorizer::Access;
 use crate::error::{from_code, last_error};
 use crate::guards::redaction::Redaction;
+use crate::sql::begins_with;
 
 /// A function of SQLite that describes a column.
 pub(crate) type ColumnText = unsafe extern "C" fn(*mut sqlite3_stmt, c_int) -> *const c_char;
@@ -56,8 +57,10 @@ impl Prepared {
             if code != ffi::SQLITE_OK {
                 return Err(last_error(db));
             }
-            let is_read_only =
-                ffi::sqlite3_stmt_readonly(handle) != 0 || ffi::sqlite3_stmt_isexplain(handle) != 0;
+            // For triggers only, SQLite calls a CREATE or DROP read-only if it has nothing to do.
+            let only_reads =
+                ffi::sqlite3_stmt_readonly(handle) != 0 && !begins_with(sql, &["CREATE", "DROP"]);
+            let is_read_only = only_reads || ffi::sqlite3_stmt_isexplain(handle) != 0;
             let control =
                 access.control.clone().filter(|_| ffi::sqlite3_stmt_isexplain(handle) == 0);
             let numbers = 1..=ffi::sqlite3_bind_parameter_count(handle);

@@ -91,6 +91,8 @@ async fn a_replaced_leader_does_not_confirm_its_old_value() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_leader_does_not_confirm_its_old_schema() {
     let cluster = start().await;
+    let trigger = "CREATE TRIGGER IF NOT EXISTS h AFTER DELETE ON t BEGIN SELECT 1; END";
+    cluster.nodes[0].execute(trigger, ()).await.unwrap();
     let options = SessionOptions { timeout: Some(SHORT), ..Default::default() };
     let session = cluster.nodes[0].session(options).unwrap();
     cluster.replace_leader().await;
@@ -100,6 +102,7 @@ async fn a_replaced_leader_does_not_confirm_its_old_schema() {
         "DROP TABLE IF EXISTS u",
         "DROP TRIGGER IF EXISTS g",
         "/* again */ create table if not exists t(a)",
+        trigger,
     ] {
         let error = session.execute(sql, ()).await.expect_err(sql);
         assert_eq!(error.effect(), Effect::None, "{error}");
