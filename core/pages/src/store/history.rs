@@ -11,9 +11,6 @@ use crate::proto::{Change, State};
 /// The log keeps the chunks of an unfinished commit for this long after the last one.
 const UPLOAD_TIME: Duration = Duration::from_secs(120);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// A file that has missed this many entries in a row is fetched instead of replayed. Only a node with
-/// a sound file can have committed so many, so this loses nothing.
-const MAX_MISSED_ENTRIES: u32 = 16;
 
 /// The index of a log entry, and the number of a change within it.
 pub(super) type Part = (u64, usize);
@@ -21,13 +18,12 @@ pub(super) type Part = (u64, usize);
 #[derive(Default)]
 pub(super) struct History {
     pub(super) state: State,
-    /// The commits that the file may lack after a power cut, oldest first.
+    /// The commits that the file may lack after a power cut, oldest first. They stay while it has a
+    /// problem, however many come: all members may have one, while a device goes on committing.
     pub(super) unsynced: Vec<Commit>,
     upload: Option<Upload>,
     /// Why the file is not in `state`.
     pub(super) problem: Option<Error>,
-    /// The number of entries since it has had a problem.
-    missed_entries: u32,
     /// A transfer is running, after which the file needs the commits that have come meanwhile.
     pub(super) is_fetching: bool,
 }
@@ -58,9 +54,8 @@ struct Upload {
 }
 
 impl History {
-    /// Adds the next change, which a file that has survived a restart `may_have` already. Returns whether
-    /// it replaces or drops an existing database.
-    pub(super) fn record(&mut self, part: Part, change: &Change, may_have: bool) -> bool {
+    /// Adds the next change. Returns whether it replaces or drops an existing database.
+    pub(super) fn record(&mut self, part: Part, change: &Change) -> bool {
         let state = State { index: part.0, ..change.result() };
         let upload = self.upload.take().filter(|upload| upload.version == state.version);
         let pages = upload.as_ref().map_or(0, |upload| upload.pages);
@@ -85,21 +80,8 @@ impl History {
             return false;
         }
         let (version, checksum) = (change.base_version, change.base_checksum);
-        let mut base = Position { index: part.0 - 1, version, checksum };
-        let is_missed = self.problem.is_some() && !state.is_independent() && !may_have;
-        self.missed_entries =
-            if is_missed { self.missed_entries + u32::from(part.1 == 0) } else { 0 };
-        let is_given_up = self.missed_entries > MAX_MISSED_ENTRIES && !self.is_fetching;
-        if is_given_up {
-            base = self.unsynced.drain(..).next().map_or(base, |first| first.base);
-            parts.clear();
-        }
-        self.push(Commit {
-            base,
-            state,
-            parts,
-            first_index: (!is_given_up).then_some(first_index),
-        });
+        let base = Position { index: part.0 - 1, version, checksum };
+        self.push(Commit { base, state, parts, first_index: Some(first_index) });
         state.is_independent() && version != 0
     }
 
@@ -176,7 +158,29 @@ impl History {
 
 #[cfg(test)]
 mod tests {
+    use quorumlite_base::error::ErrorCode;
+
     use super::*;
+
+    #[test]
+    fn the_log_keeps_every_commit_that_a_file_with_a_problem_has_missed() {
+        let problem =
+            Some(Error::new(ErrorCode::DatabaseUnavailable, "the file cannot be written"));
+        let mut history = History { problem, ..History::default() };
+        for index in 1..=100 {
+            let state = State {
+                id: 1,
+                version: index + 1,
+                page_size: 4096,
+                page_count: 9,
+                ..State::default()
+            };
+            let change = Change { state: Some(state), base_version: index, ..Change::default() };
+            history.record((index, 0), &change);
+        }
+        assert_eq!(history.first_needed(), Some(1));
+        assert_eq!(history.unsynced.len(), 100);
+    }
 
     #[test]
     fn the_log_keeps_the_rest_of_a_commit_whose_first_chunks_a_snapshot_has_skipped() {
@@ -184,9 +188,9 @@ mod tests {
             Some(State { id: 1, version: 2, page_size: 4096, page_count: 9, ..State::default() });
         let last = Change { state, base_version: 1, chunks: 4, ..Change::default() };
         let mut history = History::default();
-        history.record((7, 0), &Change { is_chunk: true, chunks: 3, ..last.clone() }, false);
+        history.record((7, 0), &Change { is_chunk: true, chunks: 3, ..last.clone() });
         assert_eq!(history.first_needed(), Some(7));
-        history.record((8, 0), &last, false);
+        history.record((8, 0), &last);
         assert_eq!(history.first_needed(), Some(7));
     }
 }

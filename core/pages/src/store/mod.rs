@@ -331,7 +331,7 @@ impl Store {
         let database = self.database(&changes.first()?.database);
         let mut history = database.history.lock();
         for (slot, change) in changes.iter().enumerate() {
-            if history.record((index, slot), change, index <= self.logged) {
+            if history.record((index, slot), change) {
                 self.memory().next_epoch();
             }
         }
