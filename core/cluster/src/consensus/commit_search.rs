@@ -30,9 +30,15 @@ impl Consensus {
         Ok(self.store().applied() > after && self.find_commits(after, changes)?.is_some())
     }
 
-    /// The term of the entry at `index`, if the log still has it.
-    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
-        self.log.term_at(index)
+    /// Whether the applied entry at `index` is from `term`, whose leader has appended an entry with the
+    /// same commits. `None` if the log no longer shows it.
+    pub(crate) fn is_from_term(&self, index: u64, term: u64) -> Option<bool> {
+        if let Some(found) = self.log.term_at(index) {
+            return Some(found == term);
+        }
+        // If the log has reached the end of the purged entries in `term`, it has no later leader's copy.
+        let purged = self.log.state().purged?;
+        (index <= purged.index && purged.term == term).then_some(true)
     }
 
     fn find_commits(

@@ -195,7 +195,7 @@ impl Decider {
             _ => {}
         }
         if let Some(inherited_term) = inherited_term
-            && consensus.term_at(base.index).is_some_and(|term| term != inherited_term)
+            && !self.was_appended_in(base, inherited_term)?
         {
             return Ok(Decision::Refused(conflict()));
         }
@@ -254,6 +254,14 @@ impl Decider {
             self.lease_table.forget_appended(&commits.database);
         }
         Ok(Decision::Appended(appended?.0))
+    }
+
+    /// Whether the entry of `base` is the one that the leader of `term` has appended, and no later copy.
+    ///
+    /// # Errors
+    /// `COMMIT_CONFLICT` if the log no longer shows it. That is no refusal, because the next leader's may.
+    fn was_appended_in(&self, base: State, term: u64) -> Result<bool> {
+        self.replica.consensus.is_from_term(base.index, term).ok_or_else(conflict)
     }
 
     /// Version 0 is the only one that a database can have twice. Without this check, a late copy of a
