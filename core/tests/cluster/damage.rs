@@ -83,6 +83,20 @@ async fn two_damaged_replicas_of_three_are_repaired_from_the_third() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_the_disk_keeps_refusing_is_replaced() {
+    let mut cluster = start(|config| config).await;
+    cluster.nodes[2].close().await.unwrap();
+    // Like a bad sector, a folder in the WAL's place fails every attempt to use this file.
+    let wal = cluster.data_dir(2).join(format!("{MAIN}-wal"));
+    _ = fs::remove_file(&wal);
+    fs::create_dir(&wal).unwrap();
+    cluster.nodes[0].execute(WRITE, ()).await.unwrap();
+    cluster.nodes[2] = cluster.open(2).await.unwrap();
+    eventually("a repair", || async { value(&cluster.nodes[2]).await.ok() }).await;
+    finish(cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_system_database_gives_no_wrong_result_and_is_repaired() {
     let mut cluster = start(|config| config).await;
     // Only a retry with this key reads the page with its result.

@@ -38,6 +38,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the only copy of a database is tried again after the file system has reported an error.
 const DISK_ERROR_TIME: Duration = Duration::from_secs(1);
+/// A file that the disk has refused for this long is replaced by another node's.
+const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
 /// This node may take this long to catch up with one that asks for pages.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -157,7 +159,7 @@ impl Databases {
         }
         match found {
             Ok(Found::Ready(_) | Found::New) => Ok(()),
-            Err(error) if error.kind() != ErrorKind::Corruption => Err(error),
+            Err(error) if !self.needs_copy(name, &error) => Err(error),
             Ok(Found::Deleted(error) | Found::Changed { error, .. }) | Err(error) => {
                 let findings = &self.replica.file_faults.findings;
                 findings.send_if_modified(|it| it.damaged.insert(name.to_owned()));
@@ -166,6 +168,14 @@ impl Databases {
                 Ok(())
             }
         }
+    }
+
+    /// Whether only a copy from another node helps against the problem `error` of `name`.
+    fn needs_copy(&self, name: &str, error: &Error) -> bool {
+        let has_bad_sector = is_disk_error(error)
+            && !self.replica.has_only_copy()
+            && self.store.time_with_problem(name) >= BAD_SECTOR_TIME;
+        error.kind() == ErrorKind::Corruption || has_bad_sector
     }
 
     /// The table at the top of this file. An action has the fence of the active instance.

@@ -24,7 +24,9 @@ pub(super) struct History {
     upload: Option<Upload>,
     /// Why the file is not in `state`.
     pub(super) problem: Option<Error>,
-    /// A transfer is running, after which the file needs the commits that have come meanwhile.
+    /// When the last problem began.
+    pub(super) failed_at: Option<Instant>,
+    /// A transfer or a check has the file, so that commits wait.
     pub(super) is_fetching: bool,
 }
 

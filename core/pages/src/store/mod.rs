@@ -313,6 +313,13 @@ impl Store {
         problems
     }
 
+    /// For how long the database `name` has had a problem. This does not block.
+    pub fn time_with_problem(&self, name: &str) -> Duration {
+        let database = self.database(name);
+        let history = database.history.lock();
+        history.problem.as_ref().and(history.failed_at).map_or(Duration::ZERO, env::since)
+    }
+
     /// Says which file was last kept aside, and why, until the user has removed it.
     pub fn notice(&self) -> Option<String> {
         self.notice.lock().clone().filter(|(kept, _)| kept.exists()).map(|(_, text)| text)
@@ -374,6 +381,7 @@ impl Store {
         let error = error.context(path.display());
         let is_new = database.history.lock().problem.replace(error.clone()).is_none();
         if is_new {
+            database.history.lock().failed_at = Some(env::now());
             self.failed.lock().insert(database.name.clone(), database.clone());
             tracing::warn!(%error, "a database cannot be used on this node");
             self.memory().next_epoch();

@@ -27,6 +27,8 @@ use crate::writer::Writer;
 
 /// Beyond this many open databases, those without a user are closed at once. Each has five descriptors.
 const MAX_OPEN: usize = 128;
+/// A transaction that has written this much to the WAL takes no further commit.
+const BATCH_BYTES: u64 = 8 << 20;
 const MISSED: &str = "the file lacks commits that are no longer in this node's log";
 
 impl Store {
@@ -158,7 +160,7 @@ impl Store {
         written
     }
 
-    /// Applies `commits`, which lead to `state`, as one transaction.
+    /// Applies `commits`, which lead to `state`.
     fn write(&self, writer: &mut Writer, commits: &[Commit], state: State) -> Result<()> {
         let mut position = state.position();
         if !self.has_log.load(SeqCst) {
@@ -170,9 +172,25 @@ impl Store {
             }
             return Ok(writer.identify(position).map(drop)?);
         }
+        let mut rest = self.write_batch(writer, commits, state)?;
+        while !rest.is_empty() {
+            writer.rewind_wal()?;
+            rest = self.write_batch(writer, rest, state)?;
+        }
+        Ok(())
+    }
+
+    /// Applies the first of `commits` as one transaction, and returns the rest. A long backlog would
+    /// otherwise need room in the WAL for every version of every page, and could fail for ever.
+    fn write_batch<'a>(
+        &self,
+        writer: &mut Writer,
+        commits: &'a [Commit],
+        state: State,
+    ) -> Result<&'a [Commit]> {
         let (mut transaction, mut read) = (writer.begin()?, None::<Entry>);
         let recent = self.recent.lock().clone();
-        for commit in commits {
+        for (done, commit) in (1..).zip(commits) {
             if commit.state.is_independent() {
                 transaction.resize(Shape { page_count: 1, ..state.shape() })?;
                 transaction.put(1, &empty_database(state.page_size))?;
@@ -188,8 +206,18 @@ impl Store {
                 let change = changes.get(slot).ok_or(Error::Malformed)?;
                 transaction.apply(Delta::parse(&change.delta)?)?;
             }
+            let rest = &commits[done..];
+            // A position cannot lie within an entry. Without a log, it needs a recorded intent.
+            let may_end = rest.first().is_some_and(|next| next.state.index > commit.state.index)
+                && commit.state.exists()
+                && self.has_log.load(SeqCst);
+            if may_end && transaction.wal_bytes() >= BATCH_BYTES {
+                transaction.commit(commit.state.position())?;
+                return Ok(rest);
+            }
         }
-        Ok(transaction.commit(position)?)
+        transaction.commit(state.position())?;
+        Ok(&[])
     }
 
     /// Opens the file, if there is one that can be a replica.

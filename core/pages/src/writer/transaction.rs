@@ -104,6 +104,11 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    /// The size in bytes of the frames that it has written to the WAL so far.
+    pub(crate) fn wal_bytes(&self) -> u64 {
+        self.state.end_of(self.state.frames) - self.state.end_of(self.writer.state.frames)
+    }
+
     /// Makes the changes visible as `position`. They are durable only after [`Writer::sync`].
     ///
     /// # Errors

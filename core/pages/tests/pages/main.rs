@@ -1,5 +1,6 @@
 //! Tests of the page store. Real SQLite produces the pages, and judges the files.
 
+mod backlog;
 mod damage;
 mod deltas;
 #[cfg(target_os = "linux")]
