@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorumlite_base::env;
 use quorumlite_base::role::Role;
 use quorumlite_transport::Lane;
 use tokio::sync::Notify;
@@ -15,6 +16,9 @@ use tokio::sync::Notify;
 use super::NetworkPaths;
 use super::probe::{Failure, Probe};
 use crate::consensus::MemberEntry;
+use crate::proto::PathReport;
+
+const LATE_REPORT_TIME: Duration = Duration::from_millis(400);
 
 impl NetworkPaths {
     /// Returns when another member has asked for a round.
@@ -58,7 +62,7 @@ impl NetworkPaths {
             if member.role == Role::Voter || suspects.contains(&member.node_id) {
                 probes.push(async move {
                     // This also leaves out a member whose version has no probes.
-                    let report = self.exchange_reports(member, Vec::new()).await?;
+                    let report = self.first_report(member, is_late).await?;
                     let result = Probe { paths: self, member, is_late }.run().await;
                     Some((member, report, result))
                 });
@@ -84,6 +88,21 @@ impl NetworkPaths {
         }
         paths.retain(|id, _| connected.contains(id));
         durations.into_iter().min().unwrap_or_default()
+    }
+
+    /// Exchanges reports before a probe. A lost grant of the write lock stalls the connection that they
+    /// use, so that only the other members can probe. A late report therefore counts as a late probe.
+    async fn first_report(&self, member: &MemberEntry, is_late: &Notify) -> Option<PathReport> {
+        let notify_when_late = async {
+            env::sleep(LATE_REPORT_TIME).await;
+            is_late.notify_one();
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            report = self.exchange_reports(member, Vec::new()) => report,
+            never = notify_when_late => never,
+        }
     }
 
     /// Asks all other members for a round.
