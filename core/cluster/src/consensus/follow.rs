@@ -9,8 +9,9 @@
 
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
-use quorumlite_base::env::blocking;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::Change;
 use quorumlite_system::FIRST_FEATURE_VERSION;
 
 use super::space::check_append;
@@ -118,6 +119,9 @@ impl Consensus {
             if self.log.term_at(entry.index).is_some_and(|term| term != entry.term) {
                 return Err(other_history(entry.index));
             }
+            if self.lacks_chunks_of(entry) {
+                return Ok(false);
+            }
             last = proto::LogId { term: entry.term, index: entry.index };
             // A copy, because the body is a slice of the connection's buffer.
             let payload = codec::payload_from_bytes(Bytes::copy_from_slice(&entry.body))?;
@@ -143,6 +147,18 @@ impl Consensus {
         }
         _ = self.apply.applied().wait_for(|index| *index >= last.index).await;
         Ok(true)
+    }
+
+    /// Whether `entry` completes a large commit whose first chunks a snapshot has skipped. Applying it
+    /// would leave the database unreadable until a repair, and the replica may go offline before that.
+    fn lacks_chunks_of(&self, entry: &proto::Entry) -> bool {
+        let store = self.store();
+        let is_incomplete = |change: &Change| {
+            let present = store.chunks(&change.database, change.result().version, env::FOREVER);
+            !change.is_chunk && present < change.chunks
+        };
+        let changes = codec::changes_of(&entry.body).unwrap_or_default();
+        entry.index > store.applied() && changes.iter().any(is_incomplete)
     }
 }
 
