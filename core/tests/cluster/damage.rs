@@ -85,6 +85,11 @@ async fn two_damaged_replicas_of_three_are_repaired_from_the_third() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_the_disk_keeps_refusing_is_replaced() {
     let mut cluster = start(|config| config).await;
+    // A small file is also read to see whether it is worth keeping.
+    for sql in ["DROP TABLE large", "VACUUM"] {
+        cluster.nodes[0].execute(sql, ()).await.unwrap();
+    }
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster.nodes[2].close().await.unwrap();
     // Like a bad sector, a folder in the WAL's place fails every attempt to use this file.
     let wal = cluster.data_dir(2).join(format!("{MAIN}-wal"));

@@ -38,8 +38,6 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the only copy of a database is tried again after the file system has reported an error.
 const DISK_ERROR_TIME: Duration = Duration::from_secs(1);
-/// A file that the disk has refused for this long is replaced by another node's.
-const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
 /// This node may take this long to catch up with one that asks for pages.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -172,10 +170,8 @@ impl Databases {
 
     /// Whether only a copy from another node helps against the problem `error` of `name`.
     fn needs_copy(&self, name: &str, error: &Error) -> bool {
-        let has_bad_sector = is_disk_error(error)
-            && !self.replica.has_only_copy()
-            && self.store.time_with_problem(name) >= BAD_SECTOR_TIME;
-        error.kind() == ErrorKind::Corruption || has_bad_sector
+        let is_replaceable = self.store.has_bad_sector(name) && !self.replica.has_only_copy();
+        error.kind() == ErrorKind::Corruption || is_replaceable
     }
 
     /// The table at the top of this file. An action has the fence of the active instance.

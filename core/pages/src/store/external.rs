@@ -123,6 +123,10 @@ impl Store {
                 return file.touched.is_some();
             }
             if file.seen.is_none() {
+                // The stamp shows that nobody has touched the file, but not that it has these commits.
+                if !database.history.lock().unsynced.is_empty() {
+                    return true;
+                }
                 let stored = checksum_file(&paths.checksums).and_then(|it| it.stamp().ok()?);
                 let stamp = stored.filter(|stamp| Some(*stamp) == stamp_at(&paths.database));
                 file.seen = stamp.map(|stamp| (stamp, state.version));

@@ -5,12 +5,15 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::Error;
 
+use super::is_disk_fault;
 use crate::page::Position;
 use crate::proto::{Change, State};
 
 /// The log keeps the chunks of an unfinished commit for this long after the last one.
 const UPLOAD_TIME: Duration = Duration::from_secs(120);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// A disk fault that lasts this long is taken for a bad sector.
+const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
 
 /// The index of a log entry, and the number of a change within it.
 pub(super) type Part = (u64, usize);
@@ -24,8 +27,8 @@ pub(super) struct History {
     upload: Option<Upload>,
     /// Why the file is not in `state`.
     pub(super) problem: Option<Error>,
-    /// When the last problem began.
-    pub(super) failed_at: Option<Instant>,
+    /// Since when every attempt has ended in a [disk fault](is_disk_fault).
+    disk_fault_since: Option<Instant>,
     /// A transfer or a check has the file, so that commits wait.
     pub(super) is_fetching: bool,
 }
@@ -107,6 +110,21 @@ impl History {
     fn push(&mut self, commit: Commit) {
         self.state = if commit.state.exists() { commit.state } else { State::default() };
         self.unsynced.push(commit);
+    }
+
+    /// Records the outcome of an attempt to use the file. Returns whether it had a problem before.
+    pub(super) fn set_problem(&mut self, problem: Option<Error>) -> bool {
+        self.disk_fault_since = match &problem {
+            Some(error) if is_disk_fault(error) => self.disk_fault_since.or(Some(env::now())),
+            _ => None,
+        };
+        std::mem::replace(&mut self.problem, problem).is_some()
+    }
+
+    /// See `Store::has_bad_sector`.
+    pub(super) fn has_bad_sector(&self) -> bool {
+        let is_lasting = |since| env::since(since) >= BAD_SECTOR_TIME;
+        self.state.exists() && self.disk_fault_since.is_some_and(is_lasting)
     }
 
     /// See `Store::chunks`.

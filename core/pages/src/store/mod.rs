@@ -29,6 +29,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
@@ -313,11 +314,10 @@ impl Store {
         problems
     }
 
-    /// For how long the database `name` has had a problem. This does not block.
-    pub fn time_with_problem(&self, name: &str) -> Duration {
-        let database = self.database(name);
-        let history = database.history.lock();
-        history.problem.as_ref().and(history.failed_at).map_or(Duration::ZERO, env::since)
+    /// Whether the disk keeps failing to read or write the file of `name`, so that only a new file can
+    /// help. This does not block.
+    pub fn has_bad_sector(&self, name: &str) -> bool {
+        self.database(name).history.lock().has_bad_sector()
     }
 
     /// Says which file was last kept aside, and why, until the user has removed it.
@@ -379,9 +379,8 @@ impl Store {
         self.stop_if_fatal(&error);
         let path = self.places.paths(&database.name).database;
         let error = error.context(path.display());
-        let is_new = database.history.lock().problem.replace(error.clone()).is_none();
-        if is_new {
-            database.history.lock().failed_at = Some(env::now());
+        let had_problem = database.history.lock().set_problem(Some(error.clone()));
+        if !had_problem {
             self.failed.lock().insert(database.name.clone(), database.clone());
             tracing::warn!(%error, "a database cannot be used on this node");
             self.memory().next_epoch();
@@ -449,4 +448,11 @@ fn unavailable(message: &str) -> Error {
 
 fn damaged(message: &str) -> Error {
     Error::new(ErrorCode::CorruptionPages, message)
+}
+
+/// Whether the disk has failed for a reason that the user cannot remove, unlike a lack of space or of
+/// permissions.
+fn is_disk_fault(error: &Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|it| it.downcast_ref::<std::io::Error>());
+    error.code() == ErrorCode::DatabaseUnavailable && cause.map(Cause::of) == Some(Cause::Other)
 }

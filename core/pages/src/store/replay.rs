@@ -14,7 +14,7 @@ use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
 use super::history::Commit;
-use super::{Database, Entry, File, Store, Touch, damaged};
+use super::{Database, Entry, File, Store, Touch, damaged, is_disk_fault};
 use crate::checksum_file::Stamp;
 use crate::delta::Delta;
 use crate::error::Error;
@@ -47,7 +47,7 @@ impl Store {
                     file.volume = self.places.volume_of(&database.name);
                 }
                 (file.seen, file.touched) = (file.writer.as_deref().and_then(seen), None);
-                database.history.lock().problem = None;
+                database.history.lock().set_problem(None);
                 Ok(())
             }
             Err(error) => Err(self.fail(database, error)),
@@ -288,7 +288,11 @@ impl Store {
         let is_new =
             |it: Box<Writer>| it.checksum() == EmptyDatabase(it.shape().page_size).checksum();
         let is_small = fs::metadata(&paths.database).is_ok_and(|found| found.len() <= 1 << 16);
-        let is_new = is_small && self.open_existing(paths, None)?.is_some_and(is_new);
+        let is_new = is_small
+            && match self.open_existing(paths, None) {
+                Err(error) if is_disk_fault(&error) => false,
+                opened => opened?.is_some_and(is_new),
+            };
         Ok(stamp_at(&paths.database).is_some() && !is_new)
     }
 

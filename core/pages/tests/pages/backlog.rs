@@ -1,7 +1,7 @@
-//! A file that has missed many commits catches up in little space.
+//! A file that has missed commits catches up in little space, and is not taken for a current one.
 
-use quorumlite_pages::proto::Change;
-use quorumlite_pages::store::Entry;
+use quorumlite_pages::proto::{Change, State};
+use quorumlite_pages::store::{Entry, Found, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Pages, Writer};
 
 use crate::history::Image;
@@ -33,4 +33,26 @@ fn the_wal_does_not_hold_every_version_of_every_page() {
     assert!(wal_bytes < 20 << 20, "{wal_bytes}");
     store.close();
     assert!(Image::of(&mut Writer::open(&paths, None).unwrap()).unwrap() == image);
+}
+
+#[test]
+fn after_a_restart_a_file_that_lacks_commits_is_never_taken_for_the_applications_change() {
+    let (store, _dir) = transfers::open();
+    let (places, base) = (store.places().clone(), store.state(MAIN));
+    store.close();
+    drop(store);
+
+    // The log has one more commit, which cannot be applied to the file.
+    let index = base.index + 1;
+    let missed = State { version: 7, checksum: 7, index, ..base };
+    let indexes = (base.index, index, index);
+    let catalog = vec![(MAIN.to_owned(), missed)];
+    let store = Store::open(places, catalog, indexes, Box::new(|_| Ok(Vec::new()))).unwrap();
+    store.find_touched(true);
+
+    // The checkpoint of an interrupted replay changes the time, too.
+    let file = std::fs::File::options().write(true).open(store.places().paths(MAIN).database);
+    file.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    let found = store.inspect(MAIN);
+    assert!(!matches!(found, Ok(Found::Changed { is_recent: true, .. })), "{found:?}");
 }
