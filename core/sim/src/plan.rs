@@ -141,6 +141,11 @@ impl Plan {
             // The network cannot find the messages in a TLS connection.
             plan.token_devices = 0;
         }
+        if plan.faults.contains(&Fault::DiskFull) {
+            // A full disk cannot record a refusal, so a late copy of the write may still commit. A sender that
+            // retries reports an unknown outcome then, but it does not know of the network's duplicates.
+            plan.faults.retain(|fault| *fault != Fault::Duplicates);
+        }
         if plan.removes_leader {
             // A second member that only joins does not vote.
             plan.initial_peers = 2;
