@@ -15,6 +15,7 @@ mod cluster_power_cut;
 mod devices;
 mod failing_disk;
 mod failing_member;
+mod killed_flush;
 mod ledger;
 mod power_cut;
 mod short_log;

@@ -62,6 +62,18 @@ pub(crate) fn replace(path: &Path, new: &Path) -> Result<()> {
     renamed.map_err(|e| disk_error("replace", path, e))
 }
 
+/// Makes the present state of the closed file at `path` durable. A killed process may have committed
+/// by truncating the journal, or renamed an image, without the sync that follows. A power cut would
+/// then undo a state up to which the log has been purged.
+pub(crate) fn sync_after_crash(path: &Path) -> Result<()> {
+    let journal = journal_of(path);
+    if journal.exists() {
+        files::sync(&journal).map_err(|e| disk_error("sync", &journal, e))?;
+    }
+    let folder = path.parent().unwrap_or(path);
+    files::sync_dir(folder).map_err(|e| disk_error("sync", folder, e))
+}
+
 fn journal_of(path: &Path) -> PathBuf {
     let mut journal = path.as_os_str().to_owned();
     journal.push("-journal");

@@ -41,7 +41,11 @@ impl Database {
     /// # Errors
     /// `CORRUPTION_DATABASE`, `FORMAT_TOO_NEW`; disk errors.
     pub fn open(dir: &Path) -> Result<(Database, Writer)> {
-        let (database, file) = (Database::new(dir), File::open(&file::prepare_path(dir)?)?);
+        let path = file::prepare_path(dir)?;
+        if path.exists() {
+            file::sync_after_crash(&path)?;
+        }
+        let (database, file) = (Database::new(dir), File::open(&path)?);
         let (owner, applied) = (applied::load_owner(&file)?, database.load(file)?);
         let feature_versions = FeatureVersions::default();
         Ok((database.clone(), Writer { database, applied, owner, feature_versions }))
