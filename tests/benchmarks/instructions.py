@@ -22,7 +22,7 @@ TRIES = 3
 REWRITE = "make instructions WRITE=1"
 CC = os.environ.get("CC", "cc").split()
 # With debug assertions openraft checks itself, which would be two thirds of a write. Its smaller
-# checks, a seventh of a single write, are counted: this one calls them, and a nested toggle inverts.
+# checks, a seventh of a single write, are counted: a nested toggle would turn counting on again.
 NOT_COUNTED = "<openraft::raft_state::RaftState<*> as validit::validate::Validate>::validate"
 
 
