@@ -29,7 +29,8 @@ fn the_state_that_a_start_finds_is_durable() {
 
     let mut found = None;
     for done in 0..=ops.len() {
-        let (killed, cut) = (temporary(), temporary());
+        let killed = temporary();
+        let cut = temporary();
         let watch = Watch::resume(killed.path(), after(&begin, &ops[..done]));
         found = owner(killed.path());
         watch.into_disk().after_power_cut(Loss::All, &mut Random(0), cut.path());

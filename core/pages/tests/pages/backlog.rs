@@ -23,7 +23,8 @@ fn the_wal_does_not_hold_every_version_of_every_page() {
         let read = |number, page: &mut [u8]| Ok(next.read(number, page)?);
         let change: Change =
             encoder.encode(Some(&mut image), 1..=base.page_count, read, |_| panic!()).unwrap();
-        (base, image) = (change.result(), next);
+        base = change.result();
+        image = next;
         entries.push((index, vec![change]));
     }
     store.apply(&entries, entries.last().unwrap().0);
@@ -38,7 +39,8 @@ fn the_wal_does_not_hold_every_version_of_every_page() {
 #[test]
 fn after_a_restart_a_file_that_lacks_commits_is_never_taken_for_the_applications_change() {
     let (store, _dir) = transfers::open();
-    let (places, base) = (store.places().clone(), store.state(MAIN));
+    let places = store.places().clone();
+    let base = store.state(MAIN);
     store.close();
     drop(store);
 
