@@ -20,8 +20,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// among its own already. Returns the node's places. Blocks.
 ///
 /// # Errors
-/// `Config` (`CONFIG_DATABASES`) if the node is running with other places; disk errors.
+/// `Config` (`CONFIG_DATABASES`) if the node is running with other places, or if a file would get a
+/// second name or node; disk errors.
 pub fn set_places(places: Places) -> Result<Places> {
+    places.check_conflicts()?;
     let dir = quorumlite_cluster::canonical(places.dir())?;
     // Another process may be starting the node with the same places.
     let deadline = env::now() + SAVE_TIME;

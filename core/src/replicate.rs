@@ -85,6 +85,7 @@ pub fn replicate_with(
 
 fn mount(databases: &[PathBuf]) -> Result<Arc<Mount>> {
     let places = crate::pages::set_places(Places::parse(databases)?)?;
+    places.search_links(usize::MAX);
     Mount::open(&quorumlite_cluster::canonical(places.dir())?)
 }
 

@@ -24,9 +24,18 @@ pub struct Paths {
     pub database: PathBuf,
     /// The checksums of its pages. This file can be in any folder, and is rebuilt if it is missing.
     pub checksums: PathBuf,
+    /// Why a link on the way to the file cannot be followed. `database` is then in a folder that
+    /// does not exist, so that nothing is read, written or removed through that link.
+    pub obstacle: Option<quorumlite_base::error::Error>,
 }
 
 impl Paths {
+    /// # Errors
+    /// The [obstacle](Paths::obstacle), if there is one.
+    pub fn check_reachable(&self) -> quorumlite_base::error::Result<()> {
+        self.obstacle.clone().map_or(Ok(()), Err)
+    }
+
     /// The path of the database with `suffix` appended.
     pub(crate) fn beside(&self, suffix: &str) -> PathBuf {
         with_suffix(&self.database, suffix)

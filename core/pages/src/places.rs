@@ -7,6 +7,12 @@
 //! The database [`MAIN`] is the first place if that is a single file, and otherwise `main.db` in the
 //! data directory.
 
+mod conflicts;
+#[cfg(unix)]
+mod link_owner;
+mod links;
+mod walk;
+
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
@@ -32,6 +38,8 @@ const MAIN_FILE: &str = "main.db";
 const FILE: &str = "quorumlite.places";
 /// The folder of the data directory with the checksums, and the databases that have no place.
 pub const FOLDER: &str = "databases";
+/// A folder of the data directory that never exists. See [`Paths::obstacle`].
+const UNREACHABLE: &str = "unreachable";
 /// No database has a file or folder with this ending in its name.
 pub(crate) const RESERVED_SUFFIX: &str = ".quorumlite";
 const MAX_NAME_BYTES: usize = 1024;
@@ -79,7 +87,7 @@ impl Places {
                 }
                 None => (text, ""),
             };
-            let fixed = resolve(&Path::new(".").join(fixed));
+            let fixed = resolve_place(&Path::new(".").join(fixed));
             let Places { root, patterns, .. } = places.get_or_insert_with(|| {
                 let (root, dir) = match fixed.parent().filter(|_| rest.is_empty()) {
                     Some(folder) => (folder.to_owned(), with_suffix(&fixed, RESERVED_SUFFIX)),
@@ -127,12 +135,7 @@ impl Places {
             .into_iter()
             .chain(self.patterns.iter().map(Pattern::as_str));
         let text: String = lines.flat_map(|line| [line, "\n"]).collect();
-        let (path, new) = (self.dir.join(FILE), with_suffix(&self.dir.join(FILE), ".new"));
-        let saved = private::create_file(&new, Existing::Truncate)
-            .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
-            .and_then(|()| system::rename(&new, &path))
-            .and_then(|()| system::sync_dir(&self.dir));
-        Ok(saved.map_err(at(&path))?)
+        replace_file(&self.dir.join(FILE), &text)
     }
 
     /// The node's data directory.
@@ -151,9 +154,14 @@ impl Places {
             && other.patterns.iter().all(|it| self.patterns.contains(it))
     }
 
-    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place or
-    /// is [`MAIN`].
+    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place, is
+    /// behind a [followed link](Places::follow_link), or is [`MAIN`].
     pub fn name_of(&self, path: &Path) -> Option<String> {
+        self.direct_name_of(path).or_else(|| self.recorded_name_of(path).ok()?)
+    }
+
+    /// As [`Places::name_of`], but knows no links, and so does not use the disk.
+    pub fn direct_name_of(&self, path: &Path) -> Option<String> {
         let name = match relative(&self.root, path) {
             _ if self.main.is_none() && path == self.dir.join(MAIN_FILE) => {
                 return Some(MAIN.to_owned());
@@ -185,11 +193,22 @@ impl Places {
         (!is_main && is_valid_name(name) && self.patterns.iter().any(matches)).then_some(file)
     }
 
-    /// The files of the database `name`.
+    /// The real files of the database `name`. This looks for links on the disk.
     pub fn paths(&self, name: &str) -> Paths {
-        let database =
-            self.file_of(name).map_or_else(|| self.unplaced_path(name), |file| self.join(file));
-        Paths { database, checksums: self.private_path(name, "checksums") }
+        let checksums = self.private_path(name, "checksums");
+        match self.file_of(name).map(|file| self.locate(name, file)) {
+            None => Paths { database: self.unplaced_path(name), checksums, obstacle: None },
+            Some(Ok(location)) => Paths { database: location.file, checksums, obstacle: None },
+            Some(Err(error)) => {
+                let database = self.dir.join(UNREACHABLE).join(hash(name.as_bytes()));
+                Paths { database, checksums, obstacle: Some(error) }
+            }
+        }
+    }
+
+    /// Whether the node has opened a file as the database `name`, and has not dropped it.
+    fn is_in_use(&self, name: &str) -> bool {
+        self.private_path(name, "checksums").exists()
     }
 
     /// The file of the database `name` while it has no place.
@@ -199,9 +218,7 @@ impl Places {
 
     /// A file for the database `name` in the data directory.
     pub fn private_path(&self, name: &str, extension: &str) -> PathBuf {
-        let hash = Sha256::digest(name);
-        let hash: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
-        self.dir.join(FOLDER).join(hash).with_extension(extension)
+        self.dir.join(FOLDER).join(hash(name.as_bytes())).with_extension(extension)
     }
 
     /// The folder of each place that all of its databases are below, and how deep they can be.
@@ -216,23 +233,24 @@ impl Places {
     }
 
     /// Identifies the innermost folder of a place that contains the database `name`, and the device of
-    /// the nearest folder above the database. Both change if its volume is unmounted.
+    /// the nearest folder above the database. Both change if its volume is unmounted. Behind a link,
+    /// the linked folder counts as the place. Returns `None` if the place cannot be reached.
     pub(crate) fn volume_of(&self, name: &str) -> Option<(FileId, u64)> {
-        let (path, folders) =
-            (self.join(self.file_of(name)?), self.folders().map(|(folder, _)| folder));
-        let place =
-            FileId::of_target(&folders.filter(|folder| path.starts_with(folder)).max()?).ok()?;
+        let location = self.locate(name, self.file_of(name)?).ok()?;
+        let path = location.file;
+        let folders = self.folders().map(|(folder, _)| folder);
+        let innermost = folders.filter(|folder| path.starts_with(folder)).max();
+        let place = FileId::of_target(&location.linked_folder.or(innermost)?).ok()?;
         let nearest = path.ancestors().skip(1).find_map(|folder| FileId::of_target(folder).ok())?;
         Some((place, nearest.numbers().0))
     }
 
-    /// The names of all regular files in the places. Not all of them need be databases.
-    pub(crate) fn list(&self) -> impl Iterator<Item = String> {
-        self.walk().filter(|it| it.file_type().is_file()).filter_map(|it| self.name_of(it.path()))
-    }
-
     /// Whether a database in a place can be directly in `folder`, or below it.
     pub fn may_contain(&self, folder: &Path) -> bool {
+        matches!(self.placed_path(folder, true), Ok(Some(_)))
+    }
+
+    fn may_contain_directly(&self, folder: &Path) -> bool {
         let is_within =
             |(place, depth)| folder.strip_prefix(place).is_ok_and(|it| it.iter().count() < depth);
         !is_reserved(folder) && self.folders().any(is_within)
@@ -246,12 +264,6 @@ impl Places {
         }
     }
 
-    /// The folders that exist, and [may contain](Places::may_contain) a database.
-    pub fn existing_folders(&self) -> impl Iterator<Item = PathBuf> {
-        let folders = self.walk().filter(|it| it.file_type().is_dir());
-        folders.map(walkdir::DirEntry::into_path).filter(|it| self.may_contain(it))
-    }
-
     /// The data directory of a node that would have the database at `path` as [`MAIN`], if one exists.
     pub fn directory_of_main(path: &Path) -> Option<PathBuf> {
         let is_inside = || {
@@ -259,23 +271,6 @@ impl Places {
         };
         let beside = Some(with_suffix(path, RESERVED_SUFFIX)).filter(|dir| dir.is_dir());
         beside.or_else(|| is_inside().then(|| path.with_file_name(""))).map(|dir| resolve(&dir))
-    }
-
-    /// Each existing `FILE.quorumlite` whose `FILE` belongs to a place.
-    pub fn directories_beside(&self) -> impl Iterator<Item = PathBuf> {
-        let paths = self.walk().map(walkdir::DirEntry::into_path);
-        paths.filter(|it| is_reserved(it) && self.name_of(&it.with_extension("")).is_some())
-    }
-
-    /// Everything in the folders of the places, except for the content of data directories.
-    fn walk(&self) -> impl Iterator<Item = walkdir::DirEntry> {
-        let walk = |(folder, depth)| {
-            let entries = walkdir::WalkDir::new(folder).max_depth(depth).sort_by_file_name();
-            entries
-                .into_iter()
-                .filter_entry(|it| it.depth() == 0 || !it.path().parent().is_some_and(is_reserved))
-        };
-        self.folders().flat_map(walk).flatten()
     }
 
     fn join(&self, name: &str) -> PathBuf {
@@ -317,6 +312,21 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
             && !["-wal", "-shm", "-journal"].iter().any(|suffix| name.ends_with(suffix))
 }
 
+/// A file name that stands for `bytes`.
+fn hash(bytes: &[u8]) -> String {
+    Sha256::digest(bytes)[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Gives the file at `path` the content `text`, atomically and durably.
+fn replace_file(path: &Path, text: &str) -> Result<()> {
+    let new = with_suffix(path, ".new");
+    let saved = private::create_file(&new, Existing::Truncate)
+        .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
+        .and_then(|()| system::rename(&new, path))
+        .and_then(|()| path.parent().map_or(Ok(()), system::sync_dir));
+    Ok(saved.map_err(at(path))?)
+}
+
 fn is_reserved(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().ends_with(RESERVED_SUFFIX.as_bytes())
 }
@@ -337,6 +347,19 @@ fn relative(from: &Path, to: &Path) -> Option<String> {
 /// The absolute path without symbolic links. Neither the file nor its folders need to exist.
 pub fn resolve(path: &Path) -> PathBuf {
     follow(&absolute(path.to_owned()), &mut 0)
+}
+
+/// As [`resolve`], but a file that was moved and replaced by a link keeps the node beside that link.
+fn resolve_place(path: &Path) -> PathBuf {
+    let target = resolve(path);
+    let dir = resolve(&with_suffix(path, RESERVED_SUFFIX));
+    let has_own_node = path.is_symlink()
+        && dir.join(FILE).exists()
+        && !with_suffix(&target, RESERVED_SUFFIX).exists();
+    match path.parent().zip(path.file_name()) {
+        Some((folder, file)) if has_own_node => resolve(folder).join(file),
+        _ => target,
+    }
 }
 
 fn follow(path: &Path, links: &mut u32) -> PathBuf {

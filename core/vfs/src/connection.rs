@@ -46,6 +46,8 @@ pub(crate) struct Connection {
     mount: Arc<Mount>,
     name: String,
     paths: Paths,
+    /// See [`Mount::keep_link`].
+    _link: Option<Arc<()>>,
     pub(crate) options: Options,
     pub(crate) client: Client,
     /// Transactions write without the lock, and their commits are discarded.
@@ -135,8 +137,10 @@ pub(crate) enum Refusal {
 impl Connection {
     pub(crate) fn new(mount: Arc<Mount>, name: String) -> Connection {
         mount.users.fetch_add(1, SeqCst);
+        let paths = mount.places.paths(&name);
         Connection {
-            paths: mount.places.paths(&name),
+            _link: mount.keep_link(&paths.database),
+            paths,
             options: mount.options(),
             is_speculative: false,
             must_exist: name != MAIN && !mount.places.has_place(&name),
@@ -299,6 +303,8 @@ impl Connection {
         self.opened = None;
         self.snapshot.set_files(None)?;
         let opened = self.attach(is_damaged)?;
+        // A link may have been added, changed or removed.
+        self.paths = self.mount.places.paths(&self.name);
         let file_id = FileId::at(self.path()).ok();
         if opened.id != 0 {
             self.snapshot.set_files(Some(self.mount.reader(&self.paths, &opened)?))?;

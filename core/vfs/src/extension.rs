@@ -100,7 +100,7 @@ unsafe fn check_connection(api: &Api, db: *mut sqlite3) -> Result<()> {
             .then(|| CStr::from_ptr(name))
     };
     let path = name.filter(|name| !name.is_empty()).and_then(|name| path_of(name.to_bytes()));
-    let Some(path) = path.filter(|path| !matches!(Mount::discover(&resolve(path)), Ok(None)))
+    let Some(path) = path.filter(|path| !matches!(Mount::discover(path, &resolve(path)), Ok(None)))
     else {
         return Ok(());
     };

@@ -28,7 +28,7 @@ pub const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
 /// Has the [`Options`], separated by spaces.
 const OPTIONS_VARIABLE: &str = "QUORUMLITE_VFS_OPTIONS";
 
-/// This and [`Mount::others`] are locked only with a [`ForkGuard`].
+/// This, [`Mount::others`] and [`Mount::linked`] are locked only with a [`ForkGuard`].
 static MOUNTS: RwLock<Vec<Weak<Mount>>> = RwLock::new(Vec::new());
 
 /// Set if the extension was loaded without a node. It then looks for one beside each database.
@@ -55,9 +55,18 @@ pub struct Mount {
     environment: Variables,
     /// The databases outside the places that have been asked for, by path.
     others: RwLock<BTreeMap<PathBuf, String>>,
+    /// The databases behind links, by real path, so that a transaction need not look at the disk.
+    linked: RwLock<BTreeMap<PathBuf, Linked>>,
     cache: PerProcess<Mutex<Cache>>,
     /// The connections, and the results of [`Mount::open`] that are not closed.
     pub(crate) users: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Linked {
+    name: String,
+    /// Each connection has a clone. Its journals must stay in the VFS even if the link is removed.
+    connections: Arc<()>,
 }
 
 /// What the connections of a process share, to save descriptors.
@@ -141,8 +150,16 @@ impl Mount {
             .map(|options| OnceLock::from(options.overridden_by(environment)))
             .unwrap_or_default();
         let (others, cache) = (RwLock::new(BTreeMap::new()), PerProcess::new());
-        let mount =
-            Arc::new(Mount { places, options, environment, others, cache, users: 1.into() });
+        let linked = RwLock::new(BTreeMap::new());
+        let mount = Arc::new(Mount {
+            places,
+            options,
+            environment,
+            others,
+            linked,
+            cache,
+            users: 1.into(),
+        });
         mounts.insert(0, Arc::downgrade(&mount));
         Ok(mount)
     }
@@ -242,11 +259,19 @@ impl Mount {
         Ok(())
     }
 
-    /// As [`Mount::find`], but may open the mount of a node in another process, for good.
+    /// As [`Mount::find`] for a database that is being `opened`, and resolves to `path`. This follows
+    /// links, and may open the mount of a node in another process, for good.
     ///
     /// # Errors
-    /// There is such a node, but its places cannot be read.
-    pub(crate) fn discover(path: &Path) -> Result<Option<(Arc<Mount>, String)>> {
+    /// There is such a node, but its places or links cannot be read.
+    pub(crate) fn discover(opened: &Path, path: &Path) -> Result<Option<(Arc<Mount>, String)>> {
+        let mounts: Vec<_> = {
+            let _no_fork = ForkGuard::new();
+            MOUNTS.read().iter().filter_map(Weak::upgrade).filter(|mount| mount.is_open()).collect()
+        };
+        if mounts.iter().all(|mount| mount.places.direct_name_of(path).is_none()) {
+            mounts.iter().try_for_each(|mount| mount.update_link(opened, path))?;
+        }
         let found = Mount::find(path);
         let searches = found.is_none() && SEARCHES.load(SeqCst);
         let Some(dir) = searches.then(|| Places::directory_of_main(path)).flatten() else {
@@ -254,6 +279,24 @@ impl Mount {
         };
         std::mem::forget(Mount::open(&dir)?);
         Ok(Mount::find(path))
+    }
+
+    fn update_link(&self, opened: &Path, path: &Path) -> Result<()> {
+        let name = self.places.discover(opened, path)?;
+        let _no_fork = ForkGuard::new();
+        let mut linked = self.linked.write();
+        if let Some(name) = name {
+            linked.entry(path.to_owned()).or_default().name = name;
+        } else if linked.get(path).is_some_and(|old| Arc::strong_count(&old.connections) == 1) {
+            linked.remove(path);
+        }
+        Ok(())
+    }
+
+    /// If `path` is behind a link, [`Mount::find`] knows it until the result is dropped.
+    pub(crate) fn keep_link(&self, path: &Path) -> Option<Arc<()>> {
+        let _no_fork = ForkGuard::new();
+        self.linked.read().get(path).map(|linked| linked.connections.clone())
     }
 
     /// Makes the node keep the database `name` open and locked until the result is dropped. A new
@@ -299,7 +342,8 @@ impl Mount {
         let _no_fork = ForkGuard::new();
         MOUNTS.read().iter().filter_map(Weak::upgrade).filter(|it| it.is_open()).find_map(|mount| {
             let other = || mount.others.read().get(path).cloned();
-            let name = mount.places.name_of(path).or_else(other)?;
+            let linked = || Some(mount.linked.read().get(path)?.name.clone());
+            let name = mount.places.direct_name_of(path).or_else(other).or_else(linked)?;
             Some((mount, name))
         })
     }

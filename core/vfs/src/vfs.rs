@@ -325,7 +325,10 @@ fn open_database(
     flags: c_int,
     has: impl Fn(&CStr) -> bool,
 ) -> Result<Box<DatabaseFile>, c_int> {
-    let (path, dir) = (mount.places.paths(&name).database, mount.places.dir().to_owned());
+    let paths = mount.places.paths(&name);
+    paths.check_reachable().map_err(|error| report(name.as_ref(), &error, ffi::SQLITE_CANTOPEN))?;
+    let path = paths.database;
+    let dir = mount.places.dir().to_owned();
     if has(c"nolock") {
         let message = "a replicated database needs SQLite's locks: remove nolock from its URI";
         return Err(report(
@@ -399,8 +402,10 @@ unsafe extern "C" fn full_pathname(
     let rewrite = || -> Status {
         // SAFETY: after a success, the output is a C string within `capacity` bytes.
         let path = resolve(path_of(unsafe { CStr::from_ptr(output) }.to_bytes()).ok_or(code)?);
-        let found =
-            Mount::discover(&path).map_err(|error| report(&path, &error, ffi::SQLITE_CANTOPEN))?;
+        // SAFETY: see the top of the file.
+        let opened = path_of(unsafe { CStr::from_ptr(name) }.to_bytes()).unwrap_or(&path);
+        let found = Mount::discover(opened, &path)
+            .map_err(|error| report(&path, &error, ffi::SQLITE_CANTOPEN))?;
         let text = found.map(|_| path.as_os_str().as_encoded_bytes()).ok_or(code)?;
         if text.len() >= capacity as usize {
             return Err(ffi::SQLITE_CANTOPEN);

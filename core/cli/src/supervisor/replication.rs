@@ -53,6 +53,7 @@ impl Replication {
         #[cfg(unix)]
         raise_descriptor_limit();
         let places = set_places(places)?;
+        places.search_links(usize::MAX);
         let mount = Mount::open(&create_data_directory(places.dir())?)?;
         Ok(Replication { first, extension, mount, options: variables.of_connections() })
     }

@@ -178,6 +178,9 @@ impl Watcher {
         for (path, flags) in events {
             if flags.contains(ReadFlags::CREATE | ReadFlags::ISDIR) && places.may_contain(&path) {
                 self.watch(path);
+            } else if let Ok(Some(target)) = places.follow_link(&path) {
+                let folder = target.parent().filter(|_| !target.is_dir()).unwrap_or(&target);
+                self.watch(folder.to_owned());
             } else if flags.contains(ReadFlags::CREATE) {
                 owner(&path, "-journal")
                     .filter(has_pages)

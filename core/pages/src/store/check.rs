@@ -98,7 +98,11 @@ fn private_files(places: &Places) -> Result<Vec<Paths>> {
     for entry in entries {
         let database = entry.map_err(at(&folder))?.path();
         if database.extension().is_some_and(|extension| extension == "db") {
-            files.push(Paths { checksums: database.with_extension("checksums"), database });
+            files.push(Paths {
+                checksums: database.with_extension("checksums"),
+                database,
+                obstacle: None,
+            });
         }
     }
     Ok(files)

@@ -377,8 +377,11 @@ impl Store {
     /// Records why `database` cannot be read, and makes its connections notice.
     fn fail(&self, database: &Arc<Database>, error: Error) -> Error {
         self.stop_if_fatal(&error);
-        let path = self.places.paths(&database.name).database;
-        let error = error.context(path.display());
+        let paths = self.places.paths(&database.name);
+        let error = match paths.obstacle {
+            Some(_) => error.context(&database.name),
+            None => error.context(paths.database.display()),
+        };
         let had_problem = database.history.lock().set_problem(Some(error.clone()));
         if !had_problem {
             self.failed.lock().insert(database.name.clone(), database.clone());

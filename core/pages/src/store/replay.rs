@@ -230,6 +230,7 @@ impl Store {
         };
         if is_known || paths.checksums.exists() {
             // A file that cannot be reached is not missing.
+            paths.check_reachable()?;
             paths.database.try_exists().map_err(at(&paths.database))?;
             self.move_to_place(&database.name, &paths)?;
             if let Some(writer) = self.open_existing(&paths, Some(synced))? {
@@ -326,6 +327,7 @@ impl Store {
 
     /// Creates the folders of `paths`, and checks that no link leads elsewhere.
     pub(super) fn prepare_folders(&self, paths: &Paths) -> Result<()> {
+        paths.check_reachable()?;
         if resolve(&paths.database) != paths.database {
             return Err(damaged("its path has a symbolic link: put the real file or folder there"));
         }

@@ -17,7 +17,11 @@ const COMMITS: u64 = 16;
 
 /// The checksums are in another folder, as they are in a node.
 fn paths(root: &Path) -> Paths {
-    Paths { database: root.join("app/app.db"), checksums: root.join("node/checksums") }
+    Paths {
+        database: root.join("app/app.db"),
+        checksums: root.join("node/checksums"),
+        obstacle: None,
+    }
 }
 
 fn new_root() -> tempfile::TempDir {

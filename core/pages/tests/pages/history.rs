@@ -170,7 +170,7 @@ fn random_statement(random: &mut Rng, page_size: u32) -> String {
 }
 
 pub fn paths(dir: &Path) -> Paths {
-    Paths { database: dir.join("app.db"), checksums: dir.join("app.checksums") }
+    Paths { database: dir.join("app.db"), checksums: dir.join("app.checksums"), obstacle: None }
 }
 
 /// A connection of real SQLite that does not wait for locks.

@@ -1,6 +1,7 @@
 //! Tests of the page store. Real SQLite produces the pages, and judges the files.
 
 mod backlog;
+mod conflicts;
 mod damage;
 mod deltas;
 #[cfg(target_os = "linux")]
@@ -9,6 +10,8 @@ mod drops;
 mod history;
 #[cfg(unix)]
 mod kills;
+#[cfg(unix)]
+mod links;
 mod other_programs;
 mod snapshots;
 mod transfers;
