@@ -124,6 +124,18 @@ def test_a_connection_stays_replicated_when_its_link_is_removed(three: list[Site
     assert second.sql(ROWS) == [[1], [2]]
 
 
+@pytest.mark.slow
+def test_deleting_the_target_drops_the_database(three: list[Site]) -> None:
+    first, second, _ = three
+    target = link(first)
+    start(three)
+    first.sql(CREATE)
+    assert second.sql(ROWS) == [[1]]
+    target.unlink()
+    eventually(lambda: not (second.data / "app.db").exists())
+
+
+@pytest.mark.slow
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="only root can give a link away")
 def test_the_node_does_not_write_through_the_link_of_a_stranger(three: list[Site]) -> None:
     first, second, _ = three
