@@ -505,6 +505,9 @@ pub struct Status {
     pub local_read_percent: Option<u32>,
     pub database_warning: Option<String>,
     pub commit_error: Option<String>,
+    pub database_error: Option<String>,
+    pub kept_files: Vec<String>,
+    pub unreplicated_files: Vec<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -561,6 +564,9 @@ impl From<quorumlite::Status> for Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            database_error: from.database_error,
+            kept_files: from.kept_files,
+            unreplicated_files: from.unreplicated_files,
         }
     }
 }

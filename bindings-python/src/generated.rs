@@ -384,6 +384,9 @@ pub(crate) struct Status {
     pub local_read_percent: Option<u32>,
     pub database_warning: Option<String>,
     pub commit_error: Option<String>,
+    pub database_error: Option<String>,
+    pub kept_files: Vec<String>,
+    pub unreplicated_files: Vec<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -440,6 +443,9 @@ impl From<quorumlite::Status> for Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            database_error: from.database_error,
+            kept_files: from.kept_files,
+            unreplicated_files: from.unreplicated_files,
         }
     }
 }
@@ -776,6 +782,9 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("local_read_percent", self.local_read_percent)?;
         dict.set_item("database_warning", self.database_warning)?;
         dict.set_item("commit_error", self.commit_error)?;
+        dict.set_item("database_error", self.database_error)?;
+        dict.set_item("kept_files", self.kept_files)?;
+        dict.set_item("unreplicated_files", self.unreplicated_files)?;
         Ok(dict)
     }
 }

@@ -235,7 +235,7 @@ def test_the_application_can_put_an_earlier_copy_back(site: Site) -> None:
     assert site.run(f"os.replace('copy.db', 'data/app.db'); sql({ROWS!r})") == [[1]]
 
 
-def test_deleting_the_wal_loses_nothing_silently(site: Site) -> None:
+def test_deleting_the_wal_loses_nothing(site: Site) -> None:
     site.start().run(f"db = connect(); db.executescript({CREATE!r}); os.remove('data/app.db-wal')")
     assert site.sql(ROWS) == [[1]]
     site.run("""
@@ -244,9 +244,7 @@ def test_deleting_the_wal_loses_nothing_silently(site: Site) -> None:
         db.execute("INSERT INTO t VALUES (2)")
         os.remove("data/app.db-wal")
     """)
-    # The log may still have the commit.
-    with contextlib.suppress(RemoteError):
-        assert site.sql(ROWS) == [[1], [2]]
+    assert site.sql(ROWS) == [[1], [2]]
 
 
 def test_an_existing_file_is_adopted_and_a_sealed_one_may_be_changed(site: Site) -> None:
@@ -260,17 +258,13 @@ def test_an_existing_file_is_adopted_and_a_sealed_one_may_be_changed(site: Site)
         site.sql(ROWS, "notes.txt")
 
 
-@pytest.mark.parametrize("fault", ["changed", "deleted", "damaged"])
+@pytest.mark.parametrize("fault", ["overwritten", "damaged"])
 def test_without_a_sound_copy_one_database_is_refused(site: Site, fault: str) -> None:
     site.start().sql(CREATE)
     site.sql(CREATE, "other.db")
     site.stop()
-    if fault == "changed":
-        site.start().sql("INSERT INTO t VALUES (2)")
-        site.kill()
-        site.plain("INSERT INTO t VALUES (3)")
-    elif fault == "deleted":
-        (site.data / "app.db").unlink()
+    if fault == "overwritten":
+        (site.data / "app.db").write_text("not a database")
     else:
         flip_bit(site.data / "app.db", 8191)
     site.start()
@@ -279,8 +273,8 @@ def test_without_a_sound_copy_one_database_is_refused(site: Site, fault: str) ->
     assert "no other node has a copy" in site.errors()
     assert "app.db" in site.status()["database_warning"]
     assert site.sql("INSERT INTO t VALUES (2); " + ROWS, "other.db") == [[1], [2]]
-    if fault == "changed":
-        assert site.plain(ROWS) == [[1], [2], [3]]
+    if fault == "overwritten":
+        assert (site.data / "app.db").read_text() == "not a database"
 
 
 def test_damage_to_the_checksums_is_repaired_without_another_copy(site: Site) -> None:

@@ -48,7 +48,7 @@ def test_databases_appear_change_and_disappear_on_every_machine(three: list[Site
         assert rows == [[n] for n in range(1, value + 1)]
     b.run("shutil.rmtree('data/users/7')")
     eventually(lambda: not any((site.data / "users/7/store.db").exists() for site in three))
-    assert list((a.node / "databases/dropped").glob("*-store.db"))
+    assert list((a.node / "databases/dropped").glob("*/store.db"))
 
 
 def test_no_instance_starts_before_the_existing_files_are_adopted(three: list[Site]) -> None:

@@ -227,7 +227,7 @@ def test_a_replaced_file_is_replicated_before_the_application_moves(
     create = (
         "import sqlite3; sqlite3.connect('app.db').execute('CREATE TABLE IF NOT EXISTS event(id)')"
     )
-    active, (standby, _) = start(machines, f"{create}; {IDLE}")
+    active, (standby, _) = start(machines, f"{create}; {IDLE}", "--adopt-replaced")
     with closing(sqlite3.connect(active.folder / "restored.db")) as restored:
         restored.execute("CREATE TABLE event(id, padding)")
         rows = [(n,) for n in range(7500 if is_being_adopted else 1)]

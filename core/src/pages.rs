@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_cluster::DataDirectory;
-pub use quorumlite_pages::{FOLDER, MAIN, Places, names, resolve};
+pub use quorumlite_pages::proto::{Runner, Supervise};
+pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
+pub use quorumlite_pages::{FOLDER, MAIN, Places, markers, names, resolve};
 pub use quorumlite_vfs::{
     Mount, NAME as VFS_NAME, OPTIONAL_SQLITE_FUNCTION, Options, SQLITE_FUNCTIONS,
     SQLITE_IOERR_COMMIT_UNKNOWN, Supervision, register_bundled, register_in,
@@ -32,6 +34,7 @@ pub fn set_places(places: Places) -> Result<Places> {
         if stored.includes(&places) {
             return Ok(stored);
         } else if let Some(_locked) = DataDirectory::try_lock(&dir, false)? {
+            note_new_places(&dir, &stored, &places)?;
             return places.save().map(|()| places);
         }
         env::block_for(RETRY_INTERVAL);
@@ -42,6 +45,15 @@ pub fn set_places(places: Places) -> Result<Places> {
         dir.display()
     );
     Err(Error::new(ErrorCode::ConfigDatabases, message))
+}
+
+/// Records which of the `places` have files that the cluster has yet to adopt.
+fn note_new_places(dir: &Path, stored: &Places, places: &Places) -> Result<()> {
+    let unfinished = markers::new_places(dir)?;
+    let known = stored.keys();
+    let mut keys = places.keys();
+    keys.retain(|key| unfinished.contains(key) || !known.contains(key));
+    markers::set_new_places(dir, &keys)
 }
 
 /// # Errors

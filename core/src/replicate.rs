@@ -2,16 +2,21 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
+use quorumlite_base::env;
 use quorumlite_base::env::runtime::{Runtime, runtime};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::Places;
+use quorumlite_pages::proto::{Runner, Supervise};
 use quorumlite_vfs::Mount;
 
 use crate::driver::vfs_options;
 use crate::{Config, Node};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Opens a node for the SQLite file, folder or pattern `database`, and makes it serve every connection
 /// that this process opens there afterwards, with any library that is built on `libsqlite3-sys`.
@@ -74,13 +79,24 @@ pub fn replicate_with(
     // Without the mount, a connection would write to the plain file.
     std::mem::forget((mount.clone(), node.clone()));
     if supervised.is_none() {
-        mount.adopt_files(options)?;
-        // In a cluster, deleting a file on one machine must not drop the database on all.
-        let (supervision, adopted) = mount.supervise(options, node.status()?.address.is_none());
-        std::mem::forget(supervision);
-        adopted?;
+        await_existing_files(&mount, options.timeout)?;
+        let request =
+            Supervise { runner: Runner::Library.into(), takes_over: true, ..Supervise::default() };
+        std::mem::forget(mount.supervise(request, options.timeout)?);
     }
     Ok(node)
+}
+
+/// Waits until the cluster has adopted the files with which its machines have started.
+fn await_existing_files(mount: &Mount, timeout: Duration) -> Result<()> {
+    let deadline = env::now() + timeout;
+    while let Some(reason) = mount.compare_files()? {
+        if env::now() >= deadline {
+            return Err(Error::new(ErrorCode::DatabaseUnavailable, reason));
+        }
+        env::block_for(RETRY_INTERVAL);
+    }
+    Ok(())
 }
 
 fn mount(databases: &[PathBuf]) -> Result<Arc<Mount>> {

@@ -472,11 +472,26 @@ export interface Status {
   localReadPercent: number | null;
   /**
    * A problem with one of the application's files: it is damaged, has no place on this machine,
-   * or was kept aside.
+   * or was set aside.
    */
   databaseWarning: string | null;
   /** Why this node's last commit failed, if it did. */
   commitError: string | null;
+  /**
+   * Why a database cannot be used on this node until you act, and what to do. `quorumlite
+   * health` fails while this is set.
+   */
+  databaseError: string | null;
+  /**
+   * The paths of up to 100 files that this node has set aside, because they were not the
+   * cluster's databases. They stay until you delete them.
+   */
+  keptFiles: string[];
+  /**
+   * The names of up to 100 SQLite files that match a `--database` on this machine, but are not
+   * replicated because no command has opened them for writing.
+   */
+  unreplicatedFiles: string[];
 }
 
 /** A member of the cluster. */

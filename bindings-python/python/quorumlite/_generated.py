@@ -823,9 +823,18 @@ class Status(Record, Ready):
     opened. ``None`` before the first such read."""
     database_warning: str | None
     """A problem with one of the application's files: it is damaged, has no place on this
-    machine, or was kept aside."""
+    machine, or was set aside."""
     commit_error: str | None
     """Why this node's last commit failed, if it did."""
+    database_error: str | None
+    """Why a database cannot be used on this node until you act, and what to do. ``quorumlite
+    health`` fails while this is set."""
+    kept_files: list[str]
+    """The paths of up to 100 files that this node has set aside, because they were not the
+    cluster's databases. They stay until you delete them."""
+    unreplicated_files: list[str]
+    """The names of up to 100 SQLite files that match a ``--database`` on this machine, but are
+    not replicated because no command has opened them for writing."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -881,6 +890,9 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["local_read_percent"],
         fields["database_warning"],
         fields["commit_error"],
+        fields["database_error"],
+        fields["kept_files"],
+        fields["unreplicated_files"],
     )
 
 

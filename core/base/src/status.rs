@@ -132,10 +132,19 @@ pub struct Status {
     /// `None` before the first such read.
     pub local_read_percent: Option<u32>,
     /// A problem with one of the application's files: it is damaged,
-    /// has no place on this machine, or was kept aside.
+    /// has no place on this machine, or was set aside.
     pub database_warning: Option<String>,
     /// Why this node's last commit failed, if it did.
     pub commit_error: Option<String>,
+    /// Why a database cannot be used on this node until you act, and what to do. `quorumlite health`
+    /// fails while this is set.
+    pub database_error: Option<String>,
+    /// The paths of up to 100 files that this node has set aside, because they were not the cluster's
+    /// databases. They stay until you delete them.
+    pub kept_files: Vec<String>,
+    /// The names of up to 100 SQLite files that match a `--database` on this machine, but are not
+    /// replicated because no command has opened them for writing.
+    pub unreplicated_files: Vec<String>,
 }
 
 /// The definition and progress of a change feed.

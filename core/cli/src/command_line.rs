@@ -64,6 +64,15 @@ Examples:
         /// The ID of a standby, as shown by `quorumlite status`. By default any is chosen.
         member: Option<String>,
     },
+    /// Replicate the SQLite files of this machine that the cluster does not have.
+    ///
+    /// Use it if `quorumlite run` says that the files of the machines differ. The files of the same names
+    /// on the other machines are set aside. It changes no existing database: `load` does that.
+    #[command(after_help = "Example:\n  quorumlite adopt data/.quorumlite")]
+    Adopt {
+        /// The data directory of the running member that has the right files.
+        dir: PathBuf,
+    },
     /// Run a node without an application, until SIGINT or SIGTERM.
     ///
     /// The directory and every option of the node can also come from the environment: --http-users

@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite::driver::AutoDecompress;
+use quorumlite::pages::{Places, copies_folder, resolve};
 use quorumlite::{
-    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Node,
-    WriteOptions,
+    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, ErrorCode, LoadOptions,
+    Node, WriteOptions,
 };
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -206,7 +207,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
             io::stdout(),
         );
     }
-    let LoadArgs { dir, file, replace, database, node } = &args;
+    let LoadArgs { dir, file, replace, node, .. } = &args;
     if !replace && !is_new {
         let (file, dir) = (file.display(), dir.display());
         let message = format!(
@@ -216,7 +217,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         return Err(Failure::usage(message));
     }
     let done = NodeConnection::new(dir, node)?.once(async |node| {
-        let node = database.open(node).await?;
+        let node = open_for_load(node, &args, json).await?;
         Ok(match stream {
             Some(stream) => node.load_from(stream, LoadOptions::default()).await?,
             None => node.load(file, LoadOptions::default()).await?,
@@ -224,6 +225,25 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     })?;
     print_load_warnings(Ok(done.warnings.clone()), json);
     report(file, done, json, io::stdout())
+}
+
+/// The database to replace. A missing one is created if it is a file of `quorumlite run`, or if the load
+/// undoes its drop. Any other unknown name is more likely a typing error.
+async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Node, Failure> {
+    let Some(name) = &args.database.name else { return args.database.open(node).await };
+    let unknown = match node.database(name).await {
+        Err(error) if error.code() == ErrorCode::ConfigDatabaseUnknown => error,
+        found => return Ok(found?),
+    };
+    let dir = resolve(&args.dir);
+    if !Places::load(&dir)?.has_place(name) {
+        if !resolve(&args.file).starts_with(copies_folder(&dir)) {
+            return Err(unknown.into());
+        }
+        node.create_database(name, None).await?;
+    }
+    print_warning(&format!("there is no database {name:?}, so the load creates it"), json);
+    Ok(node.on_database(name))
 }
 
 /// Prints the result of [`Node::load_warnings`] on standard error. The load has succeeded, so an

@@ -16,7 +16,8 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
     let ask = async { tokio::time::timeout(timeout, status(dir, can_stop, timeout)).await };
     let silent = |_| unhealthy("the node does not respond: it is suspended, or its disk hangs");
     let status = threads()?.block_on(ask).map_err(silent)??;
-    let Status { failures_tolerated, failover_warning, not_serving, .. } = &status;
+    let Status { failures_tolerated, failover_warning, .. } = &status;
+    let not_serving = status.not_serving.as_ref().or(status.database_error.as_ref());
     match not_serving {
         _ if can_stop && !status.can_stop => {
             let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");
@@ -41,7 +42,9 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
         writeln!(out, "failures tolerated: {failures}")?;
     }
     for warning in
-        [failover_warning, &status.backup_error, &status.options_warning].into_iter().flatten()
+        [failover_warning, &status.database_warning, &status.backup_error, &status.options_warning]
+            .into_iter()
+            .flatten()
     {
         writeln!(out, "warning: {warning}")?;
     }

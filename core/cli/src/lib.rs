@@ -3,6 +3,7 @@
 //! `args` parses the command line, `connect` opens or attaches to the node, and `failure` maps
 //! errors to exit statuses. The other modules implement the commands.
 
+mod adopt;
 mod args;
 mod bench;
 mod changes;
@@ -88,6 +89,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Move { dir, member } => {
             supervisor::move_command::move_application(&dir, member, json)
         }
+        Command::Adopt { dir } => adopt::adopt(&dir, json),
         Command::Serve(serve) => serve::serve(serve, json),
         Command::Console { port, node } => console::console(node, port, json),
         #[cfg(feature = "http")]

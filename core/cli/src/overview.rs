@@ -86,6 +86,12 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         line("writer", &format!("{holder} holds the write lock"))?;
     }
     line("version", &format!("{}, SQLite {}", status.version, status.sqlite_version))?;
+    for name in &status.unreplicated_files {
+        line("file", &format!("{name} is not replicated, until a command opens it for writing"))?;
+    }
+    for path in &status.kept_files {
+        line("kept", path)?;
+    }
     let warnings = [
         &status.not_serving,
         &status.database_warning,

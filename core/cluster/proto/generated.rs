@@ -209,6 +209,45 @@ pub struct DatabaseLease {
     #[prost(bool, tag = "4")]
     pub is_ending: bool,
 }
+/// Asks a member for the SQLite files that it has and the cluster does not. Places are named by their keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareFilesRequest {
+    /// Where to look. The member need not replicate these places yet.
+    #[prost(string, repeated, tag = "1")]
+    pub places: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The files whose content is to be compared.
+    #[prost(string, repeated, tag = "2")]
+    pub hashed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The sender is about to adopt these files, and the member's have no other data.
+    #[prost(string, repeated, tag = "3")]
+    pub duplicates: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The cluster has adopted the files of these places.
+    #[prost(string, repeated, tag = "4")]
+    pub finished: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareFilesResponse {
+    /// The member's own places.
+    #[prost(string, repeated, tag = "1")]
+    pub places: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those whose files have yet to be adopted.
+    #[prost(string, repeated, tag = "2")]
+    pub new_places: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub main_file: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(enumeration = "Standing", tag = "4")]
+    pub standing: i32,
+    #[prost(message, repeated, tag = "5")]
+    pub files: ::prost::alloc::vec::Vec<OfferedFile>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferedFile {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// It is missing unless it was asked for, and empty if the file has no tables.
+    #[prost(string, optional, tag = "2")]
+    pub hash: ::core::option::Option<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LeaseStatus {
@@ -235,6 +274,36 @@ impl LeaseStatus {
             "LEASE_STATUS_WAITING" => Some(Self::Waiting),
             "LEASE_STATUS_HELD" => Some(Self::Held),
             "LEASE_STATUS_RECALLED" => Some(Self::Recalled),
+            _ => None,
+        }
+    }
+}
+/// The members with the highest standing have the application's current files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Standing {
+    None = 0,
+    RanLast = 1,
+    Runs = 2,
+}
+impl Standing {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "STANDING_NONE",
+            Self::RanLast => "STANDING_RAN_LAST",
+            Self::Runs => "STANDING_RUNS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STANDING_NONE" => Some(Self::None),
+            "STANDING_RAN_LAST" => Some(Self::RanLast),
+            "STANDING_RUNS" => Some(Self::Runs),
             _ => None,
         }
     }
@@ -613,6 +682,7 @@ pub enum Method {
     FetchDatabase = 51,
     ReportPath = 52,
     ProbePath = 53,
+    CompareFiles = 54,
 }
 impl Method {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -655,6 +725,7 @@ impl Method {
             Self::FetchDatabase => "METHOD_FETCH_DATABASE",
             Self::ReportPath => "METHOD_REPORT_PATH",
             Self::ProbePath => "METHOD_PROBE_PATH",
+            Self::CompareFiles => "METHOD_COMPARE_FILES",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -694,6 +765,7 @@ impl Method {
             "METHOD_FETCH_DATABASE" => Some(Self::FetchDatabase),
             "METHOD_REPORT_PATH" => Some(Self::ReportPath),
             "METHOD_PROBE_PATH" => Some(Self::ProbePath),
+            "METHOD_COMPARE_FILES" => Some(Self::CompareFiles),
             _ => None,
         }
     }
@@ -1048,9 +1120,6 @@ pub struct PingResponse {
     pub runs_unfenced: bool,
     #[prost(bool, tag = "45")]
     pub has_read_lease: bool,
-    /// It may have SQLite files that are not in the log yet.
-    #[prost(bool, tag = "46")]
-    pub is_adopting: bool,
     /// It cannot use the file of some database.
     #[prost(bool, tag = "47")]
     pub has_unusable_database: bool,

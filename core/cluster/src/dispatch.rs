@@ -253,6 +253,10 @@ impl Services {
                 Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
             }
             Method::FetchDatabase => self.databases.serve_pages(body, None).await,
+            Method::CompareFiles => {
+                let request = codec::decode(body, "a request for files")?;
+                Ok(codec::encode(&self.databases.answer_comparison(request).await?))
+            }
             Method::Transfer => {
                 let request: proto::TransferRequest = codec::decode(body.clone(), "a transfer")?;
                 let response = self.consensus.service.handle(method, body).await?;

@@ -1,13 +1,13 @@
 //! [`FileFaults`]: what is wrong with this node's copies of the application's databases, for reports.
 
 use quorumlite_base::error::ErrorCode;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorumlite_pages::store::Store;
 use tokio::sync::watch;
 
-/// None of its methods blocks.
+/// None of its methods waits for a database.
 pub(crate) struct FileFaults {
     store: Arc<Store>,
     pub(crate) findings: watch::Sender<Findings>,
@@ -18,6 +18,8 @@ pub(crate) struct Findings {
     /// The databases whose repair has begun. Other problems, such as a file that is about to be adopted,
     /// are no damage.
     pub(crate) damaged: BTreeSet<String>,
+    /// What the user must do about each name that was refused. An entry can outlive its cause.
+    pub(crate) refused: BTreeMap<String, String>,
     pub(crate) repairs: u64,
     /// What the last scrub has found in pages that match their checksums.
     pub(crate) shared_damage: Option<String>,
@@ -39,6 +41,23 @@ impl FileFaults {
         let own = problems.iter().find(|(name, _)| findings.damaged.contains(name));
         own.map(|(_, error)| format!("a database is damaged on this node: {}", error.message()))
             .or_else(|| findings.shared_damage.clone())
+    }
+
+    /// Describes a database that cannot be used until the user acts, if there is one.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        loop {
+            let first = self.findings.borrow().refused.keys().next().cloned()?;
+            if self.is_refused(&first) {
+                return self.findings.borrow().refused.get(&first).cloned();
+            }
+            self.findings.send_modify(|findings| _ = findings.refused.remove(&first));
+        }
+    }
+
+    pub(crate) fn is_refused(&self, name: &str) -> bool {
+        let was_refused = self.findings.borrow().refused.contains_key(name);
+        let has_problem = || self.store.problems().iter().any(|(other, _)| other == name);
+        was_refused && (has_problem() || self.store.is_reused(name))
     }
 
     /// Describes a database whose commits wait for disk space, if there is one.

@@ -75,8 +75,6 @@ pub struct Peers {
     /// The last known options of each member, including this node's.
     options: Mutex<BTreeMap<String, LeaderOptions>>,
     pub supervisors: Supervisors,
-    /// The node says that it is adopting files while any clone of the `Arc` exists.
-    pub(crate) adoption: Mutex<Weak<()>>,
     pub(crate) wake: Arc<Notify>,
     /// Changes after each poll.
     pub(crate) polled: watch::Sender<()>,
@@ -99,7 +97,6 @@ impl Peers {
             suspended_client: Mutex::default(),
             options: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), options)])),
             supervisors: Supervisors::default(),
-            adoption: Mutex::default(),
             wake: Arc::default(),
             polled: watch::Sender::default(),
         })
@@ -394,7 +391,6 @@ impl Peers {
             options: self.options(self.replica.node_id()),
             backups,
             has_read_lease: self.replica.memory().read_lease.index().is_some(),
-            is_adopting: self.adoption.lock().strong_count() > 0,
             ..pong
         }))
     }

@@ -23,7 +23,7 @@ pub struct State {
     pub page_count: u32,
 }
 /// One commit, or one chunk of a large commit.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Change {
     /// The database's name.
     #[prost(string, tag = "1")]
@@ -46,6 +46,15 @@ pub struct Change {
     /// Whether this is a chunk, which takes effect only with the commit that follows it.
     #[prost(bool, tag = "7")]
     pub is_chunk: bool,
+    /// It replaces all data of an existing database, as a load does.
+    #[prost(bool, tag = "8")]
+    pub is_replacement: bool,
+    /// For a drop: the data is kept under this name.
+    #[prost(string, tag = "9")]
+    pub renamed_to: ::prost::alloc::string::String,
+    /// For a rename: the drop of the old name, which takes effect in the same entry. Needs feature version 2.
+    #[prost(message, optional, boxed, tag = "10")]
+    pub renamed_from: ::core::option::Option<::prost::alloc::boxed::Box<Change>>,
 }
 /// The body of a log entry: consecutive changes of one database.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -113,7 +122,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 21, 22, 23"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -160,6 +169,16 @@ pub mod request {
         /// Waits until the chunks that this connection has sent are in the log, or have failed.
         #[prost(message, tag = "15")]
         AwaitChunks(super::Empty),
+        /// Takes one step in adopting the files of new places. The reply says what the application must wait for.
+        #[prost(message, tag = "20")]
+        CompareFiles(super::Empty),
+        /// Adopts this machine's files that the cluster does not have, on the user's word.
+        #[prost(message, tag = "21")]
+        AdoptFiles(super::Empty),
+        #[prost(message, tag = "22")]
+        Load(super::Load),
+        #[prost(message, tag = "23")]
+        PlainFile(super::PlainFile),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -171,6 +190,29 @@ pub struct Open {
     /// A page did not match its checksum.
     #[prost(bool, tag = "2")]
     pub is_damaged: bool,
+    #[prost(enumeration = "Access", tag = "3")]
+    pub access: i32,
+}
+/// Creates or replaces a database without reading it. The reply has the log index.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Load {
+    #[prost(string, tag = "1")]
+    pub database: ::prost::alloc::string::String,
+    /// A private copy, which the node may change. A relative path begins at the data directory.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// See `Commit.fence`.
+    #[prost(sfixed64, optional, tag = "3")]
+    pub fence: ::core::option::Option<i64>,
+}
+/// The application's SQLite is about to use a database outside the places.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlainFile {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// It writes to the file, as opposed to opening it.
+    #[prost(bool, tag = "2")]
+    pub is_written: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lock {
@@ -231,23 +273,26 @@ pub struct Condition {
     #[prost(uint64, optional, tag = "3")]
     pub position: ::core::option::Option<u64>,
 }
-/// Looks for new, replaced and deleted files, and says whether the application runs here from now
-/// until the connection ends.
+/// Looks for changed files, and says what runs on this machine from now until the connection ends.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Supervise {
-    #[prost(bool, tag = "1")]
-    pub is_active: bool,
+    #[prost(enumeration = "Runner", tag = "1")]
+    pub runner: i32,
     /// See `Commit.fence`.
     #[prost(sfixed64, optional, tag = "2")]
     pub fence: ::core::option::Option<i64>,
-    /// Also waits until the other members have adopted their files.
-    #[prost(bool, tag = "3")]
-    pub is_first: bool,
+    /// The application starts here, so the files that an earlier time has left must be set aside.
+    #[prost(bool, tag = "4")]
+    pub takes_over: bool,
+    /// See `--adopt-replaced`.
+    #[prost(bool, tag = "5")]
+    pub adopts_replaced: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reply {
     #[prost(message, optional, tag = "1")]
     pub failure: ::core::option::Option<::quorumlite_base::error::WireError>,
+    /// It is missing if a reader has opened a file that is not replicated.
     #[prost(message, optional, tag = "2")]
     pub opened: ::core::option::Option<Opened>,
     /// It is missing if the lock is busy.
@@ -258,6 +303,12 @@ pub struct Reply {
     pub index: u64,
     #[prost(bool, tag = "5")]
     pub is_lock_wanted: bool,
+    /// Why the application cannot start yet.
+    #[prost(string, optional, tag = "10")]
+    pub waits_for: ::core::option::Option<::prost::alloc::string::String>,
+    /// The names of the adopted files.
+    #[prost(string, repeated, tag = "11")]
+    pub adopted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {
@@ -292,4 +343,67 @@ pub struct Grant {
     /// `RecentCommits::count` at that time.
     #[prost(uint64, tag = "6")]
     pub queued_commits: u64,
+}
+/// How a connection has opened its file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Access {
+    Write = 0,
+    Read = 1,
+    /// It found no file, and has created an empty one.
+    Create = 2,
+}
+impl Access {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Write => "ACCESS_WRITE",
+            Self::Read => "ACCESS_READ",
+            Self::Create => "ACCESS_CREATE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACCESS_WRITE" => Some(Self::Write),
+            "ACCESS_READ" => Some(Self::Read),
+            "ACCESS_CREATE" => Some(Self::Create),
+            _ => None,
+        }
+    }
+}
+/// What uses the places of a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Runner {
+    None = 0,
+    /// A command of `quorumlite run`.
+    Command = 1,
+    /// A program that has called `replicate`.
+    Library = 2,
+}
+impl Runner {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "RUNNER_NONE",
+            Self::Command => "RUNNER_COMMAND",
+            Self::Library => "RUNNER_LIBRARY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RUNNER_NONE" => Some(Self::None),
+            "RUNNER_COMMAND" => Some(Self::Command),
+            "RUNNER_LIBRARY" => Some(Self::Library),
+            _ => None,
+        }
+    }
 }

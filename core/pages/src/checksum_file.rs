@@ -4,6 +4,7 @@
 //!    0  the stamp: which database file the checksums describe
 //!   64  the positions of the last commits, for readers in other processes
 //!  704  the intent: the positions before and after a commit that no log can repeat
+//!  768  the origin: the boot and the volume in which the file was last used
 //!  960  the seal: the position at which the database file alone was last complete
 //! 1024  the checksum of each page of the database file, as 8 bytes
 //! ```
@@ -12,6 +13,7 @@
 //! readers. A page in the WAL has the WAL's checksum instead. Numbers are little-endian, and each
 //! record ends with its own hash.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -19,7 +21,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::Result;
 use crate::file::File;
+use crate::origin::Origin;
 use crate::page::Position;
+use crate::wal::WalState;
 use crate::wal_index::Header;
 
 const POSITIONS_OFFSET: u64 = 64;
@@ -27,8 +31,11 @@ const POSITIONS: u32 = 8;
 /// A position takes the six words of its index header, its own three, and the hash.
 const POSITION_WORDS: usize = 10;
 const INTENT_OFFSETS: [u64; 2] = [704, 736];
+const ORIGIN_OFFSET: u64 = 768;
 const SEAL_OFFSET: u64 = 960;
 const CHECKSUMS_OFFSET: u64 = 1024;
+/// How far repeated calls of [`Stamp::renew`] may have set a time back, in nanoseconds.
+const MAX_BACKDATING: u64 = 200_000;
 
 /// Says whether the checksums can be used without reading the whole database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +58,25 @@ impl Stamp {
         Stamp::of(database)
     }
 
+    pub(crate) fn at(path: &Path) -> Option<Stamp> {
+        Some(Stamp::from_metadata(&path.metadata().ok()?))
+    }
+
+    /// It is 0 if it is not known.
+    pub(crate) fn inode(self) -> u64 {
+        if let Stamp::File([.., inode]) = self { inode } else { 0 }
+    }
+
+    /// Whether `later` is that of the same file, to which nobody has written meanwhile.
+    pub(crate) fn describes(self, later: Stamp) -> bool {
+        let Stamp::File([size, modified, inode]) = self else { return false };
+        let Stamp::File([later_size, later_modified, later_inode]) = later else { return false };
+        let backdating = modified.checked_sub(later_modified);
+        size == later_size
+            && inode == later_inode
+            && backdating.is_some_and(|by| by <= MAX_BACKDATING)
+    }
+
     pub(crate) fn from_metadata(found: &std::fs::Metadata) -> Stamp {
         let modified = found.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         #[cfg(unix)]
@@ -65,6 +91,43 @@ impl Stamp {
 pub(crate) struct ChecksumFile(pub(crate) Arc<File>);
 
 impl ChecksumFile {
+    /// Opens the file of a database that no writer need have open.
+    pub(crate) fn open(path: &Path) -> Option<ChecksumFile> {
+        Some(ChecksumFile(File::open_existing(path, true).ok()?.into()))
+    }
+
+    /// Call this before removing the database file, which would otherwise count as deleted by the user.
+    pub(crate) fn clear_stamp(path: &Path) -> Result<()> {
+        if path.metadata().is_ok_and(|found| found.len() > 0) {
+            File::open_existing(path, true)?.write(0, &[0; POSITIONS_OFFSET as usize])?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        let [boot, mount_level, _] = self.read_record(ORIGIN_OFFSET).ok()??;
+        Some(Origin { boot, mount_level })
+    }
+
+    pub(crate) fn set_origin(&self, origin: Origin) -> Result<()> {
+        self.write_record(ORIGIN_OFFSET, &[origin.boot, origin.mount_level])
+    }
+
+    /// The highest log index that is recorded, or 0.
+    pub(crate) fn last_index(&self) -> u64 {
+        let positions = self.positions().unwrap_or_default();
+        positions.iter().map(|position| position.index).max().unwrap_or(0)
+    }
+
+    /// Whether one of the last commits has left the WAL in `state`.
+    pub(crate) fn has_record_of(&self, state: &WalState) -> bool {
+        (0..POSITIONS).any(|slot| {
+let record = self.read_record::<POSITION_WORDS>(position_offset(slot));
+// The counter is the upper half of the second word.
+matches!(record, Ok(Some(record)) if record[..6] == pack(&Header::new(state, (record[1] >> 32) as u32)))
+})
+    }
+
     pub(crate) fn stamp(&self) -> Result<Option<Stamp>> {
         Ok(match self.read_record(0)? {
             Some([1, size, modified, inode, _]) => Some(Stamp::File([size, modified, inode])),

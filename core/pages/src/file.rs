@@ -15,6 +15,9 @@ use quorumlite_base::host::system::FileExt;
 
 use crate::error::{Error, Result};
 
+/// Whole files are read in parts of this size.
+const BLOCK_BYTES: usize = 256 << 10;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lock {
     Shared,
@@ -31,6 +34,22 @@ pub(crate) struct File {
 /// Attaches `path` to an I/O error.
 pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> Error + '_ {
     move |error| Error::Io(path.to_owned(), error)
+}
+
+/// Removes a file if it exists.
+pub(crate) fn remove(path: &Path) -> Result<()> {
+    quorumlite_base::host::files::remove_if_exists(path).map_err(at(path))
+}
+
+/// The number of names that a file has.
+#[cfg(unix)]
+pub(crate) fn link_count(found: &fs::Metadata) -> u64 {
+    std::os::unix::fs::MetadataExt::nlink(found)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn link_count(_: &fs::Metadata) -> u64 {
+    1
 }
 
 impl File {
@@ -131,6 +150,45 @@ impl File {
 
     pub(crate) fn write(&self, offset: u64, buffer: &[u8]) -> Result<()> {
         self.inner.write_all_at(buffer, offset).map_err(at(&self.path))
+    }
+
+    /// Copies the content and the permissions to a new file, and syncs that. A failure leaves no file.
+    pub(crate) fn copy_to(&self, path: &Path) -> Result<()> {
+        let copy = || {
+            remove(path)?;
+            let target = File::open_beside(path, self)?;
+            let length = self.len()?;
+            let mut block = vec![0; BLOCK_BYTES];
+            for offset in (0..length).step_by(BLOCK_BYTES) {
+                block.truncate((length - offset).min(BLOCK_BYTES as u64) as usize);
+                self.read(offset, &mut block)?;
+                target.write(offset, &block)?;
+            }
+            target.sync()
+        };
+        copy().inspect_err(|_| _ = remove(path))
+    }
+
+    pub(crate) fn have_same_bytes(one: &Path, other: &Path) -> Result<bool> {
+        let one = File::open_existing(one, false)?;
+        let other = File::open_existing(other, false)?;
+        if one.len()? != other.len()? {
+            return Ok(false);
+        }
+        let mut blocks = [vec![0; BLOCK_BYTES], vec![0; BLOCK_BYTES]];
+        for offset in (0..one.len()?).step_by(BLOCK_BYTES) {
+            one.read(offset, &mut blocks[0])?;
+            other.read(offset, &mut blocks[1])?;
+            if blocks[0] != blocks[1] {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the file is known to have no name any more.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.metadata().is_ok_and(|found| link_count(&found) == 0)
     }
 
     /// Locks `bytes`, on which this file must hold no lock. Returns false if another lock conflicts.

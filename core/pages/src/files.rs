@@ -7,13 +7,15 @@ use std::{fs, io};
 
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::files::sync_foreign_dir;
-use quorumlite_base::host::system;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::checksum_file::ChecksumFile;
 use crate::error::{Error, Result};
-use crate::file::{File, Lock, at};
+pub(crate) use crate::file::remove;
+use crate::file::{File, Lock, at, link_count};
 use crate::lock_file::{LockFile, OWN_SHARED_BYTE, SHARED_BYTES};
-use crate::page::Shape;
+use crate::page::{MAGIC, Shape};
+use crate::wal;
 use crate::wal_index::WalIndex;
 
 /// Where a database is.
@@ -39,6 +41,13 @@ impl Paths {
     /// The path of the database with `suffix` appended.
     pub(crate) fn beside(&self, suffix: &str) -> PathBuf {
         with_suffix(&self.database, suffix)
+    }
+
+    /// Where a new database file is written before it gets its name. This name is short, because that
+    /// of the database may be as long as the file system allows.
+    pub(crate) fn partial(&self) -> PathBuf {
+        let hash = xxh3_64(self.database.as_os_str().as_encoded_bytes());
+        self.database.with_file_name(format!("{hash:016x}.quorumlite"))
     }
 
     /// Makes the names of all files durable.
@@ -138,12 +147,26 @@ impl Files {
     }
 }
 
-/// Removes a file if it exists.
-pub(crate) fn remove(path: &Path) -> Result<()> {
-    match system::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(at(path)),
-    }
+/// Removes the files of a deleted database, whose WAL or journal SQLite would apply to a new one.
+pub(crate) fn remove_journals(paths: &Paths) -> Result<()> {
+    ["-wal", "-shm", "-journal"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))
+}
+
+/// Whether the WAL has commits, and a [`Writer`](crate::Writer) has made all of them.
+pub(crate) fn has_own_wal(paths: &Paths) -> bool {
+    let wal = File::open_existing(&paths.beside("-wal"), false);
+    let Ok(Some(recovered)) = wal.and_then(|file| wal::recover(&file)) else { return false };
+    ChecksumFile::open(&paths.checksums)
+        .is_some_and(|checksums| checksums.has_record_of(&recovered.state))
+}
+
+pub(crate) fn is_sqlite_file(path: &Path) -> bool {
+    let file = LockFile::open(path, false, None, || File::open_existing(path, false));
+    file.and_then(|file| file.read_array(0)).is_ok_and(|magic| magic == *MAGIC)
+}
+
+pub(crate) fn has_other_names(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| link_count(&found) > 1)
 }
 
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

@@ -32,6 +32,8 @@ use crate::files::{Paths, with_suffix};
 pub const MAIN: &str = "main";
 /// The name of a file that is called like [`MAIN`] in the root, but is another database.
 const NOT_MAIN: &str = "./main";
+/// The [key](Places::keys) of the file of [`MAIN`]. No pattern begins with a slash.
+const MAIN_KEY: &str = "/main";
 const MAIN_FILE: &str = "main.db";
 /// Has the root, relative to the data directory; the file of [`MAIN`] in the root, or an empty line; and
 /// then one pattern on each line.
@@ -146,6 +148,58 @@ impl Places {
     /// Whether this machine keeps all databases in its data directory.
     pub fn is_empty(&self) -> bool {
         self.patterns.is_empty()
+    }
+
+    /// Identifies each place in the same way on all machines, whatever they call the file of [`MAIN`].
+    pub fn keys(&self) -> Vec<String> {
+        self.patterns.iter().map(|pattern| self.key_of(pattern).to_owned()).collect()
+    }
+
+    fn key_of<'a>(&self, pattern: &'a Pattern) -> &'a str {
+        let main = self.main.as_deref().map(Pattern::escape);
+        if main.as_deref() == Some(pattern.as_str()) { MAIN_KEY } else { pattern.as_str() }
+    }
+
+    /// The places with these [`keys`](Places::keys) in this machine's root.
+    pub fn with_keys(&self, keys: &[String]) -> Places {
+        let pattern = |key: &String| match key.as_str() {
+            MAIN_KEY => Pattern::new(&Pattern::escape(self.main.as_deref()?)).ok(),
+            key => Pattern::new(key).ok(),
+        };
+        Places { patterns: keys.iter().filter_map(pattern).collect(), ..self.clone() }
+    }
+
+    /// The file of [`MAIN`] in the root, if the first place is a single file.
+    pub fn main_file(&self) -> Option<&str> {
+        self.main.as_deref()
+    }
+
+    /// A file that has another name on a machine with this `main_file` and these `keys`.
+    pub fn file_with_two_names(&self, main_file: Option<&str>, keys: &[String]) -> Option<String> {
+        let theirs = Places { main: main_file.map(str::to_owned), ..self.clone() }.with_keys(keys);
+        let is_other_database = |places: &Places, file: &str| {
+            places.has_place(if file == MAIN { NOT_MAIN } else { file })
+        };
+        let their_main = main_file.filter(|file| is_other_database(self, file));
+        let own_main = self.main_file().filter(|file| is_other_database(&theirs, file));
+        their_main.or(own_main).map(str::to_owned)
+    }
+
+    /// Whether a place is the file of `name` itself, and not a folder or a pattern.
+    pub fn names_file(&self, name: &str) -> bool {
+        let literal = self.file_of(name).map(Pattern::escape);
+        self.patterns.iter().any(|pattern| Some(pattern.as_str()) == literal.as_deref())
+    }
+
+    /// The shell command that makes `file` the database `name`.
+    pub fn load_command(&self, file: &Path, name: &str) -> String {
+        let dir = self.dir.to_string_lossy();
+        command(&["load", "--replace", &dir, &file.to_string_lossy(), "--database", name])
+    }
+
+    /// The shell command that replicates the files of this machine that the cluster does not have.
+    pub fn adopt_command(&self) -> String {
+        command(&["adopt", &self.dir.to_string_lossy()])
     }
 
     /// Whether this has the root and every place of `other`.
@@ -318,13 +372,18 @@ fn hash(bytes: &[u8]) -> String {
 }
 
 /// Gives the file at `path` the content `text`, atomically and durably.
-fn replace_file(path: &Path, text: &str) -> Result<()> {
+pub(crate) fn replace_file(path: &Path, text: &str) -> Result<()> {
     let new = with_suffix(path, ".new");
     let saved = private::create_file(&new, Existing::Truncate)
         .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
         .and_then(|()| system::rename(&new, path))
         .and_then(|()| path.parent().map_or(Ok(()), system::sync_dir));
     Ok(saved.map_err(at(path))?)
+}
+
+fn command(arguments: &[&str]) -> String {
+    let quoted = shlex::try_join(arguments.iter().copied());
+    format!("quorumlite {}", quoted.unwrap_or_else(|_| arguments.join(" ")))
 }
 
 fn is_reserved(path: &Path) -> bool {

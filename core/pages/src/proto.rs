@@ -55,6 +55,17 @@ impl Change {
         self.base_version == 0 && self.result().exists() && !self.is_chunk
     }
 
+    /// Whether it drops or replaces the data of an existing database.
+    pub fn discards_data(&self) -> bool {
+        let is_drop = self.state.is_some_and(|state| !state.exists());
+        self.is_replacement || is_drop && self.renamed_to.is_empty()
+    }
+
+    /// This change, and for a rename the drop of the old name.
+    pub fn with_old_name(&self) -> impl Iterator<Item = &Change> {
+        std::iter::once(self).chain(self.renamed_from.as_deref())
+    }
+
     /// The ranges of [`Delta::ranges`]. They may lie outside the database unless the change [fits](Change::fits).
     pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &[u8])> {
         unchecked_ranges(&self.delta)

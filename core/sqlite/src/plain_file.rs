@@ -44,6 +44,8 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
         Some(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
         _ => {}
     }
+    // This fails if the file is shorter than its header says, as during an upload. The next PRAGMA hides that.
+    conn.query_row("PRAGMA schema_version", [], |_| Ok(())).map_err(convert)?;
     // This lets SQLite continue if it cannot parse the schema.
     conn.execute_batch("PRAGMA writable_schema = ON").map_err(convert)?;
     let had_wal = pragma("PRAGMA journal_mode")? == "wal";

@@ -16,11 +16,30 @@ use quorumlite_sqlite::{Connection, Limits, Read, timed_out};
 
 use super::{Backend, Route};
 use crate::options::ReadOptions;
+use crate::protocol::subscription_call::Call;
+use crate::protocol::{Names, body_of};
 
 /// How long after its deadline a query may take to stop. One instruction of SQLite can take longer.
 const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
 
 impl Backend {
+    /// The names of the databases that this replica has now, and that match one of `patterns`.
+    pub(crate) async fn find_databases(&self, patterns: Vec<String>) -> Result<Vec<String>> {
+        match self.route() {
+            Route::Local(node) => {
+                let catalog = node.core()?.consensus.store().select(&patterns);
+                // A later read through the leader must find these too, although it may apply them later.
+                let newest = catalog.iter().map(|(_, state)| state.index).max();
+                self.advance_to(newest.unwrap_or(0));
+                Ok(catalog.into_iter().map(|(name, _)| name).collect())
+            }
+            Route::Remote(node) => {
+                let call = Call::Databases(Names { names: patterns });
+                Ok(body_of!(Names, node.look_up(call).await?)?.names)
+            }
+        }
+    }
+
     /// The highest log index that any handle of this node has written or read elsewhere.
     pub(crate) fn position(&self) -> u64 {
         self.shared().session_index.load(SeqCst)

@@ -43,11 +43,16 @@ pub(crate) fn load(
             ..ReadOptions::default()
         };
         cancel.unless(node.catch_up(&read, 0)).await?;
+        // Opening it would adopt whatever file is at its path.
+        let name = &node.sql().database.to_string();
+        let is_new = node.sql().pool.mount().places().has_place(name)
+            && !node.find_databases(vec![name.clone()]).await?.contains(name);
         let (_on_drop, in_flight, own) = (cancel.on_drop(), node.writes().token(), node.clone());
         let limits = Limits { cancel, ..Limits::none() };
-        let (index, bytes) =
-            blocking(move || (replace(&own, &absolute(path), timeout, limits), in_flight).0)
-                .await?;
+        let (index, bytes) = blocking(move || {
+            (replace(&own, &absolute(path), is_new, timeout, limits), in_flight).0
+        })
+        .await?;
         Ok(BackupSummary { index, bytes, warnings: log_load_warnings(node).await })
     })
 }
@@ -56,23 +61,29 @@ pub(crate) fn load(
 fn replace(
     node: &Backend,
     file: &Path,
+    is_new: bool,
     timeout: Option<Duration>,
     mut limits: Limits,
 ) -> Result<(u64, u64)> {
     let (folder, sql) = (Scratch::new(node)?, node.sql());
-    let mut database =
-        Connection::open(sql.pool.mount(), &sql.database, node.vfs_options(timeout))?;
+    let path = folder.path().join("copy");
     let mut copy = with_decompressed(file, folder.path(), &limits.cancel, |file| {
-        checked_copy(file, &folder.path().join("copy"), &limits).map_err(|error| {
-            match error.code() {
-                ErrorCode::BackupFailed | ErrorCode::ConfigLoad => error,
-                _ => limits
-                    .cancel
-                    .reason()
-                    .unwrap_or_else(|| unusable(file, error.message()).with_source(error)),
-            }
+        checked_copy(file, &path, &limits).map_err(|error| match error.code() {
+            ErrorCode::BackupFailed | ErrorCode::ConfigLoad => error,
+            _ => limits
+                .cancel
+                .reason()
+                .unwrap_or_else(|| unusable(file, error.message()).with_source(error)),
         })
     })?;
+    let database = if is_new { None } else { open_if_readable(node, timeout, &limits)? };
+    let Some(mut database) = database else {
+        let bytes = copy.size(&limits)?;
+        drop(copy);
+        let index = sql.pool.mount().load(&sql.database, &path, node.vfs_options(timeout))?;
+        node.advance_to(index);
+        return Ok((index, bytes));
+    };
     // Open connections can follow neither another encoding nor another page size.
     let [own, other] = [&mut database, &mut copy].map(|it| it.pragma("encoding", &limits));
     if let (own, true) = (own.clone()?, own? != other?) {
@@ -99,6 +110,24 @@ fn replace(
     let index = database.native().index();
     node.advance_to(index);
     Ok((index, bytes))
+}
+
+/// Returns `None` if no node has the database's current version.
+fn open_if_readable(
+    node: &Backend,
+    timeout: Option<Duration>,
+    limits: &Limits,
+) -> Result<Option<Connection>> {
+    let sql = node.sql();
+    let open = || {
+        let mut database =
+            Connection::open(sql.pool.mount(), &sql.database, node.vfs_options(timeout))?;
+        database.pragma("schema_version", limits).map(|_| database)
+    };
+    match open() {
+        Err(error) if error.code() == ErrorCode::CorruptionPages => Ok(None),
+        opened => opened.map(Some),
+    }
 }
 
 /// Makes `copy` from `file`, which is a database or SQL text.

@@ -6,9 +6,6 @@ use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_pages::{MAIN, names};
 
 use super::Node;
-use crate::backend::Route;
-use crate::protocol::subscription_call::Call;
-use crate::protocol::{Names, body_of};
 
 impl Node {
     /// The names of the node's databases: first `main`, and then the others, sorted. A device has only
@@ -32,7 +29,7 @@ impl Node {
     /// `main` only after its first commit.
     #[doc(hidden)]
     pub async fn stored_databases(&self) -> Result<Vec<String>> {
-        self.find_databases(vec![MAIN.to_owned(), "*".to_owned()]).await
+        self.backend.find_databases(vec![MAIN.to_owned(), "*".to_owned()]).await
     }
 
     /// The name of the database that this handle uses.
@@ -42,24 +39,7 @@ impl Node {
     }
 
     pub(crate) async fn select_databases(&self, pattern: &str) -> Result<Vec<String>> {
-        self.find_databases(vec![pattern.to_owned()]).await
-    }
-
-    /// As [`Node::stored_databases`], for those that match one of `patterns`.
-    pub(crate) async fn find_databases(&self, patterns: Vec<String>) -> Result<Vec<String>> {
-        match self.backend.route() {
-            Route::Local(node) => {
-                let catalog = node.core()?.consensus.store().select(&patterns);
-                // A later read through the leader must find these too, although it may apply them later.
-                let newest = catalog.iter().map(|(_, state)| state.index).max();
-                self.backend.advance_to(newest.unwrap_or(0));
-                Ok(catalog.into_iter().map(|(name, _)| name).collect())
-            }
-            Route::Remote(node) => {
-                let call = Call::Databases(Names { names: patterns });
-                Ok(body_of!(Names, node.look_up(call).await?)?.names)
-            }
-        }
+        self.backend.find_databases(vec![pattern.to_owned()]).await
     }
 
     /// A handle whose SQL, live queries, feeds, idempotency keys, migrations and backups belong to the
@@ -130,7 +110,9 @@ impl Node {
         Node { backend: node.backend.clone().with(|sql| sql.creates_database = true), ..node }
     }
 
-    pub(crate) fn on_database(&self, name: &str) -> Node {
+    /// As [`Node::database`], but the database need not exist.
+    #[doc(hidden)]
+    pub fn on_database(&self, name: &str) -> Node {
         let mut node = Node { is_borrowed: true, ..self.clone() };
         if *self.backend.sql().database != *name {
             node.backend = node.backend.with(|sql| sql.database = name.into());

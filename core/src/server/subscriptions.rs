@@ -50,7 +50,7 @@ pub(super) async fn handle(
             local.check_key(&check.database, key).await.map(|()| None)?
         }
         Call::Databases(patterns) => {
-            Some(Body::Names(Names { names: node.find_databases(patterns.names).await? }))
+            Some(Body::Names(Names { names: node.backend.find_databases(patterns.names).await? }))
         }
         Call::Feeds(_) => Some(Body::Records(Records::of(catalog::list_all(&node.backend).await?))),
         Call::FindFeed(name) => {

@@ -8,12 +8,14 @@
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 1;
+const NEWEST_FEATURE_VERSION: u32 = 2;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 1;
 /// The active feature version until the log sets one.
 pub const FIRST_FEATURE_VERSION: u32 = 1;
+/// From this feature version on, the entry that creates a database can also drop its old name.
+pub const RENAMES_FEATURE_VERSION: u32 = 2;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -40,7 +40,7 @@ mod writer;
 
 pub use check::{catalog_of, check_database, verify_image};
 pub use database::Database;
-pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions};
+pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions, RENAMES_FEATURE_VERSION};
 pub use health::{Condition, Health};
 pub use image::Image;
 pub use lookup::{Lookup, Lookups};

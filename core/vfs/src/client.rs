@@ -79,6 +79,7 @@ impl Client {
 /// What `call` may have done if its reply is lost.
 fn effect_of(call: &Call) -> Effect {
     let commit = match call {
+        Call::Load(_) => return Effect::Unknown,
         Call::Commit(commit) => Some(commit),
         Call::Resume(resume) => resume.commit.as_ref(),
         _ => None,

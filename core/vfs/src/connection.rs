@@ -20,7 +20,7 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{self, Change, Condition, Empty, Grant, Open, Resume};
+use quorumlite_pages::proto::{self, Access, Change, Condition, Empty, Grant, Open, Resume};
 use quorumlite_pages::{
     ChangeEncoder, MAIN, Pages, Paths, Shape, SharedMemory, names, set_shows_wal,
 };
@@ -54,6 +54,7 @@ pub(crate) struct Connection {
     pub(crate) is_speculative: bool,
     /// The connection fails unless its database exists, so it cannot bring a dropped one back.
     pub(crate) must_exist: bool,
+    pub(crate) access: Access,
     /// See [`crate::Native::begin_lazily`].
     pub(crate) is_lazy: bool,
     pub(crate) has_lost_snapshot: bool,
@@ -144,6 +145,7 @@ impl Connection {
             options: mount.options(),
             is_speculative: false,
             must_exist: name != MAIN && !mount.places.has_place(&name),
+            access: Access::Write,
             is_lazy: false,
             has_lost_snapshot: false,
             attachment: Attachment::default(),
@@ -317,14 +319,16 @@ impl Connection {
         self.lock = Lock::Free;
         self.client.connect(|| self.mount.connect())?;
         let database = self.name.clone();
-        let opened = self.call(Call::Open(Open { database, is_damaged }))?.opened;
-        let opened = opened.unwrap_or_default();
+        let open = Open { database, is_damaged, access: self.access.into() };
+        let opened = self.call(Call::Open(open))?.opened.ok_or_else(replaced)?;
+        if self.access == Access::Create {
+            // A later deletion is not this connection's work.
+            self.access = Access::Write;
+        }
         if self.must_exist && opened.id == 0 {
             return Err(names::unknown(&self.name));
         } else if self.id != 0 && self.id != opened.id {
-            let message = "the database was deleted or replaced after this connection had opened it: \
-                           open a new connection";
-            return Err(Error::new(ErrorCode::DatabaseReplaced, message));
+            return Err(replaced());
         }
         self.id = opened.id;
         Ok(opened)
@@ -818,6 +822,12 @@ fn new_commit(change: Change, options: Options, attachment: Attachment) -> proto
         is_linearizable: is_linearizable(options.consistency),
         continues: false,
     }
+}
+
+fn replaced() -> Error {
+    let message = "the database was deleted, renamed or replaced after this connection had opened it: \
+                   open a new connection";
+    Error::new(ErrorCode::DatabaseReplaced, message)
 }
 
 fn is_linearizable(consistency: Consistency) -> bool {

@@ -10,16 +10,13 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::fork::{self, ForkGuard};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::{Mutex, RwLock};
-use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Empty, Open, Opened, Supervise};
+use quorumlite_pages::proto::Opened;
 use quorumlite_pages::{Paths, Places, Reader, SharedMemory, resolve};
 
-use crate::client::Client;
 use crate::link::{Connector, Link, connect_socket};
 use crate::variables::Variables;
 
@@ -80,9 +77,6 @@ struct Cache {
     /// See [`Mount::is_first_lock`].
     locked: BTreeSet<String>,
 }
-
-/// While this lives, the node takes deleted and replaced files for the work of the application.
-pub struct Supervision(Arc<Mount>, Client, Options);
 
 impl Default for Options {
     fn default() -> Options {
@@ -299,42 +293,16 @@ impl Mount {
         self.linked.read().get(path).map(|linked| linked.connections.clone())
     }
 
-    /// Makes the node keep the database `name` open and locked until the result is dropped. A new
-    /// or changed file is adopted first.
-    ///
-    /// # Errors
-    /// The node cannot be reached within `timeout`, or the file cannot be used.
-    pub fn hold(&self, name: &str, timeout: Duration) -> Result<impl Sized + use<>> {
-        let mut client = Client::default();
-        client.connect(|| self.connect())?;
-        client.call(Call::Open(Open { database: name.to_owned(), is_damaged: false }), timeout)?;
-        Ok(client)
-    }
-
     pub(crate) fn connect(&self) -> io::Result<Box<dyn Link>> {
         let local = self.cache.get().lock().local.clone();
         local.and_then(|connect| connect().ok()).map_or_else(|| connect_socket(self.dir()), Ok)
     }
 
-    /// Waits until this node and the other members have adopted the files that were in their places.
-    ///
-    /// # Errors
-    /// The node cannot be reached, or a file was not adopted.
-    pub fn adopt_files(self: &Arc<Self>, options: Options) -> Result<()> {
-        Supervision(self.clone(), Client::default(), options).send(false, true)
-    }
-
-    /// Makes the node adopt the new files in its places, and waits for that. If `is_active`, the
-    /// application runs here until the supervision is dropped. The result is as that of
-    /// [`Mount::adopt_files`].
-    pub fn supervise(
-        self: &Arc<Self>,
-        options: Options,
-        is_active: bool,
-    ) -> (Supervision, Result<()>) {
-        let mut supervision = Supervision(self.clone(), Client::default(), options);
-        let result = supervision.send(is_active, false);
-        (supervision, result)
+    /// The open mounts that replicate files outside their data directories.
+    pub(crate) fn with_places() -> Vec<Arc<Mount>> {
+        let _no_fork = ForkGuard::new();
+        let has_places = |mount: &Arc<Mount>| mount.is_open() && !mount.places.is_empty();
+        MOUNTS.read().iter().filter_map(Weak::upgrade).filter(has_places).collect()
     }
 
     /// The mount and the name of the database at `path`, which must be resolved.
@@ -373,33 +341,5 @@ impl Mount {
         }
         readers.insert(paths.database.clone(), (opened.epoch, Arc::downgrade(&reader)));
         Ok(reader)
-    }
-}
-
-impl Supervision {
-    /// Tells the node again that the application is active, if another process has taken it over.
-    ///
-    /// # Errors
-    /// As [`Mount::supervise`].
-    pub fn renew(&mut self) -> Result<()> {
-        if self.1.call(Call::IsLockWanted(Empty {}), env::FOREVER).is_ok() {
-            return Ok(());
-        }
-        self.1 = Client::default();
-        self.send(true, false)
-    }
-
-    /// Records what the application has done to the files, and ends the supervision.
-    ///
-    /// # Errors
-    /// As [`Mount::supervise`].
-    pub fn finish(mut self) -> Result<()> {
-        self.send(false, false)
-    }
-
-    fn send(&mut self, is_active: bool, is_first: bool) -> Result<()> {
-        self.1.connect(|| self.0.connect())?;
-        let call = Call::Supervise(Supervise { is_active, fence: self.2.fence, is_first });
-        self.1.call(call, env::FOREVER).map(drop)
     }
 }

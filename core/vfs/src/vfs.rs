@@ -15,6 +15,7 @@ use std::time::Duration;
 use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::host::disk;
 use quorumlite_base::host::private::{self, Existing};
+use quorumlite_pages::proto::Access;
 use quorumlite_pages::resolve;
 use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_vfs};
 
@@ -24,6 +25,7 @@ use crate::database_file::{DatabaseFile, Status};
 use crate::errors::report;
 use crate::methods::{DEFERRED_SLEEP, File, Handle, Sqlite, guard};
 use crate::mount::Mount;
+use crate::plain_files;
 use crate::spool::Spool;
 
 /// The name under which the VFS is registered.
@@ -116,7 +118,7 @@ fn create(api: Api, next: &mut sqlite3_vfs) -> *mut sqlite3_vfs {
     let data = Box::new(Vfs { api, next, was_made_default: false.into() });
     let vfs = sqlite3_vfs {
         iVersion: next.iVersion.min(2),
-        szOsFile: next.szOsFile.max(size_of::<Handle>() as c_int),
+        szOsFile: plain_files::size_with_watch(next.szOsFile).max(size_of::<Handle>()) as c_int,
         mxPathname: next.mxPathname,
         pNext: null_mut(),
         zName: NAME.as_ptr(),
@@ -281,14 +283,24 @@ unsafe extern "C" fn open(
             }
             return ffi::SQLITE_OK;
         }
+        let open_plain =
+            move || next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);
         let Some((kind, (mount, database))) = kind.and_then(|it| Some((it.0, find(name, it.1)?)))
         else {
-            return next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);
+            let code = open_plain();
+            if code == ffi::SQLITE_OK {
+                plain_files::watch(handle, (*Vfs::of(vfs).next).szOsFile, name, flags);
+            }
+            return code;
         };
         let Vfs { api, was_made_default, .. } = Vfs::of(vfs);
         (*handle).pMethods = null();
         guard(|| {
+            let is_read_only = flags & ffi::SQLITE_OPEN_READONLY != 0;
             let file = match kind {
+                ffi::SQLITE_OPEN_MAIN_DB if is_read_only && mount.is_unreplicated(&database) => {
+                    return Err(open_plain());
+                }
                 ffi::SQLITE_OPEN_MAIN_DB => {
                     let has =
                         |parameter: &CStr| (api.uri_boolean)(name, parameter.as_ptr(), 0) != 0;
@@ -304,7 +316,7 @@ unsafe extern "C" fn open(
                 }
                 ffi::SQLITE_OPEN_WAL => {
                     let database = (api.database_file_object)(name);
-                    Handle::database(database).ok_or(ffi::SQLITE_CANTOPEN)?.0.open_wal();
+                    Handle::database(database).ok_or_else(open_plain)?.0.open_wal();
                     File::Wal(database)
                 }
                 _ => File::Journal(Spool::new(mount.places.dir().to_owned())),
@@ -354,7 +366,13 @@ fn open_database(
     }
     // Applications expect the file from now on. Another node may have created it a moment ago.
     let creates = flags & ffi::SQLITE_OPEN_CREATE != 0 && !path.is_file();
-    let failure = creates.then(create).and_then(|created| created.err()?.raw_os_error());
+    let created = creates.then(|| create().map(drop));
+    if let Some(Ok(())) = created {
+        file.connection.access = Access::Create;
+    } else if flags & ffi::SQLITE_OPEN_READONLY != 0 {
+        file.connection.access = Access::Read;
+    }
+    let failure = created.and_then(|created| created.err()?.raw_os_error());
     if path.is_file() || file.exists() || path.is_file() {
         Ok(file)
     } else if failure.is_some_and(disk::is_too_many_files) {

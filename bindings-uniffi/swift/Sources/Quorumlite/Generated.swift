@@ -678,10 +678,19 @@ public struct Status: Sendable, Hashable {
     /// opened. `nil` before the first such read.
     public let localReadPercent: UInt32?
     /// A problem with one of the application's files: it is damaged, has no place on this
-    /// machine, or was kept aside.
+    /// machine, or was set aside.
     public let databaseWarning: String?
     /// Why this node's last commit failed, if it did.
     public let commitError: String?
+    /// Why a database cannot be used on this node until you act, and what to do. `quorumlite
+    /// health` fails while this is set.
+    public let databaseError: String?
+    /// The paths of up to 100 files that this node has set aside, because they were not the
+    /// cluster's databases. They stay until you delete them.
+    public let keptFiles: [String]
+    /// The names of up to 100 SQLite files that match a `--database` on this machine, but are
+    /// not replicated because no command has opened them for writing.
+    public let unreplicatedFiles: [String]
 }
 
 extension Status {
@@ -737,6 +746,9 @@ extension Status {
         localReadPercent = native.localReadPercent
         databaseWarning = native.databaseWarning
         commitError = native.commitError
+        databaseError = native.databaseError
+        keptFiles = native.keptFiles
+        unreplicatedFiles = native.unreplicatedFiles
     }
 }
 

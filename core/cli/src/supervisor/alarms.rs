@@ -43,6 +43,7 @@ enum Change {
 }
 
 /// In how many consecutive polls each problem has occurred, by the text that announces its end.
+/// That is empty for the one whose end is not announced.
 #[derive(Default)]
 struct Alarms(BTreeMap<String, u64>);
 
@@ -54,7 +55,9 @@ impl Alarms {
         let mut check = |problem: Option<String>, polls: u64, end: &str| {
             let count = before.get(end).copied().unwrap_or(0);
             let Some(problem) = problem else {
-                return changes.extend((count >= polls).then(|| Change::Ended(end.to_owned())));
+                return changes.extend(
+                    (count >= polls && !end.is_empty()).then(|| Change::Ended(end.to_owned())),
+                );
             };
             self.0.insert(end.to_owned(), count + 1);
             changes.extend((count + 1 == polls).then_some(Change::Began(problem)));
@@ -63,7 +66,9 @@ impl Alarms {
         check(failing, 1, "backups work again");
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");
-        check(status.database_warning, DATABASE_POLLS, "all databases can be used again");
+        let warning = status.database_warning.filter(|_| status.database_error.is_none());
+        check(status.database_error, OUTAGE_POLLS, "all databases can be used again");
+        check(warning, DATABASE_POLLS, "");
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");
         check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");

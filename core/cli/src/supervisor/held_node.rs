@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use quorumlite::pages::FILES_TARGET;
 use quorumlite::supervision::Instance;
 use quorumlite::{Error, Node, Result};
 
@@ -40,7 +41,7 @@ impl HeldNode {
     pub async fn open(args: &RunArgs, port_error: Option<&Error>) -> Result<HeldNode, Failure> {
         log_warnings()?;
         let variables = Variables::read()?;
-        let replication = Replication::prepare(&args.database, &variables)?;
+        let replication = Replication::prepare(args, &variables)?;
         let (dir, listens) = (replication.dir(), variables.node.flags.listen.is_some());
         let is_new = !paths::is_data_directory(dir);
         // Opening can take long, and a `run` that starts meanwhile must not become the supervisor.
@@ -65,7 +66,6 @@ impl HeldNode {
         };
         let held = HeldNode { node, is_member, duty, replication };
         alarms::report(held.node.clone(), held.instances().is_some());
-        held.replication.adopt_files().await;
         if matches!(held.duty, Duty::Beside) {
             say("another `run` supervises this database, so this command runs once, here").await;
         }
@@ -116,11 +116,14 @@ impl Duty {
     }
 }
 
-/// Prints the warnings about HTTP clients, such as wrong passwords. The node's other warnings
+/// Prints the warnings about files, and about HTTP clients such as wrong passwords. The others
 /// repeat what [`alarms`] says once.
 fn log_warnings() -> Result<()> {
     quorumlite::host::start_logging("warning", |records| {
-        for record in records.iter().filter(|record| record.target.contains("http")) {
+        for record in records
+            .iter()
+            .filter(|record| record.target == FILES_TARGET || record.target.contains("http"))
+        {
             print_error(format_args!("quorumlite: warning: {}", record.message));
         }
     })

@@ -73,9 +73,14 @@ pub async fn run(
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
-    // A command that runs once in a cluster has no fence, so it cannot drop or replace a database.
-    let is_active = held.instances().is_some() || !held.is_member;
-    let supervision = held.replication.supervise(writes_as, is_active).await;
+    let takes_over = held.instances().is_some() || !held.is_member;
+    let supervision = match held.replication.supervise(writes_as, takes_over).await {
+        Ok(supervision) => supervision,
+        Err(error) => {
+            _ = fs::remove_dir_all(folder);
+            return End::Failed { reason: error.to_string(), status: 1 };
+        }
+    };
     // A migration tool with a SQLite of its own must be able to finish a new file.
     let mut writers = held.replication.watch_writers(kind == Kind::Application).await;
     // The command would never see a Ctrl-C that was pressed before it existed.
@@ -100,9 +105,7 @@ pub async fn run(
         (Some(reason), End::Exited(_)) => End::Failed { reason, status: 1 },
         (_, end) => end,
     };
-    if let Some(supervision) = supervision {
-        supervision.finish(time).await;
-    }
+    supervision.finish(time).await;
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {
         let removed = tokio::task::spawn_blocking(|| fs::remove_dir_all(folder));

@@ -3,8 +3,9 @@
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use quorumlite::supervision::{self, ACTIVE_LOCK, BEFORE_LOCK};
-use quorumlite::{Error, ErrorCode, Lock};
+use quorumlite::{Error, ErrorCode, ErrorKind, Lock};
 use tokio::time::{sleep, timeout};
 
 use super::args::{Instances, RunArgs};
@@ -22,6 +23,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 /// After a command has run for this long, its next pause is the first one again.
 const STABLE_TIME: Duration = Duration::from_secs(60);
+/// The pause between two comparisons of the machines' files: at first, and once that has taken as long.
+const COMPARE_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
 const HOOK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -46,6 +49,9 @@ impl Supervisor<'_> {
     /// Returns the command's status, or `None` if `run` was stopped while no command was running.
     pub async fn run(mut self) -> Result<Option<ExitStatus>, Failure> {
         let Some(instances) = self.held.instances() else {
+            if !self.wait_for_files().await? {
+                return Err(Failure::Interrupted);
+            }
             return match self.run_here().await? {
                 End::Failed { reason, status } => {
                     Failure::usage(reason).report(false);
@@ -61,6 +67,9 @@ impl Supervisor<'_> {
         };
         let mut backoff = Backoff { until: Instant::now(), failures: 0, has_hinted: false };
         self.become_standby().await;
+        if !self.wait_for_files().await? {
+            return Ok(None);
+        }
         loop {
             let lock = (instances == Instances::One).then_some(ACTIVE_LOCK);
             let Some(acquired) = self.wait_for_lock(lock, backoff.until).await? else {
@@ -82,6 +91,42 @@ impl Supervisor<'_> {
             };
             backoff.record(&reason, began.elapsed()).await;
         }
+    }
+
+    /// Waits until the cluster has adopted the files of new places. Without them, the application would
+    /// create empty databases. Returns false if `run` is told to stop meanwhile.
+    async fn wait_for_files(&mut self) -> Result<bool, Failure> {
+        let replication = &self.held.replication;
+        let began = Instant::now();
+        let mut said = String::new();
+        let mut pause = Duration::ZERO;
+        loop {
+            let compared = tokio::select! {
+            biased;
+            () = self.signals.stop_requested() => return Ok(false),
+            compared = sleep(pause).then(|()| replication.compare_files()) => compared,
+            };
+            let reason = match compared {
+                Ok(None) => break,
+                Ok(Some(reason)) => reason,
+                Err(error) if error.kind() == ErrorKind::Config => return Err(error.into()),
+                Err(error) => error.message().to_owned(),
+            };
+            if let Some(reason) = self.monitor.condition.borrow().stopped.clone() {
+                return Err(unavailable(ErrorCode::NodeStopped, reason));
+            }
+            if self.held.instances().is_none() && began.elapsed() > replication.timeout() {
+                return Err(unavailable(ErrorCode::DatabaseUnavailable, reason));
+            }
+            let is_brief = began.elapsed() < COMPARE_PAUSES[1];
+            pause = COMPARE_PAUSES[usize::from(!is_brief)];
+            if !is_brief && reason != said {
+                say(&reason).await;
+                said = reason;
+            }
+        }
+        self.monitor.intent.send_modify(|intent| intent.has_files = true);
+        Ok(true)
     }
 
     async fn run_active(&mut self, is_alone: bool) -> Result<End, Failure> {
@@ -141,6 +186,7 @@ impl Supervisor<'_> {
         not_before: Instant,
     ) -> Result<Option<Option<Lock>>, Failure> {
         let mut said = String::new();
+        let mut is_standby = false;
         loop {
             let now = tokio::select! {
                 biased;
@@ -154,6 +200,9 @@ impl Supervisor<'_> {
             let is_due = Instant::now() >= not_before;
             // This machine's own claim may be left from a `run` that was killed.
             let may_be_free = now.active_node.as_ref().is_none_or(|id| *id == now.node_id);
+            if !may_be_free && !std::mem::replace(&mut is_standby, true) {
+                self.held.replication.note_standby().await;
+            }
             let may_try = match lock {
                 None if is_due && may_be_free => return Ok(Some(None)),
                 None => false,

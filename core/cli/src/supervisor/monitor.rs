@@ -36,6 +36,8 @@ pub struct Intent {
     pub fence: Option<Fence>,
     /// The command is running, and is not being stopped.
     pub is_serving: bool,
+    /// The cluster has the files that the command needs. Until then, this machine is no standby.
+    pub has_files: bool,
     /// When the lifecycle last waited for a check.
     updated: Option<Instant>,
 }
@@ -176,7 +178,9 @@ impl Checker {
     async fn check_node(&mut self, intent: &Intent, now: &mut Condition) -> Option<String> {
         let (node, fence) = (&self.node, intent.fence);
         let unlocked = if intent.is_serving { Activity::Unfenced } else { Activity::Standby };
-        let activity = fence.map(Activity::Fenced).or(self.file.is_some().then_some(unlocked));
+        let activity = fence
+            .map(Activity::Fenced)
+            .or((self.file.is_some() && intent.has_files).then_some(unlocked));
         let activity =
             activity.filter(|_| intent.updated.is_none_or(|at| at.elapsed() < MAX_SILENCE));
         let reported = timeout(CALL_TIMEOUT, supervision::report(node, activity)).await;

@@ -6,12 +6,15 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorumlite::host::create_data_directory;
-use quorumlite::pages::{Mount, Options, Places, check_format, set_places};
+use quorumlite::pages::{
+    Mount, Options, Places, Runner, Supervise, check_format, markers, set_places,
+};
 use quorumlite::supervision::{Fence, Instance};
 use quorumlite::{Error, ErrorCode, Result};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use super::args::RunArgs;
 use super::options::Variables;
 use super::say;
 use crate::failure::unusable;
@@ -29,17 +32,18 @@ pub struct Replication {
     pub extension: PathBuf,
     mount: Arc<Mount>,
     options: Options,
+    adopts_replaced: bool,
 }
 
 impl Replication {
-    /// Gives the node the places in [`DATABASES`] and `arguments`, and creates its data directory.
+    /// Gives the node the places in [`DATABASES`] and `args`, and creates its data directory.
     ///
     /// # Errors
     /// `CONFIG_DATABASES` for an unusable place, and `FORMAT_TOO_OLD`.
-    pub fn prepare(arguments: &[PathBuf], variables: &Variables) -> Result<Replication> {
+    pub fn prepare(args: &RunArgs, variables: &Variables) -> Result<Replication> {
         let listed = env::var_os(DATABASES).unwrap_or_default();
         let listed = env::split_paths(&listed).filter(|path| path != Path::new(""));
-        let all: Vec<_> = listed.chain(arguments.iter().cloned()).collect();
+        let all: Vec<_> = listed.chain(args.database.iter().cloned()).collect();
         let Some(first) = all.first().cloned() else {
             let message =
                 "no database was specified: pass a file, a folder or a pattern with --database";
@@ -55,7 +59,13 @@ impl Replication {
         let places = set_places(places)?;
         places.search_links(usize::MAX);
         let mount = Mount::open(&create_data_directory(places.dir())?)?;
-        Ok(Replication { first, extension, mount, options: variables.of_connections() })
+        Ok(Replication {
+            first,
+            extension,
+            mount,
+            options: variables.of_connections(),
+            adopts_replaced: args.adopt_replaced,
+        })
     }
 
     /// The canonical path of the data directory.
@@ -71,35 +81,45 @@ impl Replication {
         Ok(vfs.into_iter().chain([(Instance::VARIABLE, instance)]).collect())
     }
 
-    /// Waits until the cluster has adopted the files with which its machines have started. A file
-    /// that fails does not keep the application from using the others.
-    pub async fn adopt_files(&self) {
-        let (mount, options) = (self.mount.clone(), self.options);
-        warn(spawn_blocking(move || mount.adopt_files(options)).await.unwrap_or(Ok(()))).await;
+    /// The longest wait for other nodes.
+    pub fn timeout(&self) -> Duration {
+        self.options.timeout
     }
 
-    /// Tells the node whether the application `is_active` here, and waits until it has adopted any
-    /// new files.
+    /// See [`Mount::compare_files`].
+    pub async fn compare_files(&self) -> Result<Option<String>> {
+        let mount = self.mount.clone();
+        spawn_blocking(move || mount.compare_files()).await.map_err(|_| Error::closed())?
+    }
+
+    /// Records that another machine runs the application, so that new files here are leftovers.
+    pub async fn note_standby(&self) {
+        let dir = self.dir().to_owned();
+        _ = spawn_blocking(move || markers::set_ran_last(&dir, false)).await;
+    }
+
+    /// Tells the node that a command starts here. Unless the application `takes_over`, that runs once.
     pub async fn supervise(
         &self,
         fence: Option<Fence>,
-        is_active: bool,
-    ) -> Option<SupervisionTask> {
-        let (mount, options) = (self.mount.clone(), Options { fence, ..self.options });
-        let (mut supervision, result) =
-            spawn_blocking(move || mount.supervise(options, is_active)).await.ok()?;
-        warn(result).await;
+        takes_over: bool,
+    ) -> Result<SupervisionTask> {
+        let mount = self.mount.clone();
+        let runner = Runner::Command.into();
+        let request =
+            Supervise { runner, fence, takes_over, adopts_replaced: self.adopts_replaced };
+        let timeout = self.timeout();
+        let begun = spawn_blocking(move || mount.supervise(request, timeout)).await;
+        let mut supervision = begun.map_err(|_| Error::closed())??;
         let (stop, stopped) = mpsc::channel();
         let finished = spawn_blocking(move || {
             while stopped.recv_timeout(RENEW_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-                if is_active {
-                    // Between two owners, the next attempt succeeds. The status reports a bad file.
-                    _ = supervision.renew();
-                }
+                // Between two owners, the next attempt succeeds.
+                _ = supervision.renew();
             }
             supervision.finish()
         });
-        Some(SupervisionTask { stop, finished })
+        Ok(SupervisionTask { stop, finished })
     }
 
     /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.

@@ -1,7 +1,7 @@
 //! Notices a SQLite without the VFS that opens a replicated file for writing, on Linux.
 //!
-//! The node's lock makes such a write fail, but only with "database is locked", and only while the
-//! node has the file open. So this tells the user why, and makes the node keep the file open. The signs:
+//! The node's lock makes such a write fail, but only with "database is locked", and a new file has no
+//! lock yet. So this tells the user why, and makes the node adopt and lock the file. The signs:
 //!
 //! - A process of the command has the file open for reading and writing. The VFS only reads it.
 //! - Somebody has created its rollback journal. That of the VFS is private.
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use quorumlite::pages::{FOLDER, Mount, Options};
+use quorumlite::pages::{FOLDER, Mount, Options, original_path};
 use rustix::fs::OFlags;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
@@ -33,9 +33,6 @@ const SEARCH_SHARE: u32 = 200;
 const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// All programs of a user share the limit on watches.
 const MAX_FOLDERS: usize = 2000;
-
-/// Follows the path of a database in that of a file that the node has kept aside.
-const KEPT: &str = ".kept-";
 
 const WAY_OUT: &str = "Start the program with `quorumlite run`. If you did, its SQLite is linked statically, \
     translated to Go, encrypted or older than 3.32: build the program with the system's SQLite, load the \
@@ -99,10 +96,9 @@ impl Watcher {
         self.kept.map_or(Ok(()), |path| Err(lost_writes(&path)))
     }
 
-    /// The name of the database that is at `path`, or that was there before the node kept the file aside.
+    /// The name of the database that is at `path`, or that was there before the node set the file aside.
     fn name_of(&self, path: &Path) -> Option<String> {
-        let original = path.to_str().filter(|_| is_kept(path)).and_then(|it| it.rsplit_once(KEPT));
-        self.mount.places().name_of(original.map_or(path, |it| it.0.as_ref()))
+        self.mount.places().name_of(original_path(path).as_deref().unwrap_or(path))
     }
 
     /// `None` if the node cannot be asked now.
@@ -250,8 +246,7 @@ impl Watcher {
 }
 
 fn is_kept(path: &Path) -> bool {
-    path.extension() == Some("quorumlite".as_ref())
-        && path.file_name().is_some_and(|it| it.to_string_lossy().contains(KEPT))
+    original_path(path).is_some()
 }
 
 fn lost_writes(kept: &Path) -> String {

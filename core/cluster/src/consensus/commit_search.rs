@@ -1,6 +1,7 @@
 //! Searches the log for commits, where the current state of a database does not tell enough.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::Change;
 use quorumlite_system::proto::Commits;
 
 use super::integrity::startup_check::read_error;
@@ -25,7 +26,8 @@ impl Consensus {
     /// As [`Consensus::find_commit`].
     pub(crate) fn has_changed(&self, database: &str, after: u64) -> Result<bool> {
         let changes = |commits: &Commits| {
-            commits.database == database && commits.changes.iter().any(|change| !change.is_chunk)
+            let mut all = commits.changes.iter().flat_map(Change::with_old_name);
+            all.any(|change| change.database == database && !change.is_chunk)
         };
         Ok(self.store().applied() > after && self.find_commits(after, changes)?.is_some())
     }

@@ -123,13 +123,17 @@ fn commits_to_share(commits: Commits, device: u64) -> Result<Bytes> {
         codec::decode(receipts, "a commit")?;
     receipts.retain(|receipt| receipt.device.as_ref().is_some_and(|sender| sender.id == device));
     let receipts = codec::encode(&Receipts { receipts, forgets_keys, ..Receipts::default() });
+    // The token may not cover the new name of a renamed database.
+    let changes =
+        changes.into_iter().map(|change| Change { renamed_to: String::new(), ..change }).collect();
     let commits = Commits { timestamp_us, changes, database, receipts, ..Commits::default() };
     Ok(codec::commits_to_entry(&commits).0)
 }
 
 /// Fails unless `body` has commits that need no other entry.
 fn decode_commits(body: Bytes) -> Result<Commits> {
-    let is_whole = |change: &Change| !change.is_chunk && change.chunks == 0;
+    let is_whole =
+        |change: &Change| !change.is_chunk && change.chunks == 0 && change.renamed_from.is_none();
     match codec::decode_data(&EntryData(body))? {
         EntryKind::Commits(commits) if commits.changes.iter().all(is_whole) => Ok(commits),
         _ => Err(codec::malformed("a batch of entries")),

@@ -91,9 +91,11 @@ impl Databases {
         let is_confirmation = commit.is_confirmation();
         let Commit { change, keeps_lock, conditions, receipts, fence, id, is_linearizable, .. } =
             commit;
-        let change = codec::present(change, "a commit")?;
+        let mut change = codec::present(change, "a commit")?;
 
         let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
+        change.is_replacement =
+            decoded.forgets_keys && change.base_version != 0 && change.result().exists();
         let is_fenced_out = self.replica.consensus.database().leases().check_fence(fence).is_err();
         let has_conditions = is_fenced_out
             || !conditions.is_empty()
@@ -169,6 +171,8 @@ impl Databases {
                 && !next.change.is_chunk
                 && next.change.chunks == 0
                 && !next.is_conditional
+// The replicas save the version before it, which must be the end of an entry.
+&& !next.change.is_replacement
                 && next.change.state.is_none_or(|state| state.exists())
         };
         lock.in_flight = 1 + lock.pending.iter().skip(1).take_while(joins).count();

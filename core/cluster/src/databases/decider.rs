@@ -16,7 +16,7 @@ use quorumlite_changes::TableMap;
 use quorumlite_pages::proto::{Change, Condition, State};
 use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, Receipt, Receipts};
-use quorumlite_system::{Lookup, Lookups, feeds};
+use quorumlite_system::{Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds};
 
 use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
@@ -78,8 +78,12 @@ impl Decider {
         let (skips_read_leases, ends_lease) = (request.skips_read_leases, request.ends_lease);
         within(request.timeout_ms, async {
             consensus.leadership.check_leader()?;
-            let entered =
-                self.gates.enter([(Subject::Database(request.database.clone()), true)]).await;
+            let mut subjects =
+                Subjects::from([(Subject::Database(request.database.clone()), true)]);
+            for old_name in old_names(&request.changes) {
+                subjects.insert(Subject::Database(old_name.database.clone()), true);
+            }
+            let entered = self.gates.enter(subjects).await;
             let (term, is_chunk) = (self.current_term().await?, request.id == 0);
 
             let decided = self.detach(self.clone().decide(request, term, entered)).await?;
@@ -204,6 +208,9 @@ impl Decider {
         {
             return Ok(Decision::Refused(conflict()));
         }
+        if !old_names(&changes).all(|drop| self.can_drop_old_name(drop, &database)) {
+            return Ok(Decision::Refused(conflict()));
+        }
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
         let is_bare = conditions.is_empty() && receipts.is_empty();
         let result = is_unchecked.then_some(base).or_else(|| follow(base, &database, &changes));
@@ -254,6 +261,25 @@ impl Decider {
             self.lease_table.forget_appended(&commits.database);
         }
         Ok(Decision::Appended(appended?.0))
+    }
+
+    /// Whether one entry can give `database` another name. Otherwise that takes two, of which the drop
+    /// comes last. An entry has the records of only one database's feeds.
+    pub(super) fn can_rename(&self, database: &str) -> bool {
+        let system = self.replica.consensus.database();
+        system.applied().feature_version() >= RENAMES_FEATURE_VERSION
+            && system.feeds_of(database).is_empty()
+    }
+
+    /// Whether the database that is renamed to `new_name` has had no commit since its file was read.
+    fn can_drop_old_name(&self, drop: &Change, new_name: &str) -> bool {
+        let base = self.replica.consensus.store().state(&drop.database);
+        let is_valid =
+            drop.database != new_name && drop.renamed_from.is_none() && !drop.result().exists();
+        is_valid
+            && drop.base_version == base.version
+            && drop.fits(&base)
+            && self.can_rename(&drop.database)
     }
 
     /// Whether the entry of `base` is the one that the leader of `term` has appended, and no later copy.
@@ -313,6 +339,11 @@ impl Decider {
         };
         if blocks { blocking(check).await } else { check() }
     }
+}
+
+/// The drops that come with the renames among `changes`.
+fn old_names(changes: &[Change]) -> impl Iterator<Item = &Change> {
+    changes.iter().filter_map(|change| change.renamed_from.as_deref())
 }
 
 /// What a decision about these commits depends on, besides their database.

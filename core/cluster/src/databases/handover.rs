@@ -59,6 +59,12 @@ impl Databases {
     }
 
     fn has_fault(&self) -> bool {
-        self.replica.file_faults.has_unusable_database() || self.store.full_folder().is_some()
+        // Committing a deleted or replaced file needs the old pages only for feeds.
+        let can_commit = |name: &str| {
+            self.store.is_undecided(name)
+                && self.replica.consensus.database().feeds_of(name).is_empty()
+        };
+        self.store.problems().iter().any(|(name, _)| !can_commit(name))
+            || self.store.full_folder().is_some()
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
+use quorumlite_pages::proto::Supervise;
 use quorumlite_system::Fence;
 
 use super::Databases;
@@ -27,7 +28,7 @@ impl Databases {
 
     /// Whether a supervisor on this machine may be running the instance that has `fence`.
     pub(super) fn may_be_supervised(&self, fence: Fence) -> bool {
-        !self.knows_supervisors.is_cancelled() || self.active.borrow().contains(&Some(fence))
+        !self.knows_supervisors.is_cancelled() || has_fence(&self.runners.borrow(), fence)
     }
 
     /// Runs a `commit` of the instance with `fence`. If it is lost, this waits until the supervisor has acted.
@@ -60,8 +61,12 @@ impl Databases {
 
     async fn supervision_ended(&self, fence: Fence) {
         self.knows_supervisors.cancelled().await;
-        _ = self.active.subscribe().wait_for(|active| !active.contains(&Some(fence))).await;
+        _ = self.runners.subscribe().wait_for(|runners| !has_fence(runners, fence)).await;
     }
+}
+
+fn has_fence(runners: &[Supervise], fence: Fence) -> bool {
+    runners.iter().any(|runner| runner.fence == Some(fence))
 }
 
 /// Whether a commit has failed with `error` through no fault of its own, rather than been refused.

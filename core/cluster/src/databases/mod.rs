@@ -3,8 +3,8 @@
 //! Each SQLite connection, in any process, has a [`session`] here. To write, it takes the database's
 //! write lock from this node's queue ([`locks`]), for which the node needs a lease from the leader
 //! ([`leases`], [`lease_table`]). Its commit goes to the leader ([`commits`]), which checks it and
-//! appends it ([`decider`]), and the next node builds on it at once ([`inherited`]). Every node then applies it to its own file. [`files`] adopts new files and
-//! repairs damaged ones.
+//! appends it ([`decider`]), and the next node builds on it at once ([`inherited`]). Every node then applies it to its own file. [`files`] deals with what
+//! other programs do to the files.
 
 mod commands;
 mod commits;
@@ -44,18 +44,20 @@ use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_base::metrics::Counters;
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
+use quorumlite_pages::proto::Supervise;
 use quorumlite_pages::store::Store;
 use quorumlite_system::proto::{Receipt, Receipts, RequestId};
 use quorumlite_system::{Fence, Key};
 use quorumlite_transport::hex;
 use quorumlite_vfs::Mount;
 use sha2::{Digest, Sha256};
-use tokio::sync::{RwLock, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 pub(crate) use self::decider::Decider;
+use self::files::Files;
 use self::grace_period::GracePeriod;
 pub(crate) use self::lease_table::LeaseTable;
 use self::locks::Locks;
@@ -89,19 +91,16 @@ pub struct Databases {
     /// Checks and appends commits while this node leads.
     pub decider: Arc<Decider>,
     pub(crate) lease_table: Arc<LeaseTable>,
-    /// The fence of each `quorumlite run` whose application is the active instance on this machine.
-    active: watch::Sender<Vec<Option<Fence>>>,
-    /// The last of those of which a failover has lost a commit.
+    /// The commands of `quorumlite run` on this machine, and the programs that have called `replicate`.
+    runners: watch::Sender<Vec<Supervise>>,
+    /// The fence of the last active instance of which a failover has lost a commit.
     lost_commit: Mutex<Option<Fence>>,
-    /// Is cancelled once `active` can be trusted. Until then, a supervisor may have yet to connect.
+    /// Is cancelled once `runners` can be trusted. Until then, a supervisor may have yet to connect.
     knows_supervisors: CancellationToken,
     grace_period: GracePeriod,
     /// What the leader has sent with its last answer about leases.
     leader_limits: Mutex<SizeLimits>,
-    /// Exists until `quorumlite run` has had time to adopt the files that were there at the start.
-    first_adoption: Mutex<Option<Arc<()>>>,
-    /// Is read-locked while a file is being adopted.
-    adoptions: RwLock<()>,
+    files: Files,
     /// Why this node's last commit has failed, if it has.
     commit_error: Mutex<Option<Error>>,
     /// The timeout of work that no connection has asked for.
@@ -130,8 +129,6 @@ impl Databases {
     ) -> Arc<Databases> {
         let store = replica.consensus.store().clone();
         let is_alone = replica.server.is_none() && !replica.is_dial_out();
-        let first_adoption = (!store.places().is_empty()).then(Arc::default);
-        *peers.adoption.lock() = first_adoption.as_ref().map(Arc::downgrade).unwrap_or_default();
         let knows_supervisors = CancellationToken::new();
         if !config.socket || store.places().is_empty() {
             knows_supervisors.cancel();
@@ -148,13 +145,12 @@ impl Databases {
             decider: Decider::new(replica, &lease_table),
             lease_table,
             store,
-            active: watch::Sender::default(),
+            runners: watch::Sender::default(),
             lost_commit: Mutex::default(),
             knows_supervisors,
             grace_period: GracePeriod::default(),
             leader_limits: Mutex::default(),
-            first_adoption: Mutex::new(first_adoption),
-            adoptions: RwLock::default(),
+            files: Files::new(config),
             commit_error: Mutex::default(),
             timeout: config.timeout,
             sessions: Default::default(),
@@ -185,7 +181,6 @@ impl Databases {
                 this.keep_syncing(),
                 async {
                     env::sleep(SUPERVISOR_DELAY).await;
-                    this.first_adoption.lock().take();
                     this.knows_supervisors.cancel();
                 },
                 this.keep_checking(),
@@ -287,29 +282,6 @@ impl Databases {
     /// See `Status::commit_error`.
     pub(crate) fn commit_error(&self) -> Option<String> {
         self.commit_error.lock().as_ref().map(|error| error.message().to_owned())
-    }
-
-    /// See `Status::database_warning`.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let (problems, places) = (self.store.problems(), self.store.places());
-        if let Some((_, error)) = problems.first() {
-            let others = if problems.len() > 1 { " Other databases have problems too" } else { "" };
-            let full =
-                self.store.full_folder().map_or("", |_| " Its disk is full: free some space.");
-            return Some(format!("{}.{full}{others}", self.explain(error.clone()).message()));
-        }
-        let unplaced =
-            (!places.is_empty()).then(|| self.store.find(|name| !places.has_place(name)));
-        let unplaced = unplaced.flatten().map(|name| {
-            format!(
-                "the cluster has the database {name:?}, which no --database of this machine covers, so \
-                 the application cannot find it here. Give all machines the same --database options, in \
-                 the same order"
-            )
-        });
-        let shared_damage = self.replica.file_faults.findings.borrow().shared_damage.clone();
-        let warnings = [shared_damage, self.store.notice(), unplaced];
-        warnings.into_iter().flatten().reduce(|all, next| format!("{all}. Also, {next}"))
     }
 }
 

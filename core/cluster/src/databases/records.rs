@@ -87,7 +87,12 @@ impl Decider {
                 }
                 check_time()
             };
-            let derived = this.replica.consensus.store().preview(&name, &changes, each)?;
+            let derived = match this.replica.consensus.store().preview(&name, &changes, each) {
+                Err(error) if first.result().is_independent() && this.is_beyond_repair(&name) => {
+                    Err(error)
+                }
+                previewed => previewed?,
+            };
             match (derived, recorder.fault.take()) {
                 (_, Some(fault)) => return Err(fault),
                 (Ok(()), _) => this.maps.lock().extend(map.map(|map| (name, (last.version, map)))),
@@ -99,6 +104,12 @@ impl Decider {
             Ok(recorder.finish().filter(|it| it.end.is_some_and(has_news)).collect())
         };
         with_callback(derive, |records| self.stage(term, database, records)).await
+    }
+
+    /// Whether the current pages of `database` are gone, so that no other leader could read them either.
+    fn is_beyond_repair(&self, database: &str) -> bool {
+        let is_changed = self.replica.consensus.store().is_undecided(database);
+        is_changed && self.replica.has_only_copy() || self.replica.file_faults.is_refused(database)
     }
 
     /// The ID and the snapshot of a new feed, or `None` if it exists. The inner error is a refusal.

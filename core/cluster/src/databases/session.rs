@@ -15,7 +15,6 @@ use quorumlite_pages::proto::{
 };
 use quorumlite_pages::store::User;
 use quorumlite_sqlite::with_stack;
-use quorumlite_system::Fence;
 use quorumlite_system::proto::Receipts;
 
 use super::Databases;
@@ -43,8 +42,8 @@ pub(super) struct Session {
     predecessor: Option<Outcome>,
     /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
     chunk: Option<Outcome>,
-    /// The fence of a `quorumlite run` whose application is the active instance.
-    active: Option<Option<Fence>>,
+    /// What this connection has said to be running on this machine.
+    runner: Option<Supervise>,
     /// The thread that uses the connection, if it is in this process.
     pub(super) thread: Option<ThreadId>,
 }
@@ -203,7 +202,7 @@ impl Databases {
 
     /// Releases all that `session` holds. Does not block.
     pub(super) fn end_session(self: &Arc<Self>, mut session: Session) {
-        session.set_active(self, None);
+        self.set_runner(&mut session.runner, None);
         session.lock = None;
         if session.user.is_some() {
             let this = self.clone();
@@ -272,9 +271,7 @@ impl Session {
     ) -> Result<Reply> {
         let mut reply = Reply::default();
         match call {
-            Some(Call::Open(open)) => {
-                reply.opened = Some(self.open(databases, open, deadline).await?)
-            }
+            Some(Call::Open(open)) => reply.opened = self.open(databases, open, deadline).await?,
             Some(Call::Refresh(true)) => {
                 databases.refresh(Consistency::Linearizable, deadline).await?
             }
@@ -289,21 +286,17 @@ impl Session {
             Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
             Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,
             Some(Call::Close(_)) => self.close(databases).await,
-            Some(Call::Supervise(Supervise { is_active, fence, is_first })) => {
-                let adoption = databases.first_adoption.lock().take();
-                // Whatever has happened until now is judged by who was active then.
-                let checked = databases.check_files(Duration::ZERO, true).await;
-                if self.active.is_some() {
-                    // An adoption that another task has begun needs the fence until it ends.
-                    drop(databases.adoptions.write().await);
-                }
-                self.set_active(databases, is_active.then_some(fence));
-                let adopted = databases.adopt_new_files(Duration::ZERO).await;
-                drop(adoption);
-                if is_first {
-                    databases.await_adoptions().await;
-                }
-                checked.and(adopted)?;
+            Some(Call::Supervise(request)) => {
+                databases.supervise(request, &mut self.runner).await?
+            }
+            Some(Call::CompareFiles(_)) => reply.waits_for = databases.compare_files().await?,
+            Some(Call::AdoptFiles(_)) => reply.adopted = databases.adopt_all().await?,
+            Some(Call::Load(load)) => reply.index = databases.load(load, deadline).await?,
+            Some(Call::PlainFile(file)) if file.is_written => {
+                databases.on_store(move |store| store.note_written(file.path.as_ref())).await?
+            }
+            Some(Call::PlainFile(file)) => {
+                databases.on_store(move |store| store.complete_if_moved(file.path.as_ref())).await?
             }
             _ => return Err(codec::malformed("a request")),
         }
@@ -315,8 +308,9 @@ impl Session {
         databases: &Arc<Databases>,
         open: Open,
         deadline: Instant,
-    ) -> Result<Opened> {
-        let Open { database, is_damaged } = open;
+    ) -> Result<Option<Opened>> {
+        let access = open.access();
+        let Open { database, is_damaged, .. } = open;
         check_name(&database)?;
         (self.lock, self.user) = (None, Some(databases.store.add_user(&database)));
         if is_damaged {
@@ -324,7 +318,7 @@ impl Session {
             // Opening reports the result.
             _ = databases.on_store(move |store| store.verify(&name)).await;
         }
-        let opened = databases.open(&database, deadline).await;
+        let opened = databases.open(&database, access, deadline).await;
         databases.activity.send_replace(());
         opened
     }
@@ -499,19 +493,5 @@ impl Session {
             _ = databases.on_store(move |store| store.release_file(&name)).await;
             databases.activity.send_replace(());
         }
-    }
-
-    fn set_active(&mut self, databases: &Databases, fence: Option<Option<Fence>>) {
-        if self.active == fence {
-            return;
-        }
-        databases.active.send_modify(|active| {
-            if let Some(own) = active.iter().position(|fence| Some(*fence) == self.active) {
-                active.remove(own);
-            }
-            active.extend(fence);
-        });
-        databases.knows_supervisors.cancel();
-        self.active = fence;
     }
 }

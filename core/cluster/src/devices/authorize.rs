@@ -114,6 +114,7 @@ pub(super) fn authorize(
         | Method::ReadLease
         | Method::ReportPath
         | Method::ProbePath
+        | Method::CompareFiles
         | Method::RequestPages => Err(denied("acting as a member")),
     }
 }

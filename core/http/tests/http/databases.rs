@@ -1,6 +1,6 @@
 //! The flag `db`, on a node that has several databases.
 
-use quorumlite::pages::{Mount, Options, Places, set_places};
+use quorumlite::pages::{Mount, Places, set_places};
 use quorumlite::{BackupOptions, Config, Node};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -21,7 +21,7 @@ async fn start() -> (Server, TempDir) {
     }
     let places = set_places(Places::parse(&[folder.path().to_owned()]).unwrap()).unwrap();
     let server = Server::with(|_| Config::new(places.dir()).http("127.0.0.1:0")).await;
-    let adopt = move || Mount::open(places.dir())?.adopt_files(Options::default());
+    let adopt = move || Mount::open(places.dir())?.adopt_files();
     tokio::task::spawn_blocking(adopt).await.unwrap().unwrap();
     (server, folder)
 }

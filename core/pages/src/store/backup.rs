@@ -93,7 +93,8 @@ impl Restoration {
             Ok(changes.map_err(|_| crate::Error::Malformed)?.changes)
         };
         let (places, range) = (Places::load(dir)?, (applied, applied, applied));
-        Store::open(places, Vec::new(), range, Box::new(read_chunk)).map(Restoration)
+        let store = Store::open(places, Vec::new(), range, Box::new(read_chunk))?;
+        Ok(Restoration(Store { keeps_copies: false, ..store }))
     }
 
     /// Starts with what [`Store::export`] has written. `input` is then just after that.

@@ -1,40 +1,65 @@
-//! Notices files that other programs have added, changed or deleted. The caller decides whether such
-//! a change goes into the log or counts as damage.
+//! Notices files that other programs have added, changed, moved or deleted.
+//!
+//! Such a change is **undecided** at first, and the log does not touch the file. The caller
+//! [examines](Store::examine) it, and either commits what it means or [restores](Store::restore) the file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::Result;
 
 use super::replay::stamp_at;
-use super::{Database, File, Store, Touch, unavailable};
-use crate::change::ChangeEncoder;
-use crate::checksum_file::ChecksumFile;
-use crate::files::Paths;
-use crate::page::{MAGIC, Pages, set_shows_wal, shows_wal};
-use crate::proto::{Change, Opened};
+use super::{Database, File, Store, unavailable};
+use crate::checksum_file::{ChecksumFile, Stamp};
+use crate::files::is_sqlite_file;
+use crate::lock_file::LockFile;
+use crate::page::Pages;
+use crate::places::Places;
+use crate::proto::Opened;
 use crate::writer::Writer;
 
-/// What is at the path of a database.
+/// What is at the path of a database that has no problem.
 #[derive(Debug)]
 pub enum Found {
     /// The file has every applied commit, or the database does not exist and has no file.
     Ready(Opened),
     /// A file that the log does not know.
     New,
-    /// The file had the current version while this node was running, and is gone.
-    Deleted(Error),
-    /// The file has other content.
-    Changed {
-        /// What to report if the file is not adopted.
-        error: Error,
-        /// It had the current version while this node was running.
-        is_recent: bool,
-        /// This node had sealed it at the current version, so it has lost none of our commits.
-        was_sealed: bool,
-    },
+}
+
+/// The file at the path of a database is not the one that this node has left there.
+#[derive(Clone)]
+pub(super) struct ExternalChange {
+    /// Our file. A rename does not change its stamp.
+    pub(super) before: Stamp,
+    /// The log index of its last commit.
+    pub(super) index: u64,
+    /// That file, complete, if it was open when it was moved or deleted.
+    pub(super) descriptor: Option<Arc<LockFile>>,
+    /// This process has seen the sound file, so a power cut is not the cause.
+    pub(super) was_observed: bool,
+    /// See [`Finding::is_recent`](super::Finding::is_recent).
+    pub(super) is_recent: bool,
+    pub(super) is_undecided: bool,
+    /// What is at the path, and since when.
+    pub(super) latest: (Option<Stamp>, Instant),
+}
+
+impl ExternalChange {
+    /// Our file, if it is open and nobody has written to it since.
+    pub(super) fn previous_file(&self) -> Option<&LockFile> {
+        let file = self.descriptor.as_deref()?;
+        self.before.describes(Stamp::of(file).ok()?).then_some(file)
+    }
+
+    /// Whether `path` has another file, as opposed to ours with other content.
+    pub(super) fn has_other_file(&self, path: &Path) -> bool {
+        Stamp::at(path).is_some_and(|found| found.inode() != self.before.inode())
+    }
 }
 
 impl Store {
@@ -43,46 +68,30 @@ impl Store {
     /// # Errors
     /// The database's problem; `Unavailable` while it is being copied or is ahead of the log.
     pub fn inspect(&self, name: &str) -> Result<Found> {
-        let (database, paths) = (self.database(name), self.places.paths(name));
+        let database = self.database(name);
+        let paths = self.places.paths(name);
         let mut file = database.file.lock();
         self.check_available(&file)?;
-        self.notice_changes(name, &mut file);
+        self.notice_changes(&database, &mut file);
         // A replacement that is recorded after the update changes the epoch after this.
-        let (epoch, owner) = (self.memory().epoch(), self.memory().owner());
-        let updated = self.update(&database, &mut file);
-        let (state, stamp) = (database.history.lock().state, stamp_at(&paths.database));
-        let position = file.writer.as_ref().and_then(|writer| writer.position());
-        match (updated, position) {
-            (Ok(()), Some(at)) if !state.exists() && at.index > self.applied.load(SeqCst) => {
+        let epoch = self.memory().epoch();
+        self.update(&database, &mut file)?;
+        let state = database.history.lock().state;
+        match file.writer.as_ref().and_then(|writer| writer.position()) {
+            Some(at) if !state.exists() && at.index > self.applied.load(SeqCst) => {
                 return Err(unavailable("this node is catching up with the database: retry later"));
             }
             // The node crashed before it had removed a dropped database.
-            (Ok(()), Some(_)) if !state.exists() => {
+            Some(_) if !state.exists() => {
                 file.writer = None;
-                self.keep_aside(&paths)?;
+                self.set_aside(name)?;
             }
-            (Ok(()), _) if !state.exists() && stamp.is_some() => return Ok(Found::New),
-            (Ok(()), _) => file.writer.as_mut().map_or(Ok(()), |it| it.repair_position())?,
-            // A file with a position is an earlier copy, which the application may have put back.
-            (Err(error), _)
-                if error.code() == ErrorCode::CorruptionPages
-                    && !file.is_damaged
-                    && (position.is_none() || file.touched.is_some()) =>
-            {
-                let has_volume = file.volume == self.places.volume_of(name);
-                let is_current = file.seen.is_some_and(|(_, version)| version == state.version);
-                let touch = file.touched.filter(|_| is_current && has_volume);
-                if stamp.is_none() {
-                    return touch.map(|_| Found::Deleted(error.clone())).ok_or(error);
-                }
-                let is_recent = touch == Some(Touch::Whole);
-                let seal = checksum_file(&paths.checksums).and_then(|it| it.seal().ok()?);
-                let was_sealed = seal == Some(state.position());
-                return Ok(Found::Changed { error, is_recent, was_sealed });
+            None if !state.exists() && stamp_at(&paths.database).is_some() => {
+                return Ok(Found::New);
             }
-            (Err(error), _) => return Err(error),
+            _ => file.writer.as_mut().map_or(Ok(()), |writer| writer.repair_position())?,
         }
-        Ok(Found::Ready(Opened { id: state.id, epoch, owner }))
+        Ok(Found::Ready(Opened { id: state.id, epoch, owner: self.memory().owner() }))
     }
 
     /// Lets a connection see `name` as absent, if the applied log has no such database and the file
@@ -104,90 +113,44 @@ impl Store {
         (is_ours && !exists).then_some(opened)
     }
 
-    /// Makes a deletion or a change of `name` count as damage from now on. Returns whether the log had
-    /// enough to repair it.
-    pub fn reject(&self, name: &str) -> bool {
-        let database = self.database(name);
-        let mut file = database.file.lock();
-        file.touched.take().and(file.seen.take()).is_some()
-            && self.update(&database, &mut file).is_ok()
-    }
-
-    /// The names of the databases whose files may not be as this node has left them. Those that are closed
-    /// are looked at only if `includes_closed`, since there can be very many.
-    pub fn find_touched(&self, includes_closed: bool) -> Vec<String> {
-        let is_suspect = |database: &Database| {
-            let (state, paths) = (database.history.lock().state, self.places.paths(&database.name));
-            let mut file = database.file.lock();
-            if !state.exists() || file.is_lent || database.history.lock().problem.is_some() {
-                return file.touched.is_some();
-            }
-            if file.seen.is_none() {
-                // The stamp shows that nobody has touched the file, but not that it has these commits.
-                if !database.history.lock().unsynced.is_empty() {
-                    return true;
-                }
-                let stored = checksum_file(&paths.checksums).and_then(|it| it.stamp().ok()?);
-                let stamp = stored.filter(|stamp| Some(*stamp) == stamp_at(&paths.database));
-                file.seen = stamp.map(|stamp| (stamp, state.version));
-                file.volume = self.places.volume_of(&database.name);
-                return file.seen.is_none();
-            }
-            self.is_touched(&file, &paths.database)
-        };
-        let databases = if includes_closed { self.all() } else { self.open.lock().clone().into() };
-        databases.iter().filter(|it| is_suspect(it)).map(|it| it.name.clone()).collect()
-    }
-
-    /// The names of the SQLite files in the places that the log does not know, and that have not
-    /// changed for `min_age`.
-    pub fn find_new(&self, min_age: Duration) -> Vec<String> {
-        let is_database = |name: &String| {
-            let path = self.places.paths(name).database;
-            let changed = path.metadata().and_then(|found| found.modified());
-            let age = changed.ok().and_then(|at| env::wall_clock().duration_since(at).ok());
-            let magic = || crate::file::File::open_existing(&path, false)?.read_array(0);
-            age.is_none_or(|age| age >= min_age) && magic().is_ok_and(|magic| magic == *MAGIC)
-        };
-        self.places.list().filter(|name| !self.state(name).exists()).filter(is_database).collect()
-    }
-
-    /// Makes the file at the path of `name` the content of that database. The caller must hold its
-    /// write lock. `prepare` must switch the file to WAL mode and return whether it was in that mode
-    /// before. `send` must commit each change.
+    /// Looks at the files, and returns the names of the databases that need a decision or a repair.
+    /// A file that has changed within `settle_time` is left out, because it may be incomplete.
     ///
-    /// # Errors
-    /// Those of `prepare`, `send` and [`Writer::open`].
-    pub fn adopt(
-        &self,
-        name: &str,
-        prepare: impl FnOnce(&Path) -> Result<bool>,
-        mut send: impl FnMut(Change) -> Result<()>,
-    ) -> Result<()> {
-        let (mut loan, paths) = (self.lend(name)?, self.places.paths(name));
-        loan.writer = None;
-        let had_wal = prepare(&paths.database)?;
-        let writer = self.open_existing(&paths, None)?.ok_or(crate::Error::NotADatabase)?;
-        let writer = loan.writer.insert(writer);
-        let encoder =
-            ChangeEncoder { database: name, base: self.state(name), shape: writer.shape() };
-        let numbers = 1..=encoder.shape.page_count;
-        let change =
-            encoder.encode(None, numbers, |it, page| Ok(writer.read(it, page)?), &mut send)?;
-        let encoder = ChangeEncoder { base: change.result(), ..encoder };
-        send(change)?;
-        let mut first = encoder.shape.zeros();
-        writer.read(1, &mut first)?;
-        if had_wal || !shows_wal(&first) {
-            return Ok(());
+    /// Databases that are not in use are looked at only if `includes_idle`, since there can be very many.
+    pub fn find_suspects(&self, settle_time: Duration, includes_idle: bool) -> BTreeSet<String> {
+        if includes_idle {
+            for database in self.all() {
+                self.look_at(&database);
+            }
+        } else {
+            let open = self.open.lock().clone();
+            for database in open.iter().filter(|database| database.is_in_use()) {
+                self.look_at(database);
+            }
         }
-        set_shows_wal(&mut first, false);
-        let read = |_, page: &mut [u8]| {
-            page.copy_from_slice(&first);
-            Ok(())
-        };
-        let change = encoder.encode(Some(&mut **writer), [1], read, &mut send)?;
-        send(change)
+        let names = self.problems().into_iter().map(|(name, _)| name);
+        let settled = names.filter(|name| self.has_settled(name, settle_time));
+        settled.chain(self.find_written_arrivals()).collect()
+    }
+
+    /// Says that no change so far was made by an application that starts now.
+    pub fn forget_recent_changes(&self) {
+        self.written.clear();
+        for database in self.all() {
+            let mut file = database.file.lock();
+            if !file.is_lent {
+                self.notice_changes(&database, &mut file);
+            }
+            if let Some(change) = &mut file.change {
+                change.is_recent = false;
+            }
+        }
+    }
+
+    /// The names of the SQLite files in `places` that the log does not know.
+    pub fn find_new(&self, places: &Places) -> BTreeSet<String> {
+        let unknown = places.list().filter(|name| !self.state(name).exists());
+        unknown.filter(|name| is_sqlite_file(&places.paths(name).database)).collect()
     }
 
     /// Reads all pages of `name`, after a reader has met one that does not match its checksum.
@@ -207,49 +170,94 @@ impl Store {
         Ok(())
     }
 
-    fn is_touched(&self, file: &File, path: &Path) -> bool {
-        let expected = match &file.writer {
-            Some(writer) if writer.is_in_place() != (true, true) => return true,
-            Some(writer) => writer.stamp(),
-            None => file.seen.filter(|_| file.touched.is_none()).map(|(stamp, _)| stamp),
-        };
-        expected.is_some_and(|expected| Some(expected) != stamp_at(path))
-    }
-
-    /// Drops the writer if another program has touched the files, so that the next one judges them.
-    pub(super) fn notice_changes(&self, name: &str, file: &mut File) {
-        let paths = self.places.paths(name);
-        if !self.is_touched(file, &paths.database) {
+    /// Makes a change of the file the problem of `database`, and locks a sound file.
+    fn look_at(&self, database: &Arc<Database>) {
+        let mut file = database.file.lock();
+        let history = database.history.lock();
+        if !history.state.exists() || file.is_lent || history.problem.is_some() {
             return;
         }
-        let touch =
-            file.writer.take().map_or(Touch::Whole, |writer| self.release(name, &paths, writer));
-        (file.touched, file.is_damaged) = (file.touched.max(Some(touch)), false);
-        self.memory().next_epoch();
+        drop(history);
+        self.notice_changes(database, &mut file);
+        if file.writer.is_none() && (file.seen.is_none() || self.can_lock(&database.name)) {
+            _ = self.update(database, &mut file);
+        }
     }
 
-    /// Closes a writer whose files were touched, without losing the commits in its WAL.
-    fn release(&self, name: &str, paths: &Paths, mut writer: Box<Writer>) -> Touch {
-        let (has_database, has_wal) = writer.is_in_place();
-        let is_unchanged = writer.stamp() == stamp_at(&paths.database);
-        let is_complete = match has_database {
-            _ if writer.position().is_none() || writer.wal_bytes() == 0 => true,
-            true if has_wal || !is_unchanged => false,
-            // The application may have renamed the database, or deleted the WAL.
-            _ => writer.checkpoint_anywhere().unwrap_or(false),
-        };
-        drop(writer);
-        match has_database {
-            true if !is_complete => Touch::Partial,
-            // SQLite would apply our WAL to the next file at this path.
-            false if has_wal && self.discard(name, paths, &["-wal", "-shm"]).is_err() => {
-                Touch::Partial
+    fn has_settled(&self, name: &str, settle_time: Duration) -> bool {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        let Some(change) = &mut file.change else { return true };
+        let stamp = Stamp::at(&self.places.paths(name).database);
+        if stamp != change.latest.0 {
+            change.latest = (stamp, env::now());
+        }
+        env::since(change.latest.1) >= settle_time
+    }
+
+    /// Drops the writer if another program has touched the files, and records what it has changed.
+    pub(super) fn notice_changes(&self, database: &Database, file: &mut File) {
+        let paths = self.places.paths(&database.name);
+        let was_seen = file.writer.is_some() || file.seen.is_some();
+        if was_seen && !is_touched(file, &paths.database) {
+            return;
+        }
+        // A sync or a commit can be the first to meet the other program's pages.
+        let was_sound = file.is_damaged || database.history.lock().problem.is_none();
+        let was_observed = file.seen.take().is_some() && was_sound;
+        let descriptor = file.writer.take().and_then(|writer| release(*writer, &paths.database));
+        if was_seen {
+            file.is_damaged = false;
+            self.memory().next_epoch();
+        }
+        if file.change.is_some() {
+            return;
+        }
+        // This node clears the stored stamp before it changes or removes the file itself.
+        let Some(checksums) = ChecksumFile::open(&paths.checksums) else { return };
+        let Ok(Some(before @ Stamp::File(_))) = checksums.stamp() else { return };
+        let found = Stamp::at(&paths.database);
+        if found.is_some_and(|found| before.describes(found)) {
+            let history = database.history.lock();
+            // The stamp shows that nobody has touched the file, but not that it has later commits.
+            let is_current = history.state.exists() && history.unsynced.is_empty();
+            if !was_seen && is_current && history.problem.is_none() {
+                file.seen = found.map(|stamp| (stamp, history.state.version));
+                drop(history);
+                file.volume = self.places.volume_of(&database.name);
             }
-            _ => Touch::Whole,
+        } else if was_observed || self.places.has_place(&database.name) {
+            file.change = Some(ExternalChange {
+                before,
+                index: checksums.last_index(),
+                descriptor,
+                was_observed,
+                is_recent: was_observed,
+                is_undecided: true,
+                latest: (found, env::now()),
+            });
         }
     }
 }
 
-fn checksum_file(path: &Path) -> Option<ChecksumFile> {
-    Some(ChecksumFile(crate::file::File::open_existing(path, false).ok()?.into()))
+fn is_touched(file: &File, path: &Path) -> bool {
+    let expected = match &file.writer {
+        Some(writer) if writer.is_in_place() != (true, true) => return true,
+        Some(writer) => writer.stamp(),
+        None => file.seen.map(|(stamp, _)| stamp),
+    };
+    expected.is_some_and(|expected| Some(expected) != stamp_at(path))
+}
+
+/// Closes a writer whose files were touched. Returns its database file, unless that was overwritten.
+fn release(mut writer: Writer, path: &Path) -> Option<Arc<LockFile>> {
+    writer.position()?;
+    let is_same_file = writer.stamp().map(Stamp::inode) == Stamp::at(path).map(Stamp::inode);
+    if is_same_file && writer.is_in_place() == (true, true) {
+        // Frames that were already copied must not be applied to the new content.
+        _ = writer.restart_wal(true);
+        return None;
+    }
+    let detached = writer.detach();
+    detached.inspect_err(|error| tracing::warn!(%error, "a moved file was not completed")).ok()
 }

@@ -31,6 +31,8 @@ pub(super) struct History {
     disk_fault_since: Option<Instant>,
     /// A transfer or a check has the file, so that commits wait.
     pub(super) is_fetching: bool,
+    /// The problem is a change by another program, which may yet be accepted.
+    pub(super) is_undecided: bool,
 }
 
 #[derive(Clone)]
@@ -40,6 +42,8 @@ pub(super) struct Commit {
     pub(super) state: State,
     /// Where the log has its deltas. Empty if this node does not have all of them.
     pub(super) parts: Vec<Part>,
+    /// See [`Change::discards_data`].
+    pub(super) discards_data: bool,
     /// The first of its entries that this node has. Another node may have only the earlier ones.
     first_index: Option<u64>,
 }
@@ -86,7 +90,8 @@ impl History {
         }
         let (version, checksum) = (change.base_version, change.base_checksum);
         let base = Position { index: part.0 - 1, version, checksum };
-        self.push(Commit { base, state, parts, first_index: Some(first_index) });
+        let discards_data = change.discards_data();
+        self.push(Commit { base, state, parts, discards_data, first_index: Some(first_index) });
         state.is_independent() && version != 0
     }
 
@@ -102,7 +107,13 @@ impl History {
         } else {
             let index = if state.exists() { state.index } else { synced.max(before.index + 1) };
             let (base, state) = (before.position(), State { index, ..state });
-            self.push(Commit { base, state, parts: Vec::new(), first_index: None });
+            self.push(Commit {
+                base,
+                state,
+                parts: Vec::new(),
+                discards_data: false,
+                first_index: None,
+            });
         }
         true
     }

@@ -8,17 +8,22 @@ use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_base::host::disk::Space;
 use quorumlite_base::host::private::{self, Existing};
 
+use super::copies::min_free;
 use super::replay::{create_folder, stamp_at};
 use super::{Database, File, Store};
 use crate::error::Error;
 use crate::file::at;
-use crate::places::FOLDER;
+use crate::places::{FOLDER, Places};
 use crate::writer::Writer;
 
-/// A database without users is closed after this long without a commit.
+/// A database without users is sealed after this long without a commit, and closed unless it stays locked.
 const IDLE_TIME: Duration = Duration::from_secs(5);
+const DESCRIPTORS_PER_DATABASE: u64 = 5;
+/// A higher limit on descriptors counts as this one, because each database also needs a memory mapping.
+const MAX_DESCRIPTORS: u64 = 1 << 17;
 /// One with users is checkpointed after this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// A WAL is rewound when it has grown by this many bytes.
@@ -47,14 +52,15 @@ impl Store {
         }
         self.expire_served();
         if self.is_used.load(SeqCst) {
-            self.delete_dropped();
+            self.expire_copies();
         }
         let is_unused = |it: &Arc<Database>| {
             // The catalog of a snapshot is installed only after its files have been fetched.
             let is_fetched = || it.file.try_lock().is_none_or(|file| file.seen.is_some());
             Arc::strong_count(it) == 1 && !is_fetched() && it.history.lock().is_empty()
         };
-        self.open.lock().retain(|it| it.file.try_lock().is_none_or(|file| file.writer.is_some()));
+        let is_open = |file: &File| file.writer.is_some() || file.change.is_some();
+        self.open.lock().retain(|it| it.file.try_lock().is_none_or(|file| is_open(&file)));
         self.databases.lock().retain(|_, database| !is_unused(database));
         self.store_synced(&mut stored)
     }
@@ -84,11 +90,12 @@ impl Store {
         self.is_closed.store(true, SeqCst);
         for database in self.all() {
             let mut file = database.file.lock();
-            // The synced commits of a WAL that has been removed exist only behind the writer's descriptor.
-            if file.writer.as_ref().is_some_and(|it| it.is_in_place() == (true, false)) {
-                self.notice_changes(&database.name, &mut file);
+            // If files were moved or removed, only the writer's descriptors still have all commits.
+            if file.writer.is_some() {
+                self.notice_changes(&database, &mut file);
             }
             file.writer = None;
+            file.change = None;
         }
         self.open.lock().clear();
     }
@@ -102,6 +109,16 @@ impl Store {
         }
     }
 
+    /// Whether the closed database `name` should be opened, so that other programs cannot write to it.
+    pub(super) fn can_lock(&self, name: &str) -> bool {
+        // The index of its WAL takes 32 KiB.
+        let has_space = |space: Space| space.free > min_free(space);
+        let open = self.open.lock().len();
+        open < self.max_locked
+            && self.places.has_place(name)
+            && Space::at(&self.places.paths(name).database).is_none_or(has_space)
+    }
+
     /// Syncs and closes the database `name`, until it is needed again.
     pub(super) fn close_file(&self, name: &str) {
         self.sync_database(&self.database(name), Duration::ZERO);
@@ -110,6 +127,13 @@ impl Store {
     /// Lets the application copy, move or delete the file of `name`, whose last user has left. After a
     /// failure, the commits stay in the WAL.
     pub fn release_file(&self, name: &str) {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        // The application may have renamed the file while it was open.
+        if file.writer.is_some() {
+            self.notice_changes(&database, &mut file);
+        }
+        drop(file);
         // Windows may keep the name of a file that is open.
         if cfg!(windows) { self.close_file(name) } else { _ = self.checkpoint(name, true) }
     }
@@ -166,13 +190,20 @@ impl Store {
             (!history.unsynced.is_empty(), history.problem.is_none())
         };
         let has_no_users = database.users.load(SeqCst) == 0 || idle_time.is_zero();
-        let closes = (file.writer.is_some() || file.is_evicted)
+        let is_idle = (file.writer.is_some() || file.is_evicted)
             && has_no_users
             && file.used.is_none_or(|used| env::since(used) >= idle_time);
+        let stays_locked = is_idle
+            && !idle_time.is_zero()
+            && file.seen.is_some()
+            && self.open.lock().len() <= self.max_locked
+            && self.places.has_place(&database.name);
+        let closes = is_idle && !stays_locked;
+        let seals = stays_locked && !file.writer.as_deref().is_some_and(Writer::is_sealed);
         // An application that knows nothing of the WAL may copy the file.
         let is_quiet = file.used.is_some_and(|used| env::since(used) >= QUIET_TIME);
         let merges = is_quiet && file.writer.as_deref().is_some_and(Writer::has_unmerged_frames);
-        if !is_sound || !is_dirty && !closes && !merges {
+        if !is_sound || !is_dirty && !closes && !seals && !merges {
             return;
         }
         let (used, last) =
@@ -189,6 +220,9 @@ impl Store {
         if is_replica && merges && self.on_writer(database, &mut file, Writer::checkpoint).is_err()
         {
             return;
+        }
+        if is_replica && seals {
+            _ = self.on_writer(database, &mut file, Writer::seal);
         }
         // A file that another program has touched stays open, until it is inspected.
         let path = self.places.paths(&database.name).database;
@@ -271,6 +305,21 @@ impl Store {
         let mut file = private::create_file(&path, Existing::Keep).map_err(at(&path))?;
         file.write_all(bytes.as_flattened()).map(|()| file).map_err(at(&path))
     }
+}
+
+/// See `Store::max_locked`. The locked databases take at most half of the process's descriptors.
+pub(super) fn max_locked(places: &Places) -> usize {
+    if places.is_empty() {
+        return 0;
+    }
+    #[cfg(unix)]
+    let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    // Windows does not let the application delete or rename a file that is open.
+    #[cfg(not(unix))]
+    let descriptors = Some(0);
+    (descriptors.map_or(MAX_DESCRIPTORS, |limit| MAX_DESCRIPTORS.min(limit))
+        / 2
+        / DESCRIPTORS_PER_DATABASE) as usize
 }
 
 /// The log index after which the next start of the node in `dir` looks for commits that the files lack.

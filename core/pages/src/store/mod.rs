@@ -6,22 +6,29 @@
 //! enough, the database has a **problem**: it cannot be read on this node until its pages are fetched
 //! from another (`transfer.rs`). The other databases continue.
 //!
-//! A database that is not in use has no open file. Unless stated otherwise, the methods block.
+//! An idle database stays open if it is in a place, because its writer locks other programs out. Other
+//! idle databases have no open file. Unless stated otherwise, the methods block.
 
+mod adopt;
 mod backup;
 mod check;
-mod discard;
+mod copies;
+mod examine;
 mod external;
 mod history;
 mod maintenance;
 mod partial;
 mod preview;
+mod renames;
 mod replay;
+mod restore;
+mod set_aside;
 mod space;
 mod transfer;
+mod undo;
+mod written;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
@@ -35,17 +42,29 @@ use quorumlite_base::sync::Mutex;
 
 pub use self::backup::{BACKUP_MAGIC, Restoration};
 pub use self::check::{check_file, file_index, find_unlogged_file, sync_file};
+use self::copies::Copies;
+pub use self::copies::copies_folder;
+pub use self::examine::{Difference, Finding};
+use self::external::ExternalChange;
 pub use self::external::Found;
 use self::history::History;
 pub use self::maintenance::stored_synced_index;
+use self::renames::Listing;
+use self::set_aside::KeptFiles;
+pub use self::set_aside::original_path;
 use self::transfer::Served;
+use self::written::WrittenFiles;
 use crate::checksum_file::Stamp;
 use crate::places::Places;
 use crate::proto::{Change, State};
 use crate::shared_memory::{ClosableMemory, MemoryGuard, SharedMemory};
 use crate::writer::Writer;
 
-/// The changes in the log entry with an index. They all belong to one database.
+/// The `tracing` target of the lines that tell the user what has happened to a database's file.
+pub const FILES_TARGET: &str = "quorumlite::files";
+
+/// The changes in the log entry with an index. They all belong to one database, but one of them may be
+/// [renamed from](Change::renamed_from) another.
 pub type Entry = (u64, Vec<Change>);
 /// Returns the changes in the committed log entry with an index. Other kinds of entry have none.
 pub type ReadEntry = Box<dyn Fn(u64) -> Result<Vec<Change>> + Send + Sync>;
@@ -72,8 +91,14 @@ pub struct Store {
     /// The log indexes after which backups need the log.
     holds: Mutex<Vec<u64>>,
     served: Mutex<BTreeMap<u64, Served>>,
-    /// The last file that was kept aside, and what the user should know about it.
-    notice: Mutex<Option<(PathBuf, String)>>,
+    kept: KeptFiles,
+    copies: Copies,
+    /// False while a backup is restored, which only repeats old drops.
+    keeps_copies: bool,
+    written: WrittenFiles,
+    listing: Mutex<Option<Listing>>,
+    /// How many databases may stay open only to lock other programs out.
+    max_locked: usize,
     /// See [`Store::failure`].
     failure: OnceLock<Error>,
     /// The data directory has the folder for databases.
@@ -110,17 +135,10 @@ struct File {
     seen: Option<(Stamp, u64)>,
     /// Its volume then. If that differs now, the file has not been deleted but is out of reach.
     volume: Option<(FileId, u64)>,
-    /// Set when another program has touched the file since then.
-    touched: Option<Touch>,
-}
-
-/// What another program has left at the path of a database.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Touch {
-    /// Nothing, or a file that does not depend on our WAL.
-    Whole,
-    /// A file that lacks commits of our WAL, or is mixed with them.
-    Partial,
+    /// What another program has done to the file since then.
+    change: Option<ExternalChange>,
+    /// The file from which [`Store::restore`] could not restore the database.
+    rejected: Option<Stamp>,
 }
 
 /// Keeps a database's files open, so that connections can read them.
@@ -148,6 +166,8 @@ impl Store {
     ) -> Result<Store> {
         let store = Store {
             memory: ClosableMemory::new(SharedMemory::create(places.dir())?),
+            copies: Copies::open(places.dir()),
+            max_locked: maintenance::max_locked(&places),
             places,
             read_entry,
             recent: Mutex::default(),
@@ -159,7 +179,10 @@ impl Store {
             synced: Mutex::default(),
             holds: Mutex::default(),
             served: Mutex::default(),
-            notice: Mutex::default(),
+            kept: KeptFiles::default(),
+            keeps_copies: true,
+            written: WrittenFiles::default(),
+            listing: Mutex::default(),
             failure: OnceLock::new(),
             is_used: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
@@ -203,8 +226,11 @@ impl Store {
         let applied = self.applied.load(SeqCst);
         let mut changed = BTreeMap::new();
         *self.recent.lock() = entries.into();
-        for (index, changes) in entries.iter().filter(|(index, _)| *index > applied) {
-            changed.extend(self.record(*index, changes).map(|it| (it.name.clone(), it)));
+        let entries = entries.iter().filter(|(index, _)| *index > applied);
+        for (index, changes) in entries.clone() {
+            for database in self.record(*index, changes) {
+                changed.insert(database.name.clone(), database);
+            }
         }
         self.applied.fetch_max(last, SeqCst);
         for database in changed.values() {
@@ -215,6 +241,9 @@ impl Store {
             } else if applied < self.logged || database.history.lock().may_be_updated() {
                 _ = self.update(database, &mut file);
             }
+        }
+        for change in entries.flat_map(|(_, changes)| changes).flat_map(Change::with_old_name) {
+            self.announce(change);
         }
         self.memory().set_applied(applied.max(last));
         *self.recent.lock() = Arc::default();
@@ -320,9 +349,10 @@ impl Store {
         self.database(name).history.lock().has_bad_sector()
     }
 
-    /// Says which file was last kept aside, and why, until the user has removed it.
-    pub fn notice(&self) -> Option<String> {
-        self.notice.lock().clone().filter(|(kept, _)| kept.exists()).map(|(_, text)| text)
+    /// Whether the problem of `name` is a change by another program, which may yet be accepted. This
+    /// does not block.
+    pub fn is_undecided(&self, name: &str) -> bool {
+        self.database(name).history.lock().is_undecided
     }
 
     /// Keeps the files of `name` open once they are. This does not block.
@@ -333,9 +363,10 @@ impl Store {
     }
 
     /// Adds an entry to the history of its database in one step, because a file's position cannot lie
-    /// within an entry.
-    fn record(&self, index: u64, changes: &[Change]) -> Option<Arc<Database>> {
-        let database = self.database(&changes.first()?.database);
+    /// within an entry. Returns the databases that it changes.
+    fn record(&self, index: u64, changes: &[Change]) -> Vec<Arc<Database>> {
+        let Some(first) = changes.first() else { return Vec::new() };
+        let database = self.database(&first.database);
         let mut history = database.history.lock();
         for (slot, change) in changes.iter().enumerate() {
             if history.record((index, slot), change) {
@@ -343,7 +374,11 @@ impl Store {
             }
         }
         drop(history);
-        Some(database)
+        let mut changed = vec![database];
+        for old_name in changes.iter().filter_map(|change| change.renamed_from.as_deref()) {
+            changed.extend(self.record(index, std::slice::from_ref(old_name)));
+        }
+        changed
     }
 
     fn database(&self, name: &str) -> Arc<Database> {
@@ -385,7 +420,9 @@ impl Store {
         let had_problem = database.history.lock().set_problem(Some(error.clone()));
         if !had_problem {
             self.failed.lock().insert(database.name.clone(), database.clone());
-            tracing::warn!(%error, "a database cannot be used on this node");
+            if !database.history.lock().is_undecided {
+                tracing::warn!(%error, "a database cannot be used on this node");
+            }
             self.memory().next_epoch();
         }
         error
@@ -395,6 +432,7 @@ impl Store {
         let database = self.database(name);
         let mut file = database.file.lock();
         self.check_available(&file)?;
+        self.notice_changes(&database, &mut file);
         (file.is_lent, database.history.lock().is_fetching) = (true, true);
         let writer = file.writer.take();
         drop(file);
@@ -410,6 +448,18 @@ impl Store {
             }
             _ => Ok(()),
         }
+    }
+}
+
+impl Database {
+    fn has_users(&self) -> bool {
+        self.users.load(SeqCst) > 0
+    }
+
+    /// Whether a connection has it open, or it has recent commits.
+    fn is_in_use(&self) -> bool {
+        self.has_users()
+            || self.file.lock().writer.as_ref().is_none_or(|writer| !writer.is_sealed())
     }
 }
 

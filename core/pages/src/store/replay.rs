@@ -14,22 +14,35 @@ use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
 use super::history::Commit;
-use super::{Database, Entry, File, Store, Touch, damaged, is_disk_fault};
-use crate::checksum_file::Stamp;
+use super::{Database, Entry, File, Store, damaged, is_disk_fault};
+use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::delta::Delta;
 use crate::error::Error;
 use crate::file::at;
 use crate::files::{Paths, remove, sync_folder, with_suffix};
+use crate::origin::Origin;
 use crate::page::{EmptyDatabase, Pages, Position, Shape, empty_database};
-use crate::places::{RESERVED_SUFFIX, resolve};
+use crate::places::resolve;
 use crate::proto::State;
 use crate::writer::Writer;
 
-/// Beyond this many open databases, those without a user are closed at once. Each has five descriptors.
+/// Beyond this many open databases, or as many as may stay locked, those without a user are closed at once.
 const MAX_OPEN: usize = 128;
 /// A transaction that has written this much to the WAL takes no further commit.
 const BATCH_BYTES: u64 = 8 << 20;
-const MISSED: &str = "the file lacks commits that are no longer in this node's log";
+pub(super) const MISSED: &str = "the file lacks commits that are no longer in this node's log";
+
+/// The commits that bring a file to a later state.
+struct Plan {
+    /// Those that its position does not include.
+    commits: Vec<Commit>,
+    /// The state after them.
+    state: State,
+    /// How many of them the file has according to its checksum, if the log knows that.
+    matched: Option<usize>,
+    /// Whether a checksum file showed, before the file was opened, that this node has used the path.
+    had_checksums: bool,
+}
 
 impl Store {
     /// Applies what the file lacks, and records the outcome as the database's problem.
@@ -40,17 +53,30 @@ impl Store {
             problem.filter(|error| error.code() == ErrorCode::SQLITE_FULL).map_or(Ok(()), Err)?;
         }
         file.used = Some(env::now());
-        match self.replay(database, file) {
-            Ok(()) => {
-                let seen = |it: &Writer| Some((it.stamp()?, it.position()?.version));
-                if file.seen.is_none() || file.touched.is_some() {
-                    file.volume = self.places.volume_of(&database.name);
-                }
-                (file.seen, file.touched) = (file.writer.as_deref().and_then(seen), None);
-                database.history.lock().set_problem(None);
-                Ok(())
-            }
-            Err(error) => Err(self.fail(database, error)),
+        let is_new = file.writer.is_none() || file.seen.is_none();
+        if let Err(error) = self.replay(database, file) {
+            let is_undecided = file.change.as_ref().is_some_and(|change| change.is_undecided);
+            database.history.lock().is_undecided =
+                is_undecided && error.kind() == ErrorKind::Corruption;
+            return Err(self.fail(database, error));
+        }
+        let seen = |writer: &Writer| Some((writer.stamp()?, writer.position()?.version));
+        file.seen = file.writer.as_deref().and_then(seen);
+        file.change = None;
+        file.rejected = None;
+        if is_new && file.seen.is_some() {
+            self.record_origin(&database.name, file);
+        }
+        let mut history = database.history.lock();
+        history.is_undecided = false;
+        history.set_problem(None);
+        Ok(())
+    }
+
+    fn record_origin(&self, name: &str, file: &mut File) {
+        file.volume = self.places.volume_of(name);
+        if let Some(writer) = file.writer.as_ref().filter(|_| file.volume.is_some()) {
+            _ = writer.set_origin(Origin::of(&self.places.paths(name).database, self.places.dir()));
         }
     }
 
@@ -61,7 +87,6 @@ impl Store {
         let is_current = |(_, seen)| seen == history.state.version || history.is_empty();
         let is_needless = file.writer.is_none()
             && !file.is_damaged
-            && file.touched.is_none()
             && history.problem.is_none()
             && file.seen.is_some_and(is_current);
         drop(history);
@@ -71,11 +96,24 @@ impl Store {
     }
 
     fn replay(&self, database: &Arc<Database>, file: &mut File) -> Result<()> {
+        let mut saves_all = true;
+        while let Some(mut plan) = self.plan(database, file)? {
+            if !saves_all || !self.stop_before_discard(&database.name, file, &mut plan) {
+                return self.execute(database, file, plan);
+            }
+            // The later commits may need nothing of these.
+            saves_all = self.execute(database, file, plan).is_ok();
+        }
+        Ok(())
+    }
+
+    /// Opens the file, and compares it with the history. Returns `None` if it lacks nothing.
+    fn plan(&self, database: &Arc<Database>, file: &mut File) -> Result<Option<Plan>> {
         // Read first, so that the history includes it.
         let applied = self.applied.load(SeqCst);
         let mut had_checksums = true;
         if file.writer.is_none() {
-            self.notice_changes(&database.name, file);
+            self.notice_changes(database, file);
             // Opening creates them, even for a file of the application.
             had_checksums = self.places.paths(&database.name).checksums.exists();
             self.open_writer(database, file)?;
@@ -95,7 +133,7 @@ impl Store {
         let is_ahead = position.is_some_and(|at| at.index > applied);
         if commits.is_empty() && (is_ahead || !state.exists() || position == Some(state.position()))
         {
-            return Ok(());
+            return Ok(None);
         }
 
         let checksum = file.writer.as_ref().map(|writer| writer.checksum());
@@ -106,43 +144,75 @@ impl Store {
         if InjectedBug::PublishUnverified.is_active() && checksum.is_some() {
             matched = matched.or(Some(0));
         }
-        // If the application has deleted or replaced a current file, the log must not bring it back.
-        let is_undecided =
-            file.touched.and(file.seen).is_some_and(|(_, seen)| seen == state.version);
-        if is_undecided && file.touched == Some(Touch::Whole) {
-            matched = matched.filter(|at| *at == commits.len());
+        // An earlier version that was put back on purpose must not be brought up to date unnoticed.
+        if let Some(change) = &file.change
+            && change.is_undecided
+            && change.was_observed
+        {
+            matched =
+                matched.filter(|at| *at == commits.len() || states[*at].index >= change.index);
         }
-        let restart =
-            commits.iter().rposition(|commit| commit.state.is_independent() && !is_undecided);
-        let start =
-            matched.filter(|_| !file.is_damaged).max(restart).ok_or_else(|| match checksum {
-                Some(_) if position.is_some() && !is_undecided && !file.is_damaged => {
-                    damaged(MISSED)
-                }
-                Some(_) => damaged("the file is damaged, or another program has changed it"),
-                None => damaged("the file is missing or is not the database"),
-            })?;
-        let is_ours = matched.is_some() || position.is_some();
-        let paths = self.places.paths(&database.name);
-        if !state.exists() {
-            (file.writer, file.is_damaged) = (None, false);
-            if !is_ours && had_checksums && file.touched != Some(Touch::Whole) {
-                self.drop_unrecognized(&database.name, &paths)?;
+        Ok(Some(Plan { commits, state, matched, had_checksums }))
+    }
+
+    /// Ends `plan` before a later commit that drops or replaces the database, so that the file can be
+    /// saved with all commits up to there. Returns whether there is such a commit.
+    fn stop_before_discard(&self, name: &str, file: &File, plan: &mut Plan) -> bool {
+        let is_absent =
+            || file.change.is_none() && stamp_at(&self.places.paths(name).database).is_none();
+        let Some(first) = plan.matched.or_else(|| is_absent().then_some(0)) else { return false };
+        let is_boundary = |at: &usize| {
+            let next = &plan.commits[*at];
+            // A position cannot lie within an entry.
+            next.discards_data
+                && next.state.index > plan.commits[at - 1].state.index
+                && self.lacks_copy(next.base.version)
+        };
+        let Some(end) = (first + 1..plan.commits.len()).find(is_boundary) else { return false };
+        plan.commits.truncate(end);
+        plan.state = plan.commits[end - 1].state;
+        true
+    }
+
+    fn execute(&self, database: &Arc<Database>, file: &mut File, plan: Plan) -> Result<()> {
+        let Plan { ref commits, state, matched, .. } = plan;
+        let name = &database.name;
+        let has_position = file.writer.as_ref().is_some_and(|writer| writer.position().is_some());
+        let is_ours = matched.is_some() || has_position;
+        let continued = matched.filter(|_| !file.is_damaged);
+        // Only a later commit can overrule an undecided change. An earlier one would undo it.
+        let undecided =
+            file.change.as_ref().filter(|change| change.is_undecided && matched.is_none());
+        let can_restart = |commit: &Commit| {
+            commit.state.is_independent()
+                && undecided.is_none_or(|change| commit.state.index > change.index)
+        };
+        let restart = commits.iter().rposition(can_restart);
+        let Some(start) = continued.max(restart) else {
+            return Err(damaged(if has_position && undecided.is_none() && !file.is_damaged {
+                MISSED
+            } else if stamp_at(&self.places.paths(name).database).is_some() {
+                "the file is damaged, or another program has changed it"
             } else {
-                self.drop_files(&database.name, &paths, is_ours)?;
-            }
-            // That is durable, and any later file at this path is a new one.
-            let last = commits.last().map(|commit| commit.state.index);
-            database.history.lock().unsynced.retain(|commit| Some(commit.state.index) > last);
-            return Ok(());
+                "the file is missing or empty"
+            }));
+        };
+        if let Some(next) = continued.and_then(|at| commits.get(at))
+            && next.discards_data
+        {
+            self.save(name, file, next.base.version, !state.exists());
+        }
+        if !state.exists() {
+            return self.execute_drop(database, file, &plan, is_ours);
         }
         let commits = &commits[start..];
         if commits.iter().any(|commit| commit.parts.is_empty()) {
             return Err(damaged(MISSED));
         }
         if restart == Some(start) {
+            file.change = None;
             let old = file.writer.take().filter(|_| is_ours);
-            let writer = self.writer_for(&paths, old, state.page_size)?;
+            let writer = self.writer_for(name, old, state.page_size)?;
             self.keep_open(database, file, writer);
             file.is_damaged = false;
         }
@@ -160,8 +230,50 @@ impl Store {
         written
     }
 
+    /// Removes the files of a dropped database. Unless it `is_ours`, the log does not know the file.
+    fn execute_drop(
+        &self,
+        database: &Database,
+        file: &mut File,
+        plan: &Plan,
+        is_ours: bool,
+    ) -> Result<()> {
+        let paths = self.places.paths(&database.name);
+        let last = plan.commits.last();
+        let writer = file.writer.take();
+        let stamp = writer.and_then(|writer| writer.stamp());
+        let is_replaced = stamp.is_some() && stamp != stamp_at(&paths.database)
+            || file.change.as_ref().is_some_and(|change| {
+                !is_ours && (change.was_observed || change.has_other_file(&paths.database))
+            });
+        file.is_damaged = false;
+        file.seen = None;
+        let is_missing = stamp_at(&paths.database).is_none();
+        if is_replaced || is_missing || !is_ours && !plan.had_checksums {
+            // What is at the path belongs to another program.
+        } else if !is_ours {
+            self.drop_unrecognized(&database.name, &paths)?;
+        } else if last.is_some_and(|drop| drop.parts.is_empty()) {
+            // A snapshot has skipped the drop, and perhaps the last commits too.
+            self.copies.retire(&paths, &["", "-wal"])?;
+        } else {
+            remove(&paths.database)?;
+            remove(&paths.beside("-wal"))?;
+        }
+        self.remove_remains(&paths)?;
+        // That is durable, and any later file at this path is a new one.
+        let last = last.map(|commit| commit.state.index);
+        database.history.lock().unsynced.retain(|commit| Some(commit.state.index) > last);
+        Ok(())
+    }
+
     /// Applies `commits`, which lead to `state`.
-    fn write(&self, writer: &mut Writer, commits: &[Commit], state: State) -> Result<()> {
+    pub(super) fn write(
+        &self,
+        writer: &mut Writer,
+        commits: &[Commit],
+        state: State,
+    ) -> Result<()> {
         let mut position = state.position();
         if !self.has_log.load(SeqCst) {
             writer.record_intent(position)?;
@@ -172,21 +284,22 @@ impl Store {
             }
             return Ok(writer.identify(position).map(drop)?);
         }
-        let mut rest = self.write_batch(writer, commits, state)?;
+        let mut rest = self.write_batch(writer, commits, state, BATCH_BYTES)?;
         while !rest.is_empty() {
             writer.rewind_wal()?;
-            rest = self.write_batch(writer, rest, state)?;
+            rest = self.write_batch(writer, rest, state, BATCH_BYTES)?;
         }
         Ok(())
     }
 
     /// Applies the first of `commits` as one transaction, and returns the rest. A long backlog would
     /// otherwise need room in the WAL for every version of every page, and could fail for ever.
-    fn write_batch<'a>(
+    pub(super) fn write_batch<'a>(
         &self,
         writer: &mut Writer,
         commits: &'a [Commit],
         state: State,
+        max_bytes: u64,
     ) -> Result<&'a [Commit]> {
         let (mut transaction, mut read) = (writer.begin()?, None::<Entry>);
         let recent = self.recent.lock().clone();
@@ -211,7 +324,7 @@ impl Store {
             let may_end = rest.first().is_some_and(|next| next.state.index > commit.state.index)
                 && commit.state.exists()
                 && self.has_log.load(SeqCst);
-            if may_end && transaction.wal_bytes() >= BATCH_BYTES {
+            if may_end && transaction.wal_bytes() >= max_bytes {
                 transaction.commit(commit.state.position())?;
                 return Ok(rest);
             }
@@ -223,12 +336,17 @@ impl Store {
     /// Opens the file, if there is one that can be a replica.
     fn open_writer(&self, database: &Arc<Database>, file: &mut File) -> Result<()> {
         let paths = self.places.paths(&database.name);
-        let (synced, is_known) = {
-            let history = database.history.lock();
-            let first = history.unsynced.first().map(|commit| commit.base);
-            (first.unwrap_or(history.state.position()), !history.is_empty())
-        };
-        if is_known || paths.checksums.exists() {
+        let observed =
+            file.change.as_ref().filter(|change| change.is_undecided && change.was_observed);
+        let history = database.history.lock();
+        // An earlier version that another program has put back must not be taken for our own file.
+        let first = history.unsynced.first().filter(|_| observed.is_none());
+        let synced = first.map_or(history.state.position(), |commit| commit.base);
+        let is_known = !history.is_empty();
+        drop(history);
+        // Opening would create files beside another program's database, which may be incomplete.
+        let is_foreign = observed.is_some_and(|change| change.has_other_file(&paths.database));
+        if !is_foreign && (is_known || paths.checksums.exists()) {
             // A file that cannot be reached is not missing.
             paths.check_reachable()?;
             paths.database.try_exists().map_err(at(&paths.database))?;
@@ -257,21 +375,23 @@ impl Store {
     }
 
     /// Returns a writer whose content may be overwritten with pages of `page_size`. That is `own` if
-    /// possible. Without it, any existing file is kept aside.
+    /// possible. Without it, any existing file is set aside.
     pub(super) fn writer_for(
         &self,
-        paths: &Paths,
+        name: &str,
         own: Option<Box<Writer>>,
         page_size: u32,
     ) -> Result<Box<Writer>> {
+        let paths = &self.places.paths(name);
         self.prepare_folders(paths)?;
         let permissions = fs::metadata(&paths.database).map(|found| found.permissions());
         match own {
             Some(writer) if writer.shape().page_size == page_size => return Ok(writer),
             Some(writer) => drop(writer),
-            None if self.holds_data(paths)? => self.keep_aside(paths)?,
+            None if self.holds_data(paths)? => self.set_aside(name)?,
             None => {}
         }
+        ChecksumFile::clear_stamp(&paths.checksums)?;
         // An empty file is filled in place, because the application may have it open.
         if stamp_at(&paths.database).is_some() {
             remove(&paths.database)?;
@@ -305,15 +425,13 @@ impl Store {
             return Ok(());
         };
         self.prepare_folders(paths)?;
-        if stamp_at(&paths.database).is_some() {
-            self.keep_aside(paths)?;
-        }
+        self.set_aside(name)?;
         // The database comes last, so that this is repeated after a crash.
         for suffix in ["-wal", ""] {
             let (from, to) = (with_suffix(&from, suffix), paths.beside(suffix));
             if from.exists() && system::rename(&from, &to).is_err() {
                 // The place is on another volume.
-                let partial = with_suffix(&to, RESERVED_SUFFIX);
+                let partial = paths.partial();
                 let copied = fs::copy(&from, &partial)
                     .and_then(|_| fs::File::options().write(true).open(&partial)?.sync_all());
                 copied.and_then(|()| system::rename(&partial, &to)).map_err(at(&to))?;
@@ -342,7 +460,7 @@ impl Store {
         (file.writer, file.is_evicted) = (Some(writer), false);
         let mut open = self.open.lock();
         open.retain(|other| !Arc::ptr_eq(other, database));
-        let mut excess = open.len().saturating_sub(MAX_OPEN);
+        let mut excess = open.len().saturating_sub(MAX_OPEN.max(self.max_locked));
         open.retain(|other| {
             let is_wanted = excess == 0 || other.users.load(SeqCst) > 0;
             let Some(mut file) = (!is_wanted).then(|| other.file.try_lock()).flatten() else {

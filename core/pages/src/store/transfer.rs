@@ -140,7 +140,6 @@ impl Store {
         let id = match self.inspect(name)? {
             Found::Ready(opened) if opened.id != 0 => opened.id,
             Found::Ready(_) | Found::New => return Ok(None),
-            Found::Deleted(error) | Found::Changed { error, .. } => return Err(error),
         };
         let mut reader = Reader::open(&self.places.paths(name))?;
         let (Position { index, version, checksum }, shape) = (reader.begin()?, reader.shape());
@@ -168,7 +167,7 @@ impl Store {
     /// have the log up to `min_index`, and up to the last commit that this one knows.
     ///
     /// # Errors
-    /// Those of `call`; disk errors. The file is then unchanged, or has been kept aside.
+    /// Those of `call`; disk errors. The file is then unchanged, or has been set aside.
     pub fn fetch(
         &self,
         name: &str,
@@ -219,6 +218,11 @@ impl Store {
             loan.database.file.lock().readable = None;
         }
         self.memory().next_epoch();
+        if let Some(change) = &mut loan.database.file.lock().change {
+            // Whatever is at the path from now on is the transfer's work.
+            change.is_recent = false;
+            change.is_undecided = false;
+        }
         let own = loan.writer.take().filter(|_| position.is_some());
         let paths = self.places.paths(name);
         if own.is_none() && response.next_page > state.page_count && !paths.database.exists() {
@@ -230,12 +234,13 @@ impl Store {
                 state.position(),
             )?;
             let mut file = loan.database.file.lock();
-            (file.is_damaged, file.touched, file.volume) =
-                (false, None, self.places.volume_of(name));
+            file.is_damaged = false;
+            file.change = None;
+            file.volume = self.places.volume_of(name);
             file.seen = stamp_at(&paths.database).map(|stamp| (stamp, state.version));
             return Ok(());
         }
-        let writer = loan.writer.insert(self.writer_for(&paths, own, state.page_size)?);
+        let writer = loan.writer.insert(self.writer_for(name, own, state.page_size)?);
         writer.record_intent(state.position())?;
         let mut transaction = writer.begin()?;
         transaction.resize(state.shape())?;

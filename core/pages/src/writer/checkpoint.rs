@@ -47,11 +47,6 @@ impl Writer {
     /// # Errors
     /// `DamagedPage`, and those of [`Writer::sync`]. After a lack of space, it can be repeated.
     pub fn checkpoint(&mut self) -> Result<bool> {
-        self.checkpoint_at_least(0)
-    }
-
-    /// Does nothing unless the snapshots allow copying this many frames.
-    pub(super) fn checkpoint_at_least(&mut self, min_frames: u32) -> Result<bool> {
         self.check_not_failed()?;
         let (index, frames) = (&self.files.index, self.state.frames);
         let (backfilled, mut limit) = (index.backfilled(), frames);
@@ -64,10 +59,7 @@ impl Writer {
                 limit = frame;
             }
         }
-        if limit <= backfilled
-            || limit < min_frames
-            || !index.try_lock_marks(0..1, Lock::Exclusive)?
-        {
+        if limit <= backfilled || !index.try_lock_marks(0..1, Lock::Exclusive)? {
             return Ok(false);
         }
         let copied = self.backfill(backfilled, limit);
@@ -88,6 +80,14 @@ impl Writer {
     /// Syncs the database and releases it. Returns whether it is **sealed**: the database file alone
     /// holds all commits, so that it can be copied, and any later change is another program's.
     pub fn close(mut self) -> Result<bool> {
+        if !self.seal()? {
+            return Ok(false);
+        }
+        self.files.remove_wal_if_unused(&self.paths).map(|()| true)
+    }
+
+    /// As [`Writer::close`], but keeps the files open and locked.
+    pub(crate) fn seal(&mut self) -> Result<bool> {
         self.sync()?;
         if !self.truncate_wal()? {
             return Ok(false);
@@ -95,8 +95,9 @@ impl Writer {
         if !self.is_sealed() {
             self.position.map_or(Ok(()), |position| self.files.checksums.set_seal(position))?;
             self.guard_sync(|writer| writer.files.wal.sync().and(writer.files.checksums.0.sync()))?;
+            self.sealed = self.position;
         }
-        self.files.remove_wal_if_unused(&self.paths).map(|()| true)
+        Ok(true)
     }
 
     fn sync_wal(&mut self) -> Result<()> {
@@ -122,7 +123,7 @@ impl Writer {
     }
 
     /// Verifies all pages if another program has touched the database file, as `cp` does.
-    fn check_not_overwritten(&mut self) -> Result<()> {
+    pub(super) fn check_not_overwritten(&mut self) -> Result<()> {
         let (stamp, mut page) = (Stamp::of(&self.files.database)?, self.state.shape.zeros());
         if self.stamp.is_some_and(|expected| expected != stamp) {
             (1..=self.state.shape.page_count)
@@ -175,7 +176,7 @@ impl Writer {
 
     /// Starts the WAL from its beginning, if the database file has all frames and no snapshot uses
     /// them. Returns whether the WAL is empty now.
-    pub(super) fn restart_wal(&mut self, truncates: bool) -> Result<bool> {
+    pub(crate) fn restart_wal(&mut self, truncates: bool) -> Result<bool> {
         let index = &self.files.index;
         if self.state.frames > 0 {
             if index.backfilled() < self.state.frames

@@ -1,6 +1,7 @@
 //! [`Writer`]: the only one who changes the files of a database.
 
 mod checkpoint;
+mod detach;
 mod recovery;
 mod transaction;
 
@@ -14,6 +15,7 @@ use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::at;
 use crate::files::{Files, Paths};
+use crate::origin::Origin;
 use crate::page::{Pages, Position, Shape, page_checksum};
 use crate::wal::{self, WalState};
 use crate::wal_index::Header;
@@ -144,11 +146,8 @@ impl Writer {
         self.stamp
     }
 
-    /// Checkpoints through the open descriptors, wherever the files have been moved. If a snapshot is in
-    /// the way it copies nothing, because a partly updated file is useless without its WAL.
-    pub(crate) fn checkpoint_anywhere(&mut self) -> Result<bool> {
-        self.tracked.clear();
-        self.checkpoint_at_least(self.state.frames)
+    pub(crate) fn set_origin(&self, origin: Origin) -> Result<()> {
+        self.files.checksums.set_origin(origin)
     }
 
     /// Tells the readers that the current content is that of `position`.

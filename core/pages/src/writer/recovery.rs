@@ -6,18 +6,16 @@ use std::{fs, io};
 use quorumlite_base::host::folder::TrackedPath;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::Writer;
 use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
-use crate::files::{Files, Paths, remove, sync_folder};
+use crate::files::{Files, Paths, remove, remove_journals, sync_folder};
 use crate::lock_file::{LockFile, SHARED_BYTES};
 use crate::page::{
     MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, unpack_page_size,
 };
-use crate::places::RESERVED_SUFFIX;
 use crate::wal::{self, Recovered, WalState};
 use crate::wal_index::{MARKS, UNUSED_MARK};
 
@@ -74,9 +72,7 @@ impl Writer {
         {
             return Err(Error::ChecksumMismatch);
         }
-        // The name is short, because that of the database may be as long as the file system allows.
-        let hash = xxh3_64(paths.database.as_os_str().as_encoded_bytes());
-        let partial = paths.database.with_file_name(format!("{hash:016x}{RESERVED_SUFFIX}"));
+        let partial = paths.partial();
         let create = || {
             private::create_file(&partial, Existing::Truncate).map_err(at(&partial))?;
             let database = File::open_existing(&partial, true)?;
@@ -241,11 +237,6 @@ impl Writer {
         self.guard_sync(|writer| writer.files.checksums.0.sync())?;
         self.stamp.map_or(Ok(()), |stamp| self.files.checksums.set_stamp(stamp))
     }
-}
-
-/// Removes the files of a deleted database, whose WAL or journal SQLite would apply to a new one.
-fn remove_journals(paths: &Paths) -> Result<()> {
-    ["-wal", "-shm", "-journal"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))
 }
 
 /// `None` if the file does not exist.

@@ -1,7 +1,7 @@
 //! A file that has missed commits catches up in little space, and is not taken for a current one.
 
 use quorumlite_pages::proto::{Change, State};
-use quorumlite_pages::store::{Entry, Found, Store};
+use quorumlite_pages::store::{Difference, Entry, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Pages, Writer};
 
 use crate::history::Image;
@@ -50,11 +50,11 @@ fn after_a_restart_a_file_that_lacks_commits_is_never_taken_for_the_applications
     let indexes = (base.index, index, index);
     let catalog = vec![(MAIN.to_owned(), missed)];
     let store = Store::open(places, catalog, indexes, Box::new(|_| Ok(Vec::new()))).unwrap();
-    store.find_touched(true);
+    store.find_suspects(std::time::Duration::ZERO, true);
 
     // The checkpoint of an interrupted replay changes the time, too.
     let file = std::fs::File::options().write(true).open(store.places().paths(MAIN).database);
     file.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-    let found = store.inspect(MAIN);
-    assert!(!matches!(found, Ok(Found::Changed { is_recent: true, .. })), "{found:?}");
+    store.inspect(MAIN).unwrap_err();
+    assert_eq!(store.examine(MAIN).unwrap().difference, Difference::Damaged);
 }

@@ -20,7 +20,7 @@ fn open_after_power_cut() -> (Store, TempDir) {
 fn assert_absent(store: &Store) {
     let found = store.inspect(NAME).unwrap();
     assert!(matches!(&found, Found::Ready(opened) if opened.id == 0), "{found:?}");
-    assert_eq!(store.notice(), None);
+    assert_eq!(store.kept_files(), []);
 }
 
 fn apply_creation_and_drop(store: &Store) {
@@ -49,7 +49,7 @@ fn a_replayed_drop_leaves_the_file_that_the_application_has_put_there_since() {
 
     apply_creation_and_drop(&store);
     assert!(matches!(store.inspect(NAME), Ok(Found::New)));
-    assert_eq!(store.notice(), None);
+    assert_eq!(store.kept_files(), []);
 }
 
 #[test]

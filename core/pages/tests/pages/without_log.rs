@@ -62,6 +62,6 @@ fn a_commit_that_came_during_a_transfer_is_fetched_without_the_other_pages() {
     let call =
         |request| member.serve(&request, None).inspect(|it| fetched.extend(it.numbers.clone()));
     device.fetch(MAIN, 0, call).unwrap();
-    assert_eq!((fetched.len(), device.notice()), (1, None));
+    assert_eq!((fetched.len(), device.kept_files().len()), (1, 0));
     assert_eq!(device.snapshot(MAIN).unwrap().unwrap().1, member.state(MAIN));
 }

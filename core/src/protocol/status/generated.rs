@@ -110,6 +110,12 @@ pub(crate) struct Status {
     pub database_warning: Option<String>,
     #[prost(string, optional, tag = "52106972")]
     pub commit_error: Option<String>,
+    #[prost(string, optional, tag = "83408296")]
+    pub database_error: Option<String>,
+    #[prost(string, repeated, tag = "38747124")]
+    pub kept_files: Vec<String>,
+    #[prost(string, repeated, tag = "45384464")]
+    pub unreplicated_files: Vec<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -166,6 +172,9 @@ impl From<quorumlite_base::status::Status> for Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            database_error: from.database_error,
+            kept_files: from.kept_files,
+            unreplicated_files: from.unreplicated_files,
         }
     }
 }
@@ -370,6 +379,9 @@ impl From<Status> for quorumlite_base::status::Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            database_error: from.database_error,
+            kept_files: from.kept_files,
+            unreplicated_files: from.unreplicated_files,
         }
     }
 }

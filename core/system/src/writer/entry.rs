@@ -87,6 +87,10 @@ impl Writer {
         if let Some(change) = changes.last().filter(|change| !change.is_chunk) {
             catalog::store(rows, &database, State { index, ..change.result() });
         }
+        for old_name in changes.iter().filter_map(|change| change.renamed_from.as_deref()) {
+            catalog::store(rows, &old_name.database, State::default());
+            keys::forget(rows, &old_name.database, index);
+        }
         let Receipts { receipts, forgets_keys, drops_database, .. } =
             Receipts::decode(receipts).map_err(|_| unreadable(index))?;
         if forgets_keys {

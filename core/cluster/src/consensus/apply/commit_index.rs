@@ -48,7 +48,10 @@ impl CommitIndex {
             match kind {
                 EntryKind::Commits(commits) => {
                     if let Some(last) = commits.changes.last().filter(|it| !it.is_chunk) {
-                        state.add(&commits.database, position.index, last.chunks > 0);
+                        let needs_view = last.chunks > 0 || last.renamed_from.is_some();
+                        for change in last.with_old_name() {
+                            state.add(&change.database, position.index, needs_view);
+                        }
                     }
                 }
                 EntryKind::Blank | EntryKind::Command(_) => {}
@@ -92,10 +95,11 @@ impl State {
         self.waiters.values().for_each(|waiter| waiter.send_replace(()));
     }
 
-    /// A device has no log in which the chunks of a commit that `is_large` could wait.
-    fn add(&mut self, name: &str, index: u64, is_large: bool) {
+    /// A device `needs_view` for a large commit, because it has no log in which chunks could wait, and
+    /// for a rename, of whose two names it may know only one.
+    fn add(&mut self, name: &str, index: u64, needs_view: bool) {
         let entries = self.databases.entry(name.to_owned()).or_default();
-        match is_large {
+        match needs_view {
             true => *entries = Entries { floor: index, indexes: VecDeque::new() },
             // An entry comes again after the disk was full.
             false if entries.indexes.back() >= Some(&index) => {}

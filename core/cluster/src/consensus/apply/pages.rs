@@ -76,8 +76,12 @@ impl PageApplier {
         self.index.record(entries);
         let (mut changed, mut listeners) = (Vec::new(), self.listeners.lock());
         for (index, it) in commits(entries).filter(|(_, it)| !it.changes.is_empty()) {
-            if listeners.get(&it.database).is_some_and(|listener| !listener(index, &it.changes)) {
-                listeners.remove(&it.database);
+            let old_names = it.changes.iter().filter_map(|change| change.renamed_from.as_deref());
+            for changes in old_names.map(std::slice::from_ref).chain([&it.changes[..]]) {
+                let name = &changes[0].database;
+                if listeners.get(name).is_some_and(|listener| !listener(index, changes)) {
+                    listeners.remove(name);
+                }
             }
             changed.push((index, it.changes.clone()));
         }

@@ -115,6 +115,11 @@ fn read_all(
                         summary
                             .renewed
                             .extend(renewals.map(|_| (commits.database.clone(), record.index)));
+                        for change in commits.changes {
+                            summary.renewed.extend(
+                                change.renamed_from.map(|old| (old.database, record.index)),
+                            );
+                        }
                     }
                     Ok(_) => {}
                     Err(e) => {

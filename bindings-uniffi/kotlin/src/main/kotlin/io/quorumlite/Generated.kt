@@ -697,11 +697,26 @@ public data class Status(
     val localReadPercent: Int?,
     /**
      * A problem with one of the application's files: it is damaged, has no place on this
-     * machine, or was kept aside.
+     * machine, or was set aside.
      */
     val databaseWarning: String?,
     /** Why this node's last commit failed, if it did. */
     val commitError: String?,
+    /**
+     * Why a database cannot be used on this node until you act, and what to do. `quorumlite
+     * health` fails while this is set.
+     */
+    val databaseError: String?,
+    /**
+     * The paths of up to 100 files that this node has set aside, because they were not the
+     * cluster's databases. They stay until you delete them.
+     */
+    val keptFiles: List<String>,
+    /**
+     * The names of up to 100 SQLite files that match a `--database` on this machine, but are
+     * not replicated because no command has opened them for writing.
+     */
+    val unreplicatedFiles: List<String>,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -756,6 +771,9 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     localReadPercent = localReadPercent?.toInt(),
     databaseWarning = databaseWarning,
     commitError = commitError,
+    databaseError = databaseError,
+    keptFiles = keptFiles,
+    unreplicatedFiles = unreplicatedFiles,
 )
 
 /** A member of the cluster. */

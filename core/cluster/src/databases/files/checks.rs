@@ -1,0 +1,152 @@
+//! Looks at the files once a second, and whenever a command of `quorumlite run` starts or ends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_pages::markers;
+use quorumlite_pages::proto::{Runner, Supervise};
+use quorumlite_pages::store::Store;
+
+use crate::databases::Databases;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// On average, a check looks at no more idle files than this. Opening one checks it too.
+const IDLE_PER_CHECK: usize = 200;
+/// The log is kept for about this long before the files are synced.
+const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+/// The places are searched for new files in at most this share of the time.
+const SCAN_SHARE: u32 = 50;
+const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// Unless it is opened, a changed file is judged only if it looks the same at the next check.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+/// A database outside the places that is gone sooner than this was a temporary one.
+const TEMPORARY_TIME: Duration = Duration::from_secs(3);
+
+impl Databases {
+    /// Answers a [`Supervise`]. `current` is what the same connection has announced before.
+    pub(in crate::databases) async fn supervise(
+        self: &Arc<Self>,
+        request: Supervise,
+        current: &mut Option<Supervise>,
+    ) -> Result<()> {
+        // Whatever has happened until now is judged by what was running then.
+        self.check_files(Duration::ZERO, true).await?;
+        if current.is_some() {
+            // A commit that another task has begun needs the fence until it ends.
+            drop(self.files.committing.write().await);
+            self.on_store(|store| store.report_written(Duration::ZERO)).await?;
+        }
+        let next = Some(request).filter(|request| request.runner() != Runner::None);
+        if next.is_some() && self.runners.borrow().is_empty() {
+            self.on_store(Store::forget_recent_changes).await?;
+        }
+        if request.takes_over {
+            self.set_leftovers_aside().await?;
+        }
+        self.set_runner(current, next);
+        Ok(())
+    }
+
+    /// Replaces the `current` entry of one connection among the runners.
+    pub(in crate::databases) fn set_runner(
+        &self,
+        current: &mut Option<Supervise>,
+        next: Option<Supervise>,
+    ) {
+        if *current == next {
+            return;
+        }
+        self.runners.send_modify(|runners| {
+            if let Some(own) = runners.iter().position(|runner| Some(*runner) == *current) {
+                runners.remove(own);
+            }
+            runners.extend(next);
+        });
+        // A command that runs once says nothing about the supervisor beside it.
+        if next.is_some_and(|runner| runner.fence.is_some()) {
+            self.knows_supervisors.cancel();
+        }
+        *current = next;
+    }
+
+    /// The application must not find databases that it did not have on the previous machine.
+    async fn set_leftovers_aside(&self) -> Result<()> {
+        if self.on_store(|store| markers::ran_last(store.places().dir())).await? {
+            return Ok(());
+        }
+        if !self.replica.has_only_copy() && !self.replica.is_dial_out() {
+            self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+            let set_aside = |store: &Store| {
+                let leftovers = store.find_new(store.places());
+                leftovers.iter().try_for_each(|name| store.set_aside_foreign(name))
+            };
+            self.on_store(set_aside).await??;
+        }
+        self.on_store(|store| markers::set_ran_last(store.places().dir(), true)).await?
+    }
+
+    /// Deals with the files that have a problem, and have not changed for `settle_time`.
+    pub(super) async fn check_files(
+        self: &Arc<Self>,
+        settle_time: Duration,
+        includes_idle: bool,
+    ) -> Result<()> {
+        let names =
+            self.on_store(move |store| store.find_suspects(settle_time, includes_idle)).await?;
+        let patience = if self.runners.borrow().is_empty() { CHECK_INTERVAL } else { self.timeout };
+        for name in names {
+            // The failure stays the database's problem.
+            _ = self.reconcile(&name, None, env::now() + patience).await;
+        }
+        Ok(())
+    }
+
+    /// Runs until it is dropped.
+    pub(in crate::databases) async fn keep_checking(self: &Arc<Self>) {
+        _ = self.on_store(Store::find_kept_files).await;
+        let has_places = !self.store.places().is_empty();
+        let mut next_scan = env::now();
+        for round in 0_usize.. {
+            self.pause(CHECK_INTERVAL).await;
+            let includes_idle = round.is_multiple_of(1 + self.store.len() / IDLE_PER_CHECK);
+            _ = self.check_files(SETTLE_TIME, includes_idle).await;
+            if has_places && env::now() >= next_scan {
+                let begun = env::now();
+                let scan = |store: &Store| {
+                    store.report_written(TEMPORARY_TIME);
+                    store.find_new(store.places())
+                };
+                let names = self.on_store(scan).await.unwrap_or_default();
+                *self.files.unreplicated.lock() = names;
+                next_scan = env::now() + MAX_SCAN_INTERVAL.min(env::since(begun) * SCAN_SHARE);
+            }
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(in crate::databases) async fn keep_syncing(&self) {
+        loop {
+            self.pause(SYNC_INTERVAL).await;
+            _ = self.on_store(Store::sync).await;
+        }
+    }
+
+    /// Waits for `interval`. A node without work waits for more, since a phone should not wake up for it.
+    async fn pause(&self, interval: Duration) {
+        let (mut applied, mut activity) =
+            (self.replica.consensus.apply.applied(), self.activity.subscribe());
+        applied.mark_unchanged();
+        let is_watched = !self.store.places().is_empty() || self.replica.server.is_some();
+        if !is_watched && !self.store.has_work() {
+            tokio::select! {
+            biased;
+            _ = applied.changed() => {}
+            _ = activity.changed() => {}
+            }
+        }
+        env::sleep(env::coalesced_delay(interval)).await;
+    }
+}

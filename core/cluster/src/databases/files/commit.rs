@@ -1,0 +1,151 @@
+//! Commits what has happened to a file: its content, its deletion or its new name.
+//!
+//! A rename sends the pages in chunks, like any adoption, and its last entry both creates the new name
+//! and drops the old one. So no replica has to rename a file in step with its log.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::{Change, Commit, Load};
+use quorumlite_pages::store::Store;
+use quorumlite_pages::{ChangeEncoder, check_name};
+use quorumlite_sqlite::prepare_plain_file;
+use quorumlite_system::Fence;
+
+use crate::consensus::with_callback;
+use crate::databases::commits::result_of;
+use crate::databases::locks::Ticket;
+use crate::databases::{Databases, load_receipt};
+
+/// Commits one change, and waits for that.
+type SendChange<'a> = &'a dyn Fn(Change) -> Result<()>;
+
+impl Databases {
+    /// Drops the database of `ticket`, whose file is gone.
+    pub(super) async fn commit_deletion(
+        self: &Arc<Self>,
+        ticket: &Ticket,
+        fence: Option<Fence>,
+    ) -> Result<()> {
+        self.commit_changes(ticket, fence, |store, name, send| {
+            store.save_previous(name);
+            send(ChangeEncoder::drop(name, store.state(name))?)
+        })
+        .await
+    }
+
+    /// Makes the file at the path of the database of `ticket` its content.
+    pub(super) async fn commit_file(
+        self: &Arc<Self>,
+        ticket: &Ticket,
+        fence: Option<Fence>,
+    ) -> Result<()> {
+        self.commit_changes(ticket, fence, |store, name, send| {
+            let checks = store.state(name).exists() || store.is_reused(name);
+            store.save_previous(name);
+            store.adopt(name, |path| prepare_plain_file(path, checks), send)
+        })
+        .await
+    }
+
+    /// Gives the database of `old` the name of `new`, which its file already has.
+    pub(super) async fn commit_rename(
+        self: &Arc<Self>,
+        old: &Ticket,
+        new: &Ticket,
+        fence: Option<Fence>,
+    ) -> Result<()> {
+        let state = self.store.state(&old.name);
+        let drop =
+            Change { renamed_to: new.name.clone(), ..ChangeEncoder::drop(&old.name, state)? };
+        let is_atomic = self.decider.can_rename(&old.name);
+        let renamed_from = is_atomic.then(|| Box::new(drop.clone()));
+        let old_name = old.name.clone();
+        self.commit_changes(new, fence, move |store, name, send| {
+            // If two files were swapped, the one that loses its database now is adopted next.
+            if let Some(swapped) = store.new_name_of(name) {
+                store.complete_renamed(name, &swapped)?;
+                store.note_written(&store.places().paths(&swapped).database);
+            }
+            store.complete_renamed(&old_name, name)?;
+            store.save_previous(name);
+            store.adopt(
+                name,
+                |_| Ok(true),
+                |change| {
+                    if change.is_chunk {
+                        send(change)
+                    } else if change.result().checksum == state.checksum {
+                        send(Change { renamed_from: renamed_from.clone(), ..change })
+                    } else {
+                        Err(Error::new(ErrorCode::CorruptionPages, "the renamed file has changed"))
+                    }
+                },
+            )
+        })
+        .await?;
+        if !is_atomic {
+            return self.commit_change(old, fence, drop).await;
+        }
+        let index = self.locks.change(&new.name, |lock| lock.index);
+        self.locks.change(&old.name, |lock| lock.index = lock.index.max(index));
+        Ok(())
+    }
+
+    /// Adopts the file `name` without asking the rules, unless the cluster has that database by now.
+    pub(super) async fn adopt_new(self: &Arc<Self>, name: &str) -> Result<()> {
+        let ticket = self.lock_settled(name, env::now() + self.timeout).await?;
+        if self.store.state(name).exists() {
+            return Ok(());
+        }
+        self.commit_file(&ticket, None).await
+    }
+
+    /// Answers a [`Load`] with the log index.
+    pub(in crate::databases) async fn load(
+        self: &Arc<Self>,
+        load: Load,
+        deadline: Instant,
+    ) -> Result<u64> {
+        check_name(&load.database)?;
+        self.refresh(Consistency::Linearizable, deadline).await?;
+        let ticket = self.lock_settled(&load.database, deadline).await?;
+        let file = self.store.places().dir().join(load.path);
+        self.commit_changes(&ticket, load.fence, move |store, name, send| {
+            store.load(name, &file, |path| prepare_plain_file(path, false), send)
+        })
+        .await?;
+        Ok(self.locks.change(&ticket.name, |lock| lock.index))
+    }
+
+    /// Runs `work` on a blocking thread, with the name of the database of `ticket`.
+    async fn commit_changes(
+        self: &Arc<Self>,
+        ticket: &Ticket,
+        fence: Option<Fence>,
+        work: impl FnOnce(&Store, &str, SendChange<'_>) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let store = self.store.clone();
+        let name = ticket.name.clone();
+        let work = move |send: SendChange<'_>| work(&store, &name, send);
+        with_callback(work, |change| self.commit_change(ticket, fence, change)).await
+    }
+
+    async fn commit_change(
+        self: &Arc<Self>,
+        ticket: &Ticket,
+        fence: Option<Fence>,
+        change: Change,
+    ) -> Result<()> {
+        let replaces = !change.is_chunk && change.result().is_independent();
+        let receipts = if replaces { load_receipt() } else { Bytes::new() };
+        let commit =
+            Commit { change: Some(change), keeps_lock: true, fence, receipts, ..Commit::default() };
+        self.check_space(&commit)?;
+        result_of(&self.submit(ticket, commit, self.timeout)?).await.map(drop)
+    }
+}

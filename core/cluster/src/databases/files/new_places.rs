@@ -1,0 +1,337 @@
+//! Adopts the files that exist when a place is new: at a cluster's first start, or after the user has
+//! added a `--database`.
+//!
+//! Each `run` repeats [`Databases::compare_files`] before it starts its command. All of them
+//! [choose](super::sources) from the same answers, and each adopts its own share. A place stops being new
+//! when nothing is left to adopt, or when any member says that it has: the files of a machine that joins
+//! later are leftovers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::{self, blocking};
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::sync::Mutex;
+use quorumlite_pages::markers;
+use quorumlite_pages::store::{FILES_TARGET, Store};
+use quorumlite_transport::Lane;
+
+use super::sources::{Answers, Choice, choose, highest_standing, sources};
+use crate::consensus::codec;
+use crate::databases::Databases;
+use crate::plain_file::{content_hash, file_stamp};
+use crate::proto::{CompareFilesRequest, CompareFilesResponse, Method, OfferedFile, Standing};
+
+/// A member that needs longer to hash its files continues, and has them ready for a later request.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct NewPlaces {
+    /// The number of members with which the cluster is meant to start.
+    pub(super) initial_members: usize,
+    /// Is locked while the stored list of new places changes.
+    list: Mutex<()>,
+    /// The stamp and the hash of each file that was compared.
+    hashes: Mutex<BTreeMap<String, (String, String)>>,
+    /// The user has named this machine as the source.
+    is_chosen: AtomicBool,
+    /// The result of the last comparison.
+    pub(super) obstacle: Mutex<Option<Obstacle>>,
+}
+
+/// Why the application cannot start here yet.
+#[derive(Clone)]
+pub(super) struct Obstacle {
+    pub(super) reason: String,
+    /// Waiting does not help.
+    pub(super) needs_user: bool,
+}
+
+impl Obstacle {
+    fn passing(reason: String) -> Option<Obstacle> {
+        Some(Obstacle { reason, needs_user: false })
+    }
+
+    fn lasting(reason: String) -> Option<Obstacle> {
+        Some(Obstacle { reason, needs_user: true })
+    }
+}
+
+impl Databases {
+    /// Does this machine's part, and returns why the application must still wait, if it must.
+    ///
+    /// # Errors
+    /// `CONFIG_DATABASES` if the members' options give one file two names; disk and network errors.
+    pub(in crate::databases) async fn compare_files(self: &Arc<Self>) -> Result<Option<String>> {
+        let obstacle = self.find_obstacle().await?;
+        self.files.new_places.obstacle.lock().clone_from(&obstacle);
+        if obstacle.is_none() {
+            // This locks the files before the next regular check would.
+            self.on_store(|store| store.find_suspects(Duration::ZERO, true)).await?;
+        }
+        Ok(obstacle.map(|obstacle| obstacle.reason))
+    }
+
+    /// Adopts every file of this machine that the cluster does not have, and returns their names.
+    pub(in crate::databases) async fn adopt_all(self: &Arc<Self>) -> Result<Vec<String>> {
+        self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+        // A file that was just renamed is not new.
+        self.check_files(Duration::ZERO, true).await?;
+        let names = self.on_store(|store| store.find_new(store.places())).await?;
+        for name in &names {
+            self.adopt_new(name).await?;
+        }
+        self.files.new_places.is_chosen.store(true, Ordering::SeqCst);
+        Ok(names.into_iter().collect())
+    }
+
+    async fn find_obstacle(self: &Arc<Self>) -> Result<Option<Obstacle>> {
+        let mut hashed = Vec::new();
+        loop {
+            let places = self.on_store(|store| markers::new_places(store.places().dir())).await??;
+            if places.is_empty() || self.replica.is_dial_out() {
+                return Ok(None);
+            }
+            self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+            let request = CompareFilesRequest {
+                places: places.clone(),
+                hashed: hashed.clone(),
+                ..Default::default()
+            };
+            let (mut answers, silent) = self.ask_members(request).await?;
+            self.check_same_names(&answers)?;
+            let is_finished = |key: &&String| {
+                answers
+                    .values()
+                    .any(|answer| answer.places.contains(key) && !answer.new_places.contains(key))
+            };
+            let finished: Vec<_> = places.iter().filter(is_finished).cloned().collect();
+            if !finished.is_empty() {
+                self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+                self.answer_comparison(CompareFilesRequest { finished, ..Default::default() })
+                    .await?;
+                continue;
+            }
+            let has_places = |answer: &CompareFilesResponse| {
+                places.iter().all(|key| answer.places.contains(key))
+            };
+            if self.files.new_places.is_chosen.load(Ordering::SeqCst) {
+                answers.retain(|_, answer| has_places(answer));
+            } else if !silent.is_empty() && highest_standing(&answers) == Standing::None {
+                return Ok(self.wait_for(&format!("{} to compare files", silent.join(", "))));
+            }
+            let is_outdated =
+                |answer: &CompareFilesResponse| !has_places(answer) && !answer.files.is_empty();
+            if let Some((member, _)) = sources(&answers).find(|(_, answer)| is_outdated(answer)) {
+                return Ok(self.wait_for(&format!(
+                    "{member} to restart with the added --database, because it has the application's files"
+                )));
+            }
+            match choose(&answers) {
+                Choice::Compare(names) if hashed.is_empty() => hashed = names,
+                Choice::Compare(_) => return Ok(self.wait_for("the files to stop changing")),
+                Choice::Differs { name, members } => return Ok(self.differs(&name, &members)),
+                Choice::Adopt(adopters) => {
+                    return self.adopt_share(places, &answers, adopters).await;
+                }
+            }
+        }
+    }
+
+    /// Adopts the files for which this member is among the `adopters`, and finishes the `places` if no
+    /// other has any left.
+    async fn adopt_share(
+        self: &Arc<Self>,
+        places: Vec<String>,
+        answers: &Answers,
+        adopters: BTreeMap<String, String>,
+    ) -> Result<Option<Obstacle>> {
+        let (own, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            adopters.into_iter().partition(|(_, member)| member == self.replica.node_id());
+        // Only at a first start have the files of all members been compared.
+        if !own.is_empty() && highest_standing(answers) == Standing::None {
+            let duplicates = own.keys().cloned().collect();
+            self.ask_members(CompareFilesRequest { duplicates, ..Default::default() }).await?;
+        }
+        for name in own.keys() {
+            let Err(error) = self.adopt_new(name).await else { continue };
+            let reason = format!("{name:?} is not replicated: {}", error.message());
+            if self.replica.has_only_copy() {
+                // No other machine could start the application without this file.
+                tracing::warn!(target: FILES_TARGET, "{reason}");
+            } else if error.retryable() {
+                return Ok(Obstacle::passing(reason));
+            } else {
+                return Ok(Obstacle::lasting(format!(
+                    "{reason}. Correct that, or move the file away"
+                )));
+            }
+        }
+        if let Some(member) = others.values().next() {
+            return Ok(Obstacle::passing(format!("waiting for {member} to copy its files")));
+        }
+        self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+        self.ask_members(CompareFilesRequest { finished: places, ..Default::default() }).await?;
+        Ok(None)
+    }
+
+    fn wait_for(&self, event: &str) -> Option<Obstacle> {
+        Obstacle::passing(format!(
+            "waiting for {event}. To start with this machine's files instead, run: {}",
+            self.store.places().adopt_command()
+        ))
+    }
+
+    fn differs(&self, name: &str, members: &[String]) -> Option<Obstacle> {
+        let places = self.store.places();
+        Obstacle::lasting(format!(
+            "the copies of {} on {} differ, so the application does not start until you choose one. The \
+             others will be set aside. On the machine that has the right files, run: {}",
+            places.paths(name).database.display(),
+            members.join(" and "),
+            places.adopt_command()
+        ))
+    }
+
+    fn check_same_names(&self, answers: &Answers) -> Result<()> {
+        let places = self.store.places();
+        for (member, answer) in answers {
+            if let Some(file) =
+                places.file_with_two_names(answer.main_file.as_deref(), &answer.places)
+            {
+                let message = format!(
+                    "the first --database of {member} differs from this machine's, so {file} would be \
+                     two databases. Remove {}, and give all machines the same first --database. You can \
+                     add others after it",
+                    places.dir().display()
+                );
+                return Err(Error::new(ErrorCode::ConfigDatabases, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the answers, including this member's, and who has not answered.
+    async fn ask_members(
+        self: &Arc<Self>,
+        request: CompareFilesRequest,
+    ) -> Result<(Answers, Vec<String>)> {
+        let membership = &self.replica.consensus.membership;
+        let others: Vec<_> = membership.others().collect();
+        let body = &codec::encode(&request);
+        let calls = others.iter().map(|member| async move {
+            let address = membership.address_of(member);
+            let method = Method::CompareFiles as u32;
+            let client = &self.replica.client;
+            let call = client.call(
+                &address,
+                Some(&member.node_id),
+                Lane::Bulk,
+                method,
+                body.clone(),
+                ANSWER_TIMEOUT,
+            );
+            codec::decode(call.await.ok()?, "a list of files").ok()
+        });
+        let calls = join_all(calls);
+        let own = self.answer_comparison(CompareFilesRequest { duplicates: Vec::new(), ..request });
+        let (own, responses) = tokio::join!(own, calls);
+        let mut answers = Answers::from([(self.replica.node_id().to_owned(), own?)]);
+        let mut silent = Vec::new();
+        for (member, response) in others.iter().zip(responses) {
+            match response {
+                Some(answer) => _ = answers.insert(member.node_id.clone(), answer),
+                None => silent.push(member.node_id.clone()),
+            }
+        }
+        if others.len() + 1 < self.files.new_places.initial_members {
+            silent.push("the peers that have not joined".to_owned());
+        }
+        answers.retain(|_, answer| !answer.places.is_empty());
+        for answer in answers.values_mut() {
+            // That member may be behind this one.
+            answer.files.retain(|file| !self.store.state(&file.name).exists());
+        }
+        Ok((answers, silent))
+    }
+
+    /// Answers any member, including this one.
+    pub(crate) async fn answer_comparison(
+        self: &Arc<Self>,
+        request: CompareFilesRequest,
+    ) -> Result<CompareFilesResponse> {
+        let this = self.clone();
+        let is_running = !self.runners.borrow().is_empty();
+        blocking(move || this.files.new_places.answer(&this.store, &request, is_running)).await
+    }
+}
+
+impl NewPlaces {
+    fn answer(
+        &self,
+        store: &Store,
+        request: &CompareFilesRequest,
+        is_running: bool,
+    ) -> Result<CompareFilesResponse> {
+        let own = store.places();
+        if own.is_empty() {
+            return Ok(CompareFilesResponse::default());
+        }
+        for name in &request.duplicates {
+            let compared = self.hashes.lock().remove(name);
+            if compared.is_some_and(|(stamp, _)| stamp == file_stamp(&own.paths(name).database)) {
+                store.note_duplicate(name);
+            }
+        }
+        let asked = own.with_keys(&request.places);
+        let offer = |name: String| {
+            let path = asked.paths(&name).database;
+            let hash = request.hashed.binary_search(&name).ok().map(|_| self.hash(&name, &path));
+            OfferedFile { name, hash }
+        };
+        let files = store.find_new(&asked).into_iter().map(offer).collect();
+        let standing = if !markers::ran_last(own.dir()) {
+            Standing::None
+        } else if is_running {
+            Standing::Runs
+        } else {
+            Standing::RanLast
+        };
+        Ok(CompareFilesResponse {
+            places: own.keys(),
+            new_places: self.finish(store, &request.finished)?,
+            main_file: own.main_file().map(str::to_owned),
+            standing: standing.into(),
+            files,
+        })
+    }
+
+    /// Records that the places `finished` are no longer new, and returns those that are.
+    fn finish(&self, store: &Store, finished: &[String]) -> Result<Vec<String>> {
+        let _locked = self.list.lock();
+        let dir = store.places().dir();
+        let mut places = markers::new_places(dir)?;
+        if places.iter().any(|key| finished.contains(key)) {
+            places.retain(|key| !finished.contains(key));
+            markers::set_new_places(dir, &places)?;
+        }
+        Ok(places)
+    }
+
+    /// See `OfferedFile.hash`. A file that cannot be read differs from every other.
+    fn hash(&self, name: &str, path: &std::path::Path) -> String {
+        let mut hashes = self.hashes.lock();
+        let stamp = file_stamp(path);
+        if let Some((_, hash)) = hashes.get(name).filter(|(known, _)| *known == stamp) {
+            return hash.clone();
+        }
+        let Ok(hash) = content_hash(path) else { return format!("unreadable: {stamp}") };
+        let hash = hash.unwrap_or_default();
+        hashes.insert(name.to_owned(), (stamp, hash.clone()));
+        hash
+    }
+}

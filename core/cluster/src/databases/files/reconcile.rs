@@ -1,0 +1,205 @@
+//! Gathers the facts about a file, asks the [rules](super::rules), and carries out their answer.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::{self, InjectedBug, blocking};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_pages::proto::{Access, Runner};
+use quorumlite_pages::store::{Difference, Finding, Found};
+use quorumlite_system::Fence;
+
+use super::rules::{Action, Circumstances, decide};
+use crate::databases::Databases;
+use crate::databases::gates::Subject;
+
+/// One call gives up if the files keep changing for this many steps.
+const MAX_STEPS: usize = 200;
+
+/// The next thing to do about a file.
+struct Step {
+    /// The database concerned. After a rename, that is the old name.
+    name: String,
+    difference: Difference,
+    action: Action,
+    /// That of the command to which the action is credited.
+    fence: Option<Fence>,
+    /// The database's problem, unless the file is new.
+    problem: Option<Error>,
+}
+
+impl Step {
+    fn new_name(&self) -> Option<&str> {
+        if let Difference::RenamedTo(name) = &self.difference { Some(name) } else { None }
+    }
+
+    /// Sorted, so that two steps cannot wait for each other's locks.
+    fn names(&self) -> BTreeSet<&str> {
+        std::iter::once(self.name.as_str()).chain(self.new_name()).collect()
+    }
+
+    fn is_same(&self, other: &Step) -> bool {
+        self.name == other.name
+            && self.difference == other.difference
+            && self.action == other.action
+    }
+}
+
+impl Databases {
+    /// Brings the file of `name` and the log into agreement. `access` is set if a connection is opening
+    /// the file. Returns false if it is not replicated, and stays so.
+    pub(super) async fn reconcile(
+        self: &Arc<Self>,
+        name: &str,
+        access: Option<Access>,
+        deadline: Instant,
+    ) -> Result<bool> {
+        // After a power cut, the file may have commits that this node has not applied again yet.
+        self.refresh(Consistency::Linearizable, deadline).await?;
+        let mut has_restored = false;
+        for _ in 0..MAX_STEPS {
+            let Some(step) = self.plan(name, access).await? else { return Ok(true) };
+            match step.action {
+                Action::Leave => return Ok(false),
+                Action::Refuse => return Err(self.refuse(&step.name, step.problem)),
+                // A repair that has not helped is not repeated at once.
+                Action::Restore if has_restored => break,
+                _ => self.take_step(&step, name, access, deadline).await?,
+            }
+            has_restored = step.action == Action::Restore && step.name == name;
+        }
+        Err(in_progress())
+    }
+
+    /// Carries `step` out, unless the facts about the file of `name` change while it waits for its locks.
+    async fn take_step(
+        self: &Arc<Self>,
+        step: &Step,
+        name: &str,
+        access: Option<Access>,
+        deadline: Instant,
+    ) -> Result<()> {
+        let subjects: Vec<_> =
+            step.names().into_iter().map(|name| (Subject::Database(name.into()), true)).collect();
+        let entered = env::timeout_at(deadline, self.files.gates.enter(subjects)).await;
+        let _entered = entered.map_err(|_| in_progress())?;
+        let mut tickets = Vec::new();
+        let mut _committing = None;
+        if step.action != Action::Restore {
+            _committing = Some(self.files.committing.read().await);
+            for name in step.names() {
+                tickets.push(self.lock_settled(name, deadline).await?);
+            }
+        }
+        if !self.plan(name, access).await?.is_some_and(|now| now.is_same(step)) {
+            return Ok(());
+        }
+        tickets.sort_by_key(|ticket| ticket.name != step.name);
+        let committed = match (step.action, &tickets[..]) {
+            (Action::Drop, [ticket]) => self.commit_deletion(ticket, step.fence).await,
+            (Action::Adopt, [ticket]) => self.commit_file(ticket, step.fence).await,
+            (Action::Rename, [old, new]) => self.commit_rename(old, new, step.fence).await,
+            _ => return self.restore(&step.name, step.new_name(), step.problem.clone()).await,
+        };
+        drop(tickets);
+        match committed {
+            Err(error) if step.problem.is_some() && is_bad_file(&error) => {
+                self.restore(&step.name, step.new_name(), step.problem.clone()).await
+            }
+            committed => committed,
+        }
+    }
+
+    /// Returns `None` if the file of `name` agrees with the log.
+    async fn plan(self: &Arc<Self>, name: &str, access: Option<Access>) -> Result<Option<Step>> {
+        let this = self.clone();
+        let name = name.to_owned();
+        blocking(move || this.plan_blocking(&name, access)).await
+    }
+
+    fn plan_blocking(&self, opened: &str, access: Option<Access>) -> Result<Option<Step>> {
+        let mut found = self.store.inspect(opened);
+        if let Ok(Found::New) = found {
+            self.store.drop_leftover(opened)?;
+            found = self.store.inspect(opened);
+        }
+        if let Ok(Found::Ready(_)) = found {
+            return Ok(None);
+        }
+        let name = self.first_to_rename(opened);
+        if name != opened {
+            found = self.store.inspect(&name);
+        }
+        let finding = match &found {
+            Ok(Found::Ready(_)) => return Err(in_progress()),
+            Err(error) if error.kind() != ErrorKind::Corruption => {
+                if !self.store.has_bad_sector(&name) || self.replica.has_only_copy() {
+                    return Err(error.clone());
+                }
+                Finding { difference: Difference::Damaged, is_recent: false }
+            }
+            _ => self.store.examine(&name)?,
+        };
+        // Someone who removes or moves the data directory too does not mean to change the database.
+        self.replica.consensus.database().check_files()?;
+        let (circumstances, fence) =
+            self.circumstances(&name, &finding, access.filter(|_| name == opened));
+        let action = decide(&finding.difference, circumstances);
+        Ok(Some(Step { name, difference: finding.difference, action, fence, problem: found.err() }))
+    }
+
+    /// The database to deal with first: the one whose file is now at the path of `name`, or else `name`.
+    /// If that was renamed onto a database that was itself renamed, as in a rotation, it is the last one.
+    fn first_to_rename(&self, name: &str) -> String {
+        let path = self.store.places().paths(name).database;
+        let mut current = self.store.old_name_of(&path).unwrap_or_else(|| name.to_owned());
+        let mut visited = BTreeSet::from([current.clone()]);
+        while let Some(next) = self.store.new_name_of(&current)
+            && visited.insert(next.clone())
+            && self.store.inspect(&next).is_err()
+            && self.store.new_name_of(&next).is_some()
+        {
+            current = next;
+        }
+        current
+    }
+
+    fn circumstances(
+        &self,
+        name: &str,
+        finding: &Finding,
+        access: Option<Access>,
+    ) -> (Circumstances, Option<Fence>) {
+        let places = self.store.places();
+        let runners = self.runners.borrow();
+        let first = runners.first().copied().unwrap_or_default();
+        let mut circumstances = Circumstances {
+            is_standalone: self.replica.has_only_copy()
+                || InjectedBug::AdoptChangedFile.is_active(),
+            runner: first.runner(),
+            // A dial-out replica has no fence.
+            is_recent: finding.is_recent && !self.replica.is_dial_out(),
+            adopts_replaced: runners.iter().any(|runner| runner.adopts_replaced),
+            is_named: places.names_file(name),
+            access,
+        };
+        if !places.has_place(name) {
+            // The data directory belongs to the program that has opened the node.
+            circumstances.runner = Runner::Library;
+            circumstances.is_recent = false;
+            circumstances.access = access.and(Some(Access::Write));
+        }
+        (circumstances, first.fence)
+    }
+}
+
+fn is_bad_file(error: &Error) -> bool {
+    matches!(error.code(), ErrorCode::CorruptionPages | ErrorCode::SQLITE_NOTADB)
+}
+
+fn in_progress() -> Error {
+    let message = "the node is dealing with a change of the database's file: retry later";
+    Error::new(ErrorCode::DatabaseUnavailable, message)
+}

@@ -1,0 +1,65 @@
+//! What the status says about the application's files.
+
+use crate::databases::Databases;
+
+/// A list in the status has at most this many files.
+const MAX_LISTED: usize = 100;
+
+impl Databases {
+    /// See `Status::database_error`.
+    pub(crate) fn error(&self) -> Option<String> {
+        let obstacle = self.files.new_places.obstacle.lock().clone();
+        let obstacle = obstacle.filter(|obstacle| obstacle.needs_user);
+        obstacle.map(|obstacle| obstacle.reason).or_else(|| self.replica.file_faults.refusal())
+    }
+
+    /// See `Status::database_warning`.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let obstacle = self.files.new_places.obstacle.lock().clone();
+        let shared_damage = self.replica.file_faults.findings.borrow().shared_damage.clone();
+        let warnings = [
+            obstacle.map(|obstacle| obstacle.reason),
+            self.replica.file_faults.refusal().or_else(|| self.describe_problem()),
+            shared_damage,
+            self.describe_kept(),
+            self.describe_unplaced(),
+        ];
+        warnings.into_iter().flatten().reduce(|all, next| format!("{all}\nAlso, {next}"))
+    }
+
+    /// See `Status::kept_files`.
+    pub(crate) fn kept_files(&self) -> Vec<String> {
+        let kept = self.store.kept_files().into_iter().take(MAX_LISTED);
+        kept.map(|(path, _)| path.display().to_string()).collect()
+    }
+
+    /// See `Status::unreplicated_files`.
+    pub(crate) fn unreplicated_files(&self) -> Vec<String> {
+        let names = self.files.unreplicated.lock();
+        let unknown = names.iter().filter(|name| !self.store.state(name).exists());
+        unknown.take(MAX_LISTED).cloned().collect()
+    }
+
+    fn describe_problem(&self) -> Option<String> {
+        let problems = self.store.problems();
+        let (_, error) = problems.first()?;
+        let full = self.store.full_folder().map_or("", |_| " Its disk is full: free some space.");
+        let others = if problems.len() > 1 { " Other databases have problems too" } else { "" };
+        Some(format!("{}.{full}{others}", error.message()))
+    }
+
+    fn describe_kept(&self) -> Option<String> {
+        let (path, name) = self.store.kept_files().pop()?;
+        Some(self.store.describe_kept(&path, &name))
+    }
+
+    fn describe_unplaced(&self) -> Option<String> {
+        let places = Some(self.store.places()).filter(|places| !places.is_empty())?;
+        let name = self.store.find(|name| !places.has_place(name))?;
+        Some(format!(
+            "the cluster has the database {name:?}, which no --database of this machine covers, so \
+             the application cannot find it here. Give all machines the same --database options, in \
+             the same order"
+        ))
+    }
+}
