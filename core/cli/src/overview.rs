@@ -103,7 +103,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         &status.options_warning,
         &status.damage,
     ];
-    for warning in warnings.into_iter().flatten() {
+    for warning in warnings.into_iter().flatten().flat_map(|warning| warning.lines()) {
         line("warning", warning)?;
     }
     for feed in &status.feeds {

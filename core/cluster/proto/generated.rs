@@ -248,6 +248,15 @@ pub struct OfferedFile {
     #[prost(string, optional, tag = "2")]
     pub hash: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// The dropped databases whose names other programs' files have taken on one member. It is both the
+/// request and the response.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Disputes {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LeaseStatus {
@@ -683,6 +692,7 @@ pub enum Method {
     ReportPath = 52,
     ProbePath = 53,
     CompareFiles = 54,
+    ExchangeDisputes = 55,
 }
 impl Method {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -726,6 +736,7 @@ impl Method {
             Self::ReportPath => "METHOD_REPORT_PATH",
             Self::ProbePath => "METHOD_PROBE_PATH",
             Self::CompareFiles => "METHOD_COMPARE_FILES",
+            Self::ExchangeDisputes => "METHOD_EXCHANGE_DISPUTES",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -766,6 +777,7 @@ impl Method {
             "METHOD_REPORT_PATH" => Some(Self::ReportPath),
             "METHOD_PROBE_PATH" => Some(Self::ProbePath),
             "METHOD_COMPARE_FILES" => Some(Self::CompareFiles),
+            "METHOD_EXCHANGE_DISPUTES" => Some(Self::ExchangeDisputes),
             _ => None,
         }
     }

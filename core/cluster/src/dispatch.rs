@@ -253,6 +253,10 @@ impl Services {
                 Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
             }
             Method::FetchDatabase => self.databases.serve_pages(body, None).await,
+            Method::ExchangeDisputes => {
+                let theirs = codec::decode(body, "a list of names")?;
+                Ok(codec::encode(&self.databases.update_disputes(Some(theirs)).await?))
+            }
             Method::CompareFiles => {
                 let request = codec::decode(body, "a request for files")?;
                 Ok(codec::encode(&self.databases.answer_comparison(request).await?))

@@ -42,8 +42,8 @@ const MAX_BACKDATING: u64 = 200_000;
 pub(crate) enum Stamp {
     /// They describe the database file with this size, modification time and inode.
     File([u64; 3]),
-    /// A checkpoint is copying pages from the WAL with this salt. They describe all other pages.
-    Checkpoint([u8; 8]),
+    /// A checkpoint is copying pages from the WAL with `salt`. They describe all other pages.
+    Checkpoint { salt: [u8; 8], inode: u64 },
 }
 
 impl Stamp {
@@ -64,12 +64,15 @@ impl Stamp {
 
     /// It is 0 if it is not known.
     pub(crate) fn inode(self) -> u64 {
-        if let Stamp::File([.., inode]) = self { inode } else { 0 }
+        let (Stamp::File([.., inode]) | Stamp::Checkpoint { inode, .. }) = self;
+        inode
     }
 
-    /// Whether `later` is that of the same file, to which nobody has written meanwhile.
+    /// Whether `later` is that of the same file, to which no other program is known to have written.
     pub(crate) fn describes(self, later: Stamp) -> bool {
-        let Stamp::File([size, modified, inode]) = self else { return false };
+        let Stamp::File([size, modified, inode]) = self else {
+            return self.inode() != 0 && self.inode() == later.inode();
+        };
         let Stamp::File([later_size, later_modified, later_inode]) = later else { return false };
         let backdating = modified.checked_sub(later_modified);
         size == later_size
@@ -91,9 +94,9 @@ impl Stamp {
 pub(crate) struct ChecksumFile(pub(crate) Arc<File>);
 
 impl ChecksumFile {
-    /// Opens the file of a database that no writer need have open.
+    /// Opens the file for reading.
     pub(crate) fn open(path: &Path) -> Option<ChecksumFile> {
-        Some(ChecksumFile(File::open_existing(path, true).ok()?.into()))
+        Some(ChecksumFile(File::open_existing(path, false).ok()?.into()))
     }
 
     /// Call this before removing the database file, which would otherwise count as deleted by the user.
@@ -121,17 +124,19 @@ impl ChecksumFile {
 
     /// Whether one of the last commits has left the WAL in `state`.
     pub(crate) fn has_record_of(&self, state: &WalState) -> bool {
-        (0..POSITIONS).any(|slot| {
-let record = self.read_record::<POSITION_WORDS>(position_offset(slot));
-// The counter is the upper half of the second word.
-matches!(record, Ok(Some(record)) if record[..6] == pack(&Header::new(state, (record[1] >> 32) as u32)))
-})
+        let read = |slot| self.read_record::<POSITION_WORDS>(position_offset(slot)).ok()?;
+        (0..POSITIONS).filter_map(read).any(|record| {
+            let change = (record[1] >> 32) as u32;
+            record[..6] == pack(&Header::new(state, change))
+        })
     }
 
     pub(crate) fn stamp(&self) -> Result<Option<Stamp>> {
         Ok(match self.read_record(0)? {
             Some([1, size, modified, inode, _]) => Some(Stamp::File([size, modified, inode])),
-            Some([2, salt, ..]) => Some(Stamp::Checkpoint(salt.to_le_bytes())),
+            Some([2, salt, _, inode, _]) => {
+                Some(Stamp::Checkpoint { salt: salt.to_le_bytes(), inode })
+            }
             _ => None,
         })
     }
@@ -141,7 +146,9 @@ matches!(record, Ok(Some(record)) if record[..6] == pack(&Header::new(state, (re
             Stamp::File([size, modified, inode]) => {
                 self.write_record(0, &[1, size, modified, inode])
             }
-            Stamp::Checkpoint(salt) => self.write_record(0, &[2, u64::from_le_bytes(salt), 0, 0]),
+            Stamp::Checkpoint { salt, inode } => {
+                self.write_record(0, &[2, u64::from_le_bytes(salt), 0, inode])
+            }
         }
     }
 

@@ -186,6 +186,20 @@ impl File {
         Ok(true)
     }
 
+    /// Where the file is now, if the system can tell.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn current_path(&self) -> Option<PathBuf> {
+        let link = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&*self.inner));
+        let path = fs::read_link(link).ok()?;
+        // The file may still have another name, which the system does not know.
+        (!path.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")).then_some(path)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn current_path(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// Whether the file is known to have no name any more.
     pub(crate) fn is_deleted(&self) -> bool {
         self.metadata().is_ok_and(|found| link_count(&found) == 0)

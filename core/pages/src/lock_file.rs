@@ -21,6 +21,7 @@ use crate::page::LOCK_OFFSET;
 pub(crate) const SHARED_BYTES: Range<u64> = LOCK_OFFSET + 2..LOCK_OFFSET + 512;
 /// This crate locks only the first of them, so a lock on the others reveals a plain SQLite.
 pub(crate) const OWN_SHARED_BYTE: Range<u64> = SHARED_BYTES.start..SHARED_BYTES.start + 1;
+pub(crate) const PLAIN_SHARED_BYTES: Range<u64> = OWN_SHARED_BYTE.end..SHARED_BYTES.end;
 
 static UNUSED: PerProcess<Mutex<Vec<Descriptor>>> = PerProcess::new();
 
@@ -86,7 +87,7 @@ impl Deref for LockFile {
 impl Drop for LockFile {
     fn drop(&mut self) {
         let database = self.database.as_deref().unwrap_or(self);
-        if database.has_posix_lock(OWN_SHARED_BYTE.end..SHARED_BYTES.end) {
+        if database.has_posix_lock(PLAIN_SHARED_BYTES) {
             if self.unlock(0..SHARED_BYTES.end).is_ok() {
                 UNUSED.get().lock().push(self.descriptor.clone());
             }

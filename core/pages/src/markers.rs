@@ -1,30 +1,57 @@
 //! What a data directory remembers about the files in its places, apart from the databases.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorumlite_base::error::Result;
 use quorumlite_base::host::files;
 
 use crate::file::at;
 use crate::files::{remove, sync_folder};
-use crate::places::replace_file;
+use crate::places::{Places, replace_file};
 
-/// Has the [key](crate::Places::keys) of each new place on a line.
+/// Has the [key](crate::Places::keys) of each new place.
 const NEW_PLACES: &str = "quorumlite.new-places";
 /// Exists if this machine was the last to run the application, as far as it knows.
 const RAN_LAST: &str = "quorumlite.ran-last";
+/// Has the name and the member of each dispute.
+const DISPUTES: &str = "quorumlite.disputes";
+/// Ends each item of a list. A name can have any other character.
+const TERMINATOR: &str = "\0";
+/// The extension of a [`BusyMarker`]'s [private path](Places::private_path).
+pub const BUSY_EXTENSION: &str = "busy";
+
+/// The names of dropped databases that another program's file has taken, each with the ID of the
+/// member that has the file.
+pub type Disputes = BTreeSet<(String, String)>;
+
+/// A file that exists while the node opens a database as another program would. It keeps
+/// `quorumlite run` from reporting such a program.
+pub struct BusyMarker(PathBuf);
+
+impl BusyMarker {
+    pub(crate) fn new(places: &Places, name: &str) -> BusyMarker {
+        let path = places.private_path(name, BUSY_EXTENSION);
+        // A crash may have left one. A failure causes only a needless warning.
+        _ = remove(&path);
+        _ = files::create(&path);
+        BusyMarker(path)
+    }
+}
+
+impl Drop for BusyMarker {
+    fn drop(&mut self) {
+        _ = remove(&self.0);
+    }
+}
 
 /// The keys of the places of the node in `dir` whose existing files the cluster has yet to adopt.
 ///
 /// # Errors
 /// Disk errors.
 pub fn new_places(dir: &Path) -> Result<Vec<String>> {
-    let path = dir.join(NEW_PLACES);
-    match std::fs::read_to_string(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        read => Ok(read.map_err(at(&path))?.lines().map(str::to_owned).collect()),
-    }
+    read_list(&dir.join(NEW_PLACES))
 }
 
 /// Sets what [`new_places`] returns, durably.
@@ -32,12 +59,7 @@ pub fn new_places(dir: &Path) -> Result<Vec<String>> {
 /// # Errors
 /// Disk errors.
 pub fn set_new_places(dir: &Path, keys: &[String]) -> Result<()> {
-    let path = dir.join(NEW_PLACES);
-    if !keys.is_empty() {
-        return replace_file(&path, &keys.join("\n"));
-    }
-    remove(&path)?;
-    Ok(sync_folder(dir)?)
+    write_list(dir, NEW_PLACES, keys)
 }
 
 /// Whether the machine of the node in `dir` ran the application last. If so, the files in its places
@@ -59,5 +81,34 @@ pub fn set_ran_last(dir: &Path, has_run: bool) -> Result<()> {
     } else {
         remove(&path)?;
     }
+    Ok(sync_folder(dir)?)
+}
+
+pub(crate) fn disputes(dir: &Path) -> Result<Disputes> {
+    let items = read_list(&dir.join(DISPUTES))?;
+    Ok(items.as_chunks().0.iter().map(|[name, member]| (name.clone(), member.clone())).collect())
+}
+
+pub(crate) fn set_disputes(dir: &Path, disputes: &Disputes) -> Result<()> {
+    let items: Vec<_> =
+        disputes.iter().cloned().flat_map(|(name, member)| [name, member]).collect();
+    write_list(dir, DISPUTES, &items)
+}
+
+fn read_list(path: &Path) -> Result<Vec<String>> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => {
+            Ok(read.map_err(at(path))?.split_terminator(TERMINATOR).map(str::to_owned).collect())
+        }
+    }
+}
+
+fn write_list(dir: &Path, file: &str, items: &[String]) -> Result<()> {
+    let path = dir.join(file);
+    if !items.is_empty() {
+        return replace_file(&path, &(items.join(TERMINATOR) + TERMINATOR));
+    }
+    remove(&path)?;
     Ok(sync_folder(dir)?)
 }

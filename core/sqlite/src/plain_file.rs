@@ -10,7 +10,7 @@ use rusqlite::{Connection, OpenFlags};
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Lets SQLite recover the file at `path`, switches it to WAL mode, and returns whether it was in that
-/// mode already. If it `checks`, a file that fails `PRAGMA quick_check` is refused first.
+/// mode already. If it `checks`, a file that fails `PRAGMA integrity_check` is refused first.
 ///
 /// # Errors
 /// `SQLITE_NOTADB`, `CORRUPTION_PAGES`, or `DATABASE_UNAVAILABLE` if the file is locked or unreadable.
@@ -36,8 +36,10 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     conn.execute_batch("PRAGMA fullfsync = ON").map_err(convert)?;
     let pragma =
         |sql: &str| conn.query_row(sql, [], |row| row.get::<_, String>(0)).map_err(convert);
-    // The application's SQLite may have collations and functions that this one lacks.
-    match checks.then(|| pragma("PRAGMA quick_check(1)")) {
+    // The application's SQLite may have collations and functions that this one lacks. The quick check
+    // needs fewer of them.
+    let check = || pragma("PRAGMA integrity_check(1)").or_else(|_| pragma("PRAGMA quick_check(1)"));
+    match checks.then(check) {
         Some(Ok(found)) if found != "ok" => {
             return Err(failed(ErrorKind::Corruption, ErrorCode::CorruptionPages, &found));
         }

@@ -151,34 +151,34 @@ fn assert_replaced(error: &Error) {
 }
 
 #[test]
-fn a_database_that_is_removed_is_reported_and_nothing_is_missing_once_it_is_back() {
-    for (name, code) in [(SYSTEM, "STORAGE_REPLACED"), (MAIN, "CORRUPTION_PAGES")] {
-        let dir = tempfile::tempdir().unwrap();
-        let (data, aside) = (dir.path().join("data"), dir.path().join("aside"));
-        let (error, acknowledged) =
-            error_after_damage(dir.path(), |_| fs::rename(data.join(name), &aside).unwrap());
-        assert!(format!("{error:?}").contains(code), "{error:?}");
-        fs::rename(&aside, data.join(name)).unwrap();
-        let runtime = runtime();
-        let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
-        let found = runtime.block_on(count(&node));
-        // The last write failed but may have been applied.
-        assert!((acknowledged..=acknowledged + 1).contains(&found), "{found} of {acknowledged}");
-        runtime.block_on(node.close()).unwrap();
-    }
+fn a_system_database_that_is_removed_is_reported_and_nothing_is_missing_once_it_is_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, aside) = (dir.path().join("data"), dir.path().join("aside"));
+    let (error, acknowledged) =
+        error_after_damage(dir.path(), |_| fs::rename(data.join(SYSTEM), &aside).unwrap());
+    assert!(format!("{error:?}").contains("STORAGE_REPLACED"), "{error:?}");
+    fs::rename(&aside, data.join(SYSTEM)).unwrap();
+    let runtime = runtime();
+    let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
+    let found = runtime.block_on(count(&node));
+    // The last write failed but may have been applied.
+    assert!((acknowledged..=acknowledged + 1).contains(&found), "{found} of {acknowledged}");
+    runtime.block_on(node.close()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_ahead_log_that_is_removed_costs_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(small_log(dir.path())).await.unwrap();
-    write(&node, 50).await.unwrap();
-    fs::remove_file(dir.path().join(WAL)).unwrap();
-    write(&node, 100).await.unwrap();
-    node.close().await.unwrap();
-    let node = Node::open(small_log(dir.path())).await.unwrap();
-    assert_eq!(count(&node).await, 150);
-    node.close().await.unwrap();
+async fn an_open_database_or_its_wal_that_is_removed_costs_nothing() {
+    for file in [MAIN, WAL] {
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::open(small_log(dir.path())).await.unwrap();
+        write(&node, 50).await.unwrap();
+        fs::remove_file(dir.path().join(file)).unwrap();
+        write(&node, 100).await.unwrap();
+        node.close().await.unwrap();
+        let node = Node::open(small_log(dir.path())).await.unwrap();
+        assert_eq!(count(&node).await, 150);
+        node.close().await.unwrap();
+    }
 }
 
 /// The files of the log in `data`, the oldest first.

@@ -320,7 +320,7 @@ impl Connection {
         self.client.connect(|| self.mount.connect())?;
         let database = self.name.clone();
         let open = Open { database, is_damaged, access: self.access.into() };
-        let opened = self.call(Call::Open(open))?.opened.ok_or_else(replaced)?;
+        let opened = self.call(Call::Open(open))?.opened.ok_or_else(not_replicated)?;
         if self.access == Access::Create {
             // A later deletion is not this connection's work.
             self.access = Access::Write;
@@ -822,6 +822,12 @@ fn new_commit(change: Change, options: Options, attachment: Attachment) -> proto
         is_linearizable: is_linearizable(options.consistency),
         continues: false,
     }
+}
+
+fn not_replicated() -> Error {
+    let message = "the file is not replicated, and has an unfinished transaction or has changed since it \
+                   was opened: open a new connection, for writing if this happens again";
+    Error::new(ErrorCode::DatabaseReplaced, message)
 }
 
 fn replaced() -> Error {

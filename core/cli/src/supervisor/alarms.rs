@@ -66,7 +66,11 @@ impl Alarms {
         check(failing, 1, "backups work again");
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");
-        let warning = status.database_warning.filter(|_| status.database_error.is_none());
+        // The node has logged each file that it has set aside.
+        let is_news = |line: &&str| !status.kept_files.iter().any(|file| line.contains(file));
+        let mut warnings = status.database_warning.iter().flat_map(|all| all.lines());
+        let warning =
+            warnings.find(is_news).filter(|_| status.database_error.is_none()).map(str::to_owned);
         check(status.database_error, OUTAGE_POLLS, "all databases can be used again");
         check(warning, DATABASE_POLLS, "");
         check(status.options_warning, 1, "the voters have the same options again");

@@ -81,8 +81,9 @@ pub async fn run(
             return End::Failed { reason: error.to_string(), status: 1 };
         }
     };
+    let is_brief = kind == Kind::Before || held.instances().is_none();
     // A migration tool with a SQLite of its own must be able to finish a new file.
-    let mut writers = held.replication.watch_writers(kind == Kind::Application).await;
+    let mut writers = held.replication.watch_writers(kind == Kind::Application, is_brief).await;
     // The command would never see a Ctrl-C that was pressed before it existed.
     let may_start = signals.stop_requested().now_or_never().is_none();
     let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {

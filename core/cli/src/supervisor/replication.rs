@@ -123,7 +123,8 @@ impl Replication {
     }
 
     /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.
-    pub async fn watch_writers(&self, locks: bool) -> WriterWatch {
+    /// The new files of a command that `is_brief` are adopted at its end.
+    pub async fn watch_writers(&self, locks: bool, is_brief: bool) -> WriterWatch {
         let ((stop, stopped), (failed, failure)) = (mpsc::channel(), oneshot::channel());
         #[cfg(target_os = "linux")]
         {
@@ -132,12 +133,12 @@ impl Replication {
                 spawn_blocking(move || super::unreplicated::Watcher::new(mount, options)).await
             {
                 spawn_blocking(move || {
-                    watcher.run(locks, &stopped).map_err(|reason| failed.send(reason))
+                    watcher.run(locks, is_brief, &stopped).map_err(|reason| failed.send(reason))
                 });
             }
         }
         #[cfg(not(target_os = "linux"))]
-        drop((locks, stopped, failed));
+        drop((locks, is_brief, stopped, failed));
         WriterWatch { stop, failure }
     }
 }

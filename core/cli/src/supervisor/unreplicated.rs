@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use quorumlite::pages::markers::BUSY_EXTENSION;
 use quorumlite::pages::{FOLDER, Mount, Options, original_path};
 use rustix::fs::OFlags;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
@@ -48,7 +49,11 @@ pub struct Watcher {
     closes: BTreeMap<PathBuf, u32>,
     /// The databases about which the user has been told, with the programs.
     reported: BTreeMap<String, BTreeSet<String>>,
-    /// Where the node has moved one of those, because it could not adopt the changes.
+    /// Those of them that the node had not locked, so that the program's writes have succeeded.
+    unlocked: BTreeSet<String>,
+    /// The markers of the databases that the node itself is opening as such a program would.
+    busy: BTreeSet<PathBuf>,
+    /// Where the node has moved an unlocked one, because it could not adopt the changes.
     kept: Option<PathBuf>,
 }
 
@@ -56,20 +61,29 @@ impl Watcher {
     /// Must precede the start of the command. Blocks.
     pub fn new(mount: Arc<Mount>, options: Options) -> Watcher {
         let inotify = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
-        let (folders, closes, reported, kept) = Default::default();
-        let mut watcher =
-            Watcher { mount: mount.clone(), options, inotify, folders, closes, reported, kept };
+        let mut watcher = Watcher {
+            mount: mount.clone(),
+            options,
+            inotify,
+            folders: BTreeMap::new(),
+            closes: BTreeMap::new(),
+            reported: BTreeMap::new(),
+            unlocked: BTreeSet::new(),
+            busy: BTreeSet::new(),
+            kept: None,
+        };
         let folders = mount.places().existing_folders().take(MAX_FOLDERS);
         [mount.dir().join(FOLDER)].into_iter().chain(folders).for_each(|it| watcher.watch(it));
         watcher
     }
 
     /// Watches until `stop` is closed. If it `locks`, a process that is found can no longer write.
-    /// Otherwise its files are adopted at the end.
+    /// If the command `is_brief`, the files of programs that were not found count as its own too, and are
+    /// adopted at the end.
     ///
     /// # Errors
     /// Why a file that such a program has written cannot be replicated.
-    pub fn run(mut self, locks: bool, stop: &Receiver<()>) -> Result<(), String> {
+    pub fn run(mut self, locks: bool, is_brief: bool, stop: &Receiver<()>) -> Result<(), String> {
         let (mut held, mut next_search) = (BTreeMap::new(), Instant::now());
         while stop.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let known = self.reported.len();
@@ -91,7 +105,10 @@ impl Watcher {
             }
         }
         self.read_events(true);
-        self.reported.keys().try_for_each(|name| self.hold(name).map(drop))?;
+        if !is_brief {
+            return Ok(());
+        }
+        self.unlocked.iter().try_for_each(|name| self.hold(name).map(drop))?;
         self.read_events(true);
         self.kept.map_or(Ok(()), |path| Err(lost_writes(&path)))
     }
@@ -117,6 +134,9 @@ impl Watcher {
     }
 
     fn report(&mut self, name: &str, program: &str) {
+        if !self.mount.places().paths(name).checksums.exists() {
+            self.unlocked.insert(name.to_owned());
+        }
         if self.reported.entry(name.to_owned()).or_default().insert(program.to_owned()) {
             print_error(format_args!(
                 "quorumlite: warning: {program} has opened {} for writing without Quorumlite. It can read, \
@@ -134,19 +154,16 @@ impl Watcher {
         let added = inotify::add_watch(
             inotify,
             &folder,
-            WatchFlags::CREATE | WatchFlags::CLOSE_WRITE | WatchFlags::MOVED_TO,
+            WatchFlags::CREATE
+                | WatchFlags::DELETE
+                | WatchFlags::CLOSE_WRITE
+                | WatchFlags::MOVED_TO,
         );
         self.folders.extend(added.map(|watch| (watch, folder)));
     }
 
     /// The node closes a WAL and its checksums a moment apart, so a count is judged one call later.
     fn read_events(&mut self, is_last: bool) {
-        // The node creates this folder with its first database. Until it is watched, counts mean nothing.
-        let checksums = self.mount.dir().join(FOLDER);
-        let can_count = self.folders.values().any(|it| *it == checksums);
-        if !can_count {
-            self.watch(checksums);
-        }
         let (mut buffer, mut events) = ([MaybeUninit::uninit(); 4096], Vec::new());
         let Some(mut reader) =
             self.inotify.as_ref().map(|it| inotify::Reader::new(it, &mut buffer))
@@ -172,7 +189,23 @@ impl Watcher {
             places.paths(name).database.metadata().is_ok_and(|it| it.len() % 512 == 0)
         };
         for (path, flags) in events {
-            if flags.contains(ReadFlags::CREATE | ReadFlags::ISDIR) && places.may_contain(&path) {
+            let is_busy = |suffix| {
+                owner(&path, suffix).is_some_and(|name| {
+                    self.busy.contains(&places.private_path(&name, BUSY_EXTENSION))
+                })
+            };
+            if !self.busy.is_empty() && ["", "-wal", "-journal"].into_iter().any(is_busy) {
+                continue;
+            }
+            if flags.contains(ReadFlags::DELETE) {
+                self.busy.remove(&path);
+            } else if path.starts_with(mount.dir())
+                && path.extension() == Some(BUSY_EXTENSION.as_ref())
+            {
+                self.busy.insert(path);
+            } else if flags.contains(ReadFlags::CREATE | ReadFlags::ISDIR)
+                && places.may_contain(&path)
+            {
                 self.watch(path);
             } else if let Ok(Some(target)) = places.follow_link(&path) {
                 let folder = target.parent().filter(|_| !target.is_dir()).unwrap_or(&target);
@@ -183,9 +216,9 @@ impl Watcher {
                     .inspect(|name| self.report(name, "a program"));
             } else if is_kept(&path) {
                 let is_reported =
-                    self.name_of(&path).is_some_and(|it| self.reported.contains_key(&it));
+                    self.name_of(&path).is_some_and(|name| self.unlocked.contains(&name));
                 self.kept = self.kept.take().or(is_reported.then_some(path));
-            } else if can_count && flags.contains(ReadFlags::CLOSE_WRITE) {
+            } else if flags.contains(ReadFlags::CLOSE_WRITE) {
                 *self.closes.entry(path.clone()).or_default() += 1;
                 touched.insert(path);
             }

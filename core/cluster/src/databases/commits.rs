@@ -171,8 +171,8 @@ impl Databases {
                 && !next.change.is_chunk
                 && next.change.chunks == 0
                 && !next.is_conditional
-// The replicas save the version before it, which must be the end of an entry.
-&& !next.change.is_replacement
+                // The replicas save the version before it, which must be the end of an entry.
+                && !next.change.is_replacement
                 && next.change.state.is_none_or(|state| state.exists())
         };
         lock.in_flight = 1 + lock.pending.iter().skip(1).take_while(joins).count();

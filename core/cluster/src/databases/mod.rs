@@ -184,6 +184,7 @@ impl Databases {
                     this.knows_supervisors.cancel();
                 },
                 this.keep_checking(),
+                this.keep_exchanging_disputes(),
                 this.hand_over_after_faults(),
                 this.keep_scrubbing(scrub_interval)
             )

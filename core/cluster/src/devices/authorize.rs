@@ -115,6 +115,7 @@ pub(super) fn authorize(
         | Method::ReportPath
         | Method::ProbePath
         | Method::CompareFiles
+        | Method::ExchangeDisputes
         | Method::RequestPages => Err(denied("acting as a member")),
     }
 }

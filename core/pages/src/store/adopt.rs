@@ -5,15 +5,16 @@ use std::path::Path;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 
-use super::Store;
+use super::{Examined, Store};
 use crate::change::ChangeEncoder;
 use crate::files::{Paths, has_other_names, has_own_wal, with_suffix};
+use crate::markers::BusyMarker;
 use crate::page::{Pages, set_shows_wal, shows_wal};
 use crate::proto::Change;
 use crate::writer::Writer;
 
 impl Store {
-    /// Makes the file at the path of `name` the content of that database. The caller must hold its
+    /// Makes the `examined` file at the path of `name` the content of that database. The caller must hold its
     /// write lock. `prepare` must switch the file to WAL mode and return whether it was in that mode
     /// before. `send` must commit each change.
     ///
@@ -23,6 +24,7 @@ impl Store {
     pub fn adopt(
         &self,
         name: &str,
+        examined: Examined,
         prepare: impl FnOnce(&Path) -> Result<bool>,
         send: impl FnMut(Change) -> Result<()>,
     ) -> Result<()> {
@@ -30,6 +32,7 @@ impl Store {
         self.check_single_name(name, &paths.database)?;
         let mut loan = self.lend(name)?;
         loan.writer = None;
+        examined.check(&paths.database)?;
         let change = loan.database.file.lock().change.clone();
         let is_overwritten = change.is_some_and(|change| !change.has_other_file(&paths.database));
         if is_overwritten && has_own_wal(&paths) {
@@ -39,14 +42,16 @@ impl Store {
         if self.state(name).exists() {
             self.retire_own_wal(&paths)?;
         }
-        let had_wal = prepare(&paths.database)?;
-        let writer = self.open_existing(&paths, None)?.ok_or(crate::Error::NotADatabase)?;
-        let id = FileId::of_target(&paths.database);
-        self.send_pages(name, loan.writer.insert(writer), had_wal, send)?;
-        if id.ok() == FileId::of_target(&paths.database).ok() {
-            self.written.remove(&paths.database);
-        }
-        Ok(())
+        let open = || {
+            let _busy = BusyMarker::new(&self.places, name);
+            let had_wal = prepare(&paths.database)?;
+            let writer = self.open_existing(&paths, None)?.ok_or(crate::Error::NotADatabase)?;
+            Ok::<_, Error>((writer, had_wal))
+        };
+        let opened = open();
+        examined.check(&paths.database)?;
+        let (writer, had_wal) = opened?;
+        self.send_pages(name, loan.writer.insert(writer), had_wal, send)
     }
 
     /// As [`Store::adopt`], for a `file` in a temporary folder. This needs nothing of the database, so

@@ -8,6 +8,7 @@
 //!
 //! The time is in microseconds since 1970. A record outlives a copy that expires for lack of space.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -33,6 +34,7 @@ pub(super) struct Copies {
     folder: PathBuf,
     /// Oldest first.
     records: Mutex<Vec<Record>>,
+    expiring: Mutex<()>,
 }
 
 #[derive(Clone)]
@@ -56,7 +58,11 @@ impl Copies {
         let paths = files::list(&folder).unwrap_or_default();
         let mut records: Vec<_> = paths.into_iter().filter_map(Record::read).collect();
         records.sort_by_key(|record| record.time);
-        Copies { folder, records: Mutex::new(records) }
+        Copies { folder, records: Mutex::new(records), expiring: Mutex::default() }
+    }
+
+    pub(super) fn names(&self) -> BTreeSet<String> {
+        self.records.lock().iter().map(|record| record.name.clone()).collect()
     }
 
     /// The version at which `name` was last dropped, replaced or renamed.
@@ -106,24 +112,29 @@ impl Copies {
         written.inspect_err(|_| _ = remove(&partial))
     }
 
-    /// Keeps files that cannot undo anything, but may help an investigation. They are deleted at once
-    /// if they are on another volume.
-    pub(super) fn retire(&self, paths: &Paths, suffixes: &[&str]) -> Result<()> {
+    /// Removes files that cannot undo anything by themselves, and keeps them here if that is cheap.
+    /// Returns where the last one is.
+    pub(super) fn retire(&self, paths: &Paths, suffixes: &[&str]) -> Result<Option<PathBuf>> {
+        let mut last = None;
         let folder = self.add_record("", 0).map(|record| record.path);
         for suffix in suffixes {
             let path = paths.beside(suffix);
             if let (Ok(folder), Some(_)) = (&folder, stamp_at(&path)) {
-                _ = system::rename(&path, folder.join(format!("outdated{suffix}")));
+                let target = folder.join(format!("outdated{suffix}"));
+                // A WAL on another volume is small enough to be copied.
+                let copy = || !suffix.is_empty() && fs::copy(&path, &target).is_ok();
+                last = (system::rename(&path, &target).is_ok() || copy()).then_some(target);
                 self.measure(folder);
             }
             remove(&path)?;
         }
-        Ok(())
+        Ok(last)
     }
 
-    /// Deletes the copies that are too old, and the oldest ones if space is short. Those of a name that
-    /// `is_needed` stay.
-    pub(super) fn expire(&self, is_needed: impl Fn(&str) -> bool) {
+    /// Deletes the copies that are too old, and the oldest ones if space is short. One stays if its
+    /// name and version are `needed`.
+    pub(super) fn expire(&self, needed: impl Fn(&str, u64) -> bool) {
+        let _expiring = self.expiring.lock();
         let records = self.records.lock().clone();
         let mut total: u64 = records.iter().map(|record| record.bytes).sum();
         let mut space = (total > 0).then(|| Space::at(&self.folder)).flatten();
@@ -133,7 +144,7 @@ impl Copies {
             let is_short =
                 |space: Space| space.free < min_free(space) || !is_last && total > space.free / 2;
             let lacks_space = record.bytes > 0 && space.is_some_and(is_short);
-            if !is_old && !lacks_space || is_needed(&record.name) {
+            if !is_old && !lacks_space || needed(&record.name, record.version) {
                 continue;
             }
             self.delete(&record, is_old);

@@ -1,10 +1,14 @@
 //! Describes how a file differs from the log. What follows from that is not decided here.
 
+use std::path::Path;
+use std::time::SystemTime;
+
 use quorumlite_base::error::Result;
+use quorumlite_base::host::folder::FileId;
 
 use super::external::ExternalChange;
 use super::replay::stamp_at;
-use super::{Database, File, Store};
+use super::{Database, File, Store, changed_again};
 use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::files::{Paths, is_sqlite_file};
 
@@ -39,6 +43,33 @@ pub struct Finding {
     /// It has happened on the same volume, while this process was running, and after the last
     /// [`Store::forget_recent_changes`].
     pub is_recent: bool,
+    /// The file that this is about, at the new name if it was renamed.
+    pub file: Examined,
+}
+
+/// Identifies the file that was at a path. A decision about it must not affect one that comes later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Examined {
+    pub(super) id: Option<FileId>,
+    created: Option<SystemTime>,
+    /// The file exists, and has no bytes.
+    pub is_empty: bool,
+}
+
+impl Examined {
+    /// The file that is at `path` now.
+    pub fn at(path: &Path) -> Examined {
+        let found = path.metadata().ok();
+        Examined {
+            id: FileId::of_target(path).ok(),
+            created: found.as_ref().and_then(|found| found.created().ok()),
+            is_empty: found.is_some_and(|found| found.len() == 0),
+        }
+    }
+
+    pub(super) fn check(self, path: &Path) -> Result<()> {
+        if self == Examined::at(path) { Ok(()) } else { Err(changed_again()) }
+    }
 }
 
 impl Store {
@@ -48,13 +79,19 @@ impl Store {
     /// Disk errors; `Unavailable` while the database is being copied.
     pub fn examine(&self, name: &str) -> Result<Finding> {
         let new_name = self.new_name_of(name);
+        let examined_path = self.places.paths(new_name.as_deref().unwrap_or(name)).database;
+        let examined = Examined::at(&examined_path);
         let database = self.database(name);
         let paths = self.places.paths(name);
         let file = database.file.lock();
         self.check_available(&file)?;
+        let exists = database.history.lock().state.exists();
+        if exists && database.history.lock().problem.is_none() {
+            // Another task has dealt with what the caller has found.
+            return Err(changed_again());
+        }
         let is_recent = file.change.as_ref().is_some_and(|change| change.is_recent)
             && file.volume == self.places.volume_of(name);
-        let exists = database.history.lock().state.exists();
         let difference = if let Some(new_name) = new_name {
             Difference::RenamedTo(new_name)
         } else if self.written.contains(&paths.database) {
@@ -70,7 +107,8 @@ impl Store {
         } else {
             Difference::Damaged
         };
-        Ok(Finding { difference, is_recent })
+        examined.check(&examined_path)?;
+        Ok(Finding { difference, is_recent, file: examined })
     }
 
     /// Whether a SQLite file has taken the name of a database that was just dropped or renamed.

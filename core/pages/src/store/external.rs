@@ -11,11 +11,12 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
+use quorumlite_base::host::folder::FileId;
 
 use super::replay::stamp_at;
 use super::{Database, File, Store, unavailable};
 use crate::checksum_file::{ChecksumFile, Stamp};
-use crate::files::is_sqlite_file;
+use crate::files::{Paths, is_sqlite_file};
 use crate::lock_file::LockFile;
 use crate::page::Pages;
 use crate::places::Places;
@@ -54,6 +55,14 @@ impl ExternalChange {
     pub(super) fn previous_file(&self) -> Option<&LockFile> {
         let file = self.descriptor.as_deref()?;
         self.before.describes(Stamp::of(file).ok()?).then_some(file)
+    }
+
+    /// Whether our file is at `path`. Only an open descriptor keeps its inode from being reused.
+    pub(super) fn is_at(&self, path: &Path) -> bool {
+        match &self.descriptor {
+            Some(file) => FileId::of_target(path).is_ok_and(|found| file.id().ok() == Some(found)),
+            None => stamp_at(path).is_some_and(|found| self.before.describes(found)),
+        }
     }
 
     /// Whether `path` has another file, as opposed to ours with other content.
@@ -130,7 +139,9 @@ impl Store {
         }
         let names = self.problems().into_iter().map(|(name, _)| name);
         let settled = names.filter(|name| self.has_settled(name, settle_time));
-        settled.chain(self.find_written_arrivals()).collect()
+        let reused =
+            self.copies.names().into_iter().filter(|name| includes_idle && self.is_reused(name));
+        settled.chain(reused).chain(self.find_written_arrivals()).collect()
     }
 
     /// Says that no change so far was made by an application that starts now.
@@ -205,6 +216,10 @@ impl Store {
         // A sync or a commit can be the first to meet the other program's pages.
         let was_sound = file.is_damaged || database.history.lock().problem.is_none();
         let was_observed = file.seen.take().is_some() && was_sound;
+        let in_memory = file
+            .writer
+            .as_ref()
+            .and_then(|writer| Some((writer.stamp()?, writer.position()?.index)));
         let descriptor = file.writer.take().and_then(|writer| release(*writer, &paths.database));
         if was_seen {
             file.is_damaged = false;
@@ -213,15 +228,15 @@ impl Store {
         if file.change.is_some() {
             return;
         }
-        // This node clears the stored stamp before it changes or removes the file itself.
-        let Some(checksums) = ChecksumFile::open(&paths.checksums) else { return };
-        let Ok(Some(before @ Stamp::File(_))) = checksums.stamp() else { return };
+        // This node clears the stored stamp before it removes the file itself. That of an open file is
+        // missing only if the data directory has moved too.
+        let Some((before, index)) = stored_stamp(&paths).or(in_memory) else { return };
         let found = Stamp::at(&paths.database);
         if found.is_some_and(|found| before.describes(found)) {
             let history = database.history.lock();
             // The stamp shows that nobody has touched the file, but not that it has later commits.
             let is_current = history.state.exists() && history.unsynced.is_empty();
-            if !was_seen && is_current && history.problem.is_none() {
+            if !was_seen && is_current && found == Some(before) && history.problem.is_none() {
                 file.seen = found.map(|stamp| (stamp, history.state.version));
                 drop(history);
                 file.volume = self.places.volume_of(&database.name);
@@ -229,7 +244,8 @@ impl Store {
         } else if was_observed || self.places.has_place(&database.name) {
             file.change = Some(ExternalChange {
                 before,
-                index: checksums.last_index(),
+                // The file may remember commits that a recovery has discarded.
+                index: if was_observed { index } else { index.min(self.logged) },
                 descriptor,
                 was_observed,
                 is_recent: was_observed,
@@ -238,6 +254,14 @@ impl Store {
             });
         }
     }
+}
+
+/// The stamp of the database file as this node has left it, and the log index of its last commit.
+fn stored_stamp(paths: &Paths) -> Option<(Stamp, u64)> {
+    let checksums = ChecksumFile::open(&paths.checksums)?;
+    let stamp = checksums.stamp().ok()??;
+    let identifies_file = !matches!(stamp, Stamp::Checkpoint { inode: 0, .. });
+    identifies_file.then(|| (stamp, checksums.last_index()))
 }
 
 fn is_touched(file: &File, path: &Path) -> bool {

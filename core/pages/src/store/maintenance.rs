@@ -265,8 +265,8 @@ impl Store {
         })
     }
 
-    /// Makes the next start look at the log, even if the catalog has no database.
-    pub(super) fn note_use(&self) {
+    /// Creates the folder for databases. The next start then looks at the log, even if the catalog is empty.
+    pub fn note_use(&self) {
         if !self.is_used.swap(true, SeqCst)
             && let Err(error) = create_folder(&self.places.dir().join(FOLDER))
         {

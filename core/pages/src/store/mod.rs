@@ -44,7 +44,7 @@ pub use self::backup::{BACKUP_MAGIC, Restoration};
 pub use self::check::{check_file, file_index, find_unlogged_file, sync_file};
 use self::copies::Copies;
 pub use self::copies::copies_folder;
-pub use self::examine::{Difference, Finding};
+pub use self::examine::{Difference, Examined, Finding};
 use self::external::ExternalChange;
 pub use self::external::Found;
 use self::history::History;
@@ -55,6 +55,7 @@ pub use self::set_aside::original_path;
 use self::transfer::Served;
 use self::written::WrittenFiles;
 use crate::checksum_file::Stamp;
+use crate::markers;
 use crate::places::Places;
 use crate::proto::{Change, State};
 use crate::shared_memory::{ClosableMemory, MemoryGuard, SharedMemory};
@@ -96,6 +97,7 @@ pub struct Store {
     /// False while a backup is restored, which only repeats old drops.
     keeps_copies: bool,
     written: WrittenFiles,
+    disputes: Mutex<markers::Disputes>,
     listing: Mutex<Option<Listing>>,
     /// How many databases may stay open only to lock other programs out.
     max_locked: usize,
@@ -166,6 +168,7 @@ impl Store {
     ) -> Result<Store> {
         let store = Store {
             memory: ClosableMemory::new(SharedMemory::create(places.dir())?),
+            disputes: Mutex::new(markers::disputes(places.dir())?),
             copies: Copies::open(places.dir()),
             max_locked: maintenance::max_locked(&places),
             places,
@@ -497,6 +500,10 @@ impl Drop for Loan<'_> {
 
 fn unavailable(message: &str) -> Error {
     Error::new(ErrorCode::DatabaseUnavailable, message)
+}
+
+fn changed_again() -> Error {
+    unavailable("the file has changed again: retry later")
 }
 
 fn damaged(message: &str) -> Error {

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::system;
 
 use super::replay::stamp_at;
-use super::{Database, Store, unavailable};
+use super::{Database, Found, Store, changed_again};
 use crate::checksum_file::Stamp;
 use crate::file::{File, at};
 use crate::files::{has_own_wal, remove};
 use crate::lock_file::LockFile;
+use crate::markers::BusyMarker;
 
 /// The places are listed at most this often for files that went missing together.
 const LISTING_TIME: Duration = Duration::from_secs(2);
@@ -34,9 +36,17 @@ impl Store {
         if is_deleted || !self.state(name).exists() {
             return None;
         }
-        let is_ours = |path: &Path| stamp_at(path).is_some_and(|at| change.before.describes(at));
-        self.find_in_places(change.before.inode(), change.latest.1, is_ours)
-            .filter(|found| found != name)
+        // A listing can miss a file that is renamed again meanwhile.
+        let found = match change.descriptor.as_ref().and_then(|file| file.current_path()) {
+            Some(path) => self.places.name_of(&path),
+            None => self
+                .find_in_places(change.before.inode(), change.latest.1, |path| change.is_at(path)),
+        };
+        let found = found.filter(|found| found != name)?;
+        // The file is that database already if only the drop of the old name has failed.
+        let is_adopted = matches!(self.inspect(&found), Ok(Found::Ready(opened)) if opened.id != 0)
+            && change.is_at(&self.places.paths(&found).database);
+        (!is_adopted).then_some(found)
     }
 
     /// The database whose file was moved to `path`, if there is one. An open file is complete afterwards.
@@ -64,7 +74,7 @@ impl Store {
             }
             let Some(change) = &file.change else { return false };
             change.before.inode() == inode
-                && stamp_at(path).is_some_and(|found| change.before.describes(found))
+                && change.is_at(path)
                 && self.places.paths(&database.name).database != path
                 && database.history.lock().state.exists()
         };
@@ -109,13 +119,14 @@ impl Store {
         let new = self.places.paths(new_name);
         let mut source = self.lend(name)?;
         let mut target = self.lend(new_name)?;
-        source.writer = None;
-        target.writer = None;
-        let found = stamp_at(&new.database);
+        let is_taken = self.state(new_name).exists() && target.database.file.lock().seen.is_some();
         let change = source.database.file.lock().change.clone();
         let change = change
-            .filter(|change| found.is_some_and(|found| change.before.describes(found)))
-            .ok_or_else(|| unavailable("the file has moved again: retry later"))?;
+            .filter(|change| !is_taken && change.is_at(&new.database))
+            .ok_or_else(changed_again)?;
+        let _busy = BusyMarker::new(&self.places, new_name);
+        source.writer = None;
+        target.writer = None;
         if change.previous_file().is_some() && change.index >= self.state(name).index {
             return Ok(());
         }
@@ -126,13 +137,23 @@ impl Store {
             remove(&new.beside("-shm"))?;
             system::rename(&wal, new.beside("-wal")).map_err(at(&wal))?;
         }
-        let completed = self.complete_copy(name, &new.database);
         let open = || File::open_existing(&new.database, false);
         let descriptor = LockFile::open(&new.database, false, None, open)?;
+        let was_touched = change.descriptor.is_some() && change.previous_file().is_none();
+        let completed = self.complete_copy(name, &new.database);
+        if FileId::of_target(&new.database).ok() != Some(descriptor.id()?) {
+            return Err(changed_again());
+        }
         let mut file = source.database.file.lock();
-        let change = file.change.get_or_insert(change);
-        change.before = Stamp::of(&descriptor)?;
+        let Some(change) = &mut file.change else { return Err(changed_again()) };
         change.descriptor = None;
+        if was_touched
+            && completed.as_ref().is_err_and(|error| error.kind() == ErrorKind::Corruption)
+        {
+            // Another program has written to the complete file, which is therefore a new one.
+            return Err(changed_again());
+        }
+        change.before = Stamp::of(&descriptor)?;
         change.index = completed?;
         change.descriptor = Some(descriptor.into());
         Ok(())

@@ -73,9 +73,13 @@ impl Store {
         Ok(())
     }
 
+    /// Call this when a file has turned out to be the database's own.
     fn record_origin(&self, name: &str, file: &mut File) {
         file.volume = self.places.volume_of(name);
         if let Some(writer) = file.writer.as_ref().filter(|_| file.volume.is_some()) {
+            if let Ok(id) = writer.file_id() {
+                self.written.remove(id);
+            }
             _ = writer.set_origin(Origin::of(&self.places.paths(name).database, self.places.dir()));
         }
     }

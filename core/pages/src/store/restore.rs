@@ -9,7 +9,8 @@ use quorumlite_base::host::system;
 
 use super::history::{Commit, History};
 use super::replay::{MISSED, stamp_at};
-use super::{Loan, Store, damaged};
+use super::{Examined, Loan, Store, damaged};
+use crate::checksum_file::ChecksumFile;
 use crate::file::{File, at};
 use crate::files::{Paths, remove, remove_journals};
 use crate::page::Pages;
@@ -24,16 +25,22 @@ struct Backlog {
 }
 
 impl Store {
-    /// Rejects whatever has happened to the file of `name`, and restores it if this node can do so
+    /// Rejects the `examined` file of `name`, and restores the database if this node can do so
     /// alone. Returns whether it has. Another program's file is set aside, but only in that case.
     ///
     /// # Errors
     /// `Unavailable` while the database is being copied.
-    pub fn restore(&self, name: &str) -> Result<bool> {
+    pub fn restore(&self, name: &str, examined: Examined) -> Result<bool> {
         let paths = self.places.paths(name);
         let mut loan = self.lend(name)?;
-        self.written.remove(&paths.database);
-        let rebuilt = self.rebuild(&mut loan, &paths);
+        examined.check(&paths.database)?;
+        if let Some(id) = examined.id {
+            self.written.remove(id);
+        }
+        let rebuilt = self.rebuild(&mut loan, &paths, examined);
+        if rebuilt.is_err() {
+            examined.check(&paths.database)?;
+        }
         let mut file = loan.database.file.lock();
         match rebuilt {
             // The next attempt may succeed.
@@ -52,7 +59,7 @@ impl Store {
         Ok(self.inspect(name).is_ok())
     }
 
-    fn rebuild(&self, loan: &mut Loan<'_>, paths: &Paths) -> Result<()> {
+    fn rebuild(&self, loan: &mut Loan<'_>, paths: &Paths, examined: Examined) -> Result<()> {
         let name = &loan.database.name;
         let file = loan.database.file.lock();
         let was_tried = file.rejected.is_some() && file.rejected == stamp_at(&paths.database);
@@ -70,7 +77,7 @@ impl Store {
         }
         if let Some(previous) = change.as_ref().and_then(|change| change.previous_file()) {
             loan.writer = None;
-            return self.put_back(name, paths, previous);
+            return self.put_back(name, paths, previous, examined);
         }
         let Some(writer) = &mut loan.writer else { return Ok(()) };
         let backlog = self.search_log(name, state, writer.checksum());
@@ -82,7 +89,10 @@ impl Store {
         } else if change.is_none() && stamp_at(&paths.beside("-wal")).is_none() {
             // Without its WAL, a partly checkpointed file has pages of several versions. Deltas
             // overwrite bytes, so repeating them does no harm, and the commit checks the result.
-            if backlog.commits.is_empty() || !writer.has_checkpointed_content()? {
+            let stored = ChecksumFile::open(&paths.checksums).and_then(|file| file.stamp().ok()?);
+            let is_ours =
+                stored.zip(writer.stamp()).is_some_and(|(stored, found)| stored.describes(found));
+            if backlog.commits.is_empty() || !is_ours {
                 return Ok(());
             }
             self.write_batch(writer, &backlog.commits, state, u64::MAX)?;
@@ -93,14 +103,19 @@ impl Store {
     }
 
     /// Puts a copy of our `previous` file at the path of `name`.
-    fn put_back(&self, name: &str, paths: &Paths, previous: &File) -> Result<()> {
+    fn put_back(
+        &self,
+        name: &str,
+        paths: &Paths,
+        previous: &File,
+        examined: Examined,
+    ) -> Result<()> {
         self.prepare_folders(paths)?;
         let partial = paths.partial();
         let replace = || {
             previous.copy_to(&partial)?;
-            if stamp_at(&paths.database).is_some() {
-                self.set_aside(name)?;
-            }
+            examined.check(&paths.database)?;
+            self.set_aside(name)?;
             remove_journals(paths)?;
             system::rename(&partial, &paths.database).map_err(at(&paths.database))?;
             Ok(paths.sync_folders()?)

@@ -54,6 +54,10 @@ impl Store {
                 self.kept.files.lock().insert(path, name);
             }
         }
+        if let Some((path, _)) = self.kept_files().pop() {
+            let path = path.display();
+            tracing::warn!(target: FILES_TARGET, "{path} is still kept: see `quorumlite status`");
+        }
     }
 
     /// Says that the cluster is adopting a file with all the data of this machine's file `name`. That
@@ -89,12 +93,11 @@ impl Store {
         let Some(found) = stamp_at(&paths.database) else { return Ok(()) };
         let stored =
             ChecksumFile::open(&paths.checksums).and_then(|checksums| checksums.stamp().ok()?);
-        if matches!(stored, Some(ours @ Stamp::File(_)) if !ours.describes(found)) {
+        if stored.is_some_and(|ours| ours.inode() != 0 && !ours.describes(found)) {
             self.retire_own_wal(&paths)?;
         }
         ChecksumFile::clear_stamp(&paths.checksums)?;
-        let has_data = |suffix: &&str| stamp_at(&paths.beside(suffix)).is_some();
-        let journals: Vec<_> = ["-wal", "-journal"].into_iter().filter(has_data).collect();
+        let journals = journals_with_data(&paths.database);
         let duplicate = self.kept.duplicates.lock().remove(name);
         if journals.is_empty() && duplicate.is_some_and(|noted| noted.describes(found)) {
             self.copies.retire(&paths, &[""])?;
@@ -131,8 +134,7 @@ impl Store {
     /// A deployment that brings the same file every time must not fill the disk.
     fn find_same_kept(&self, name: &str, paths: &Paths) -> Option<PathBuf> {
         let is_same = |kept: &PathBuf| {
-            let has_data = |suffix| stamp_at(&with_suffix(kept, suffix)).is_some();
-            !["-wal", "-journal"].into_iter().any(has_data)
+            journals_with_data(kept).is_empty()
                 && File::have_same_bytes(kept, &paths.database).unwrap_or(false)
         };
         let all = self.kept.files.lock().clone();
@@ -202,6 +204,12 @@ impl Store {
         file.writer = None;
         self.drop_unrecognized(name, &paths)
     }
+}
+
+/// The suffixes of the journals without which the database at `path` is incomplete.
+fn journals_with_data(path: &Path) -> Vec<&'static str> {
+    let has_data = |suffix: &&str| stamp_at(&with_suffix(path, suffix)).is_some();
+    ["-wal", "-journal"].into_iter().filter(has_data).collect()
 }
 
 fn new_kept_path(paths: &Paths) -> PathBuf {

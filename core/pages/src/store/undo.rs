@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 
 use quorumlite_base::error::Result;
 
+use super::external::ExternalChange;
 use super::{FILES_TARGET, File, Store};
+use crate::files::{has_own_wal, remove};
+use crate::markers::{self, Disputes};
 use crate::page::Pages;
 use crate::proto::Change;
 
@@ -17,15 +20,37 @@ impl Store {
         let state = self.state(name);
         let change = self.database(name).file.lock().change.clone();
         let Some(change) = change.filter(|_| self.lacks_copy(state.version)) else { return };
-        let Some(previous) = change.previous_file() else { return };
+        let Some(previous) = &change.descriptor else { return self.save_wal(name, &change) };
+        if !previous.is_deleted() {
+            self.written.add_moved(previous);
+        }
         let write = |path: &Path| {
             previous.copy_to(path)?;
-            if change.index < state.index {
+            if change.index < state.index || change.previous_file().is_none() {
                 self.complete_copy(name, path)?;
             }
             Ok(())
         };
         self.check_saved(self.copies.write(name, state.version, state.shape().bytes(), write));
+    }
+
+    /// Our file may have been moved to somewhere unknown before it had the commits in its WAL.
+    fn save_wal(&self, name: &str, change: &ExternalChange) {
+        let paths = self.places.paths(name);
+        let is_gone = !paths.database.exists() || change.has_other_file(&paths.database);
+        if is_gone
+            && has_own_wal(&paths)
+            && let Ok(Some(wal)) = self.copies.retire(&paths, &["-wal"])
+        {
+            _ = remove(&paths.beside("-shm"));
+            tracing::warn!(
+                target: FILES_TARGET,
+                "{} was moved or deleted without its last commits. If you still have that file, copy {} \
+                 beside it as FILE-wal within an hour, before anything writes to it",
+                paths.database.display(),
+                wal.display()
+            );
+        }
     }
 
     /// Saves the database `name`, whose `file` is at `version`. If it `is_dropped`, the file itself may
@@ -56,6 +81,12 @@ impl Store {
 
     /// Logs the applied `change` if it drops, replaces or renames a database.
     pub(super) fn announce(&self, change: &Change) {
+        // After a restart, the log repeats creations from before the drop that is disputed.
+        if change.is_creation() && self.applied() > self.logged {
+            self.check_saved(
+                self.change_disputes(|all| all.retain(|(name, _)| *name != change.database)),
+            );
+        }
         let is_rename = !change.renamed_to.is_empty();
         if !self.keeps_copies || !is_rename && !change.discards_data() {
             return;
@@ -70,17 +101,44 @@ impl Store {
         let verb = if change.result().exists() { "replaced" } else { "dropped" };
         let advice = match self.copies.find(change.base_version) {
             Some(copy) => format!("To undo that, run: {}", self.places.load_command(&copy, name)),
-            None => "This machine has no copy of its last version: see the logs of the other \
-                     machines, or restore a backup"
-                .to_owned(),
+            None => {
+                "This machine has no copy of its last version, but another member or a backup may"
+                    .to_owned()
+            }
         };
         tracing::warn!(target: FILES_TARGET, "the database {name:?} was {verb}. {advice}");
         self.expire_copies();
     }
 
-    /// A copy stays for as long as the user has to choose between it and a new file.
+    /// The last copy stays for as long as the user has to choose between it and a new file.
     pub(super) fn expire_copies(&self) {
-        self.copies.expire(|name| self.is_reused(name));
+        let disputes = self.disputes();
+        self.copies.expire(|name, version| {
+            let is_disputed = disputes.iter().any(|(disputed, _)| disputed == name);
+            (is_disputed || self.is_reused(name))
+                && self.copies.last_version_of(name) == Some(version)
+        });
+    }
+
+    /// The disputes that this node knows of. One ends when its database exists again.
+    pub fn disputes(&self) -> Disputes {
+        let mut disputes = self.disputes.lock().clone();
+        disputes.retain(|(name, _)| !self.state(name).exists());
+        disputes
+    }
+
+    /// Changes the [disputes](Store::disputes), durably.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn change_disputes(&self, change: impl FnOnce(&mut Disputes)) -> Result<()> {
+        let mut disputes = self.disputes.lock();
+        let before = disputes.clone();
+        change(&mut disputes);
+        if *disputes == before {
+            return Ok(());
+        }
+        markers::set_disputes(self.places.dir(), &disputes)
     }
 
     fn check_saved(&self, saved: Result<()>) {

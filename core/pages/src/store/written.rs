@@ -3,7 +3,8 @@
 //! An application often builds a database under a temporary name, and then renames it. Such a file is
 //! the application's own work, unlike one that a deployment has put there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -14,6 +15,7 @@ use quorumlite_base::sync::Mutex;
 use super::replay::stamp_at;
 use super::{FILES_TARGET, Store};
 use crate::checksum_file::Stamp;
+use crate::file::File;
 use crate::places::resolve;
 
 /// Beyond this many files, the oldest is forgotten.
@@ -25,12 +27,13 @@ const MAX_REPORTS: usize = 20;
 pub(super) struct WrittenFiles {
     /// By device and inode.
     files: Mutex<BTreeMap<(u64, u64), Written>>,
-    reported: Mutex<Vec<PathBuf>>,
+    reported: Mutex<BTreeSet<PathBuf>>,
 }
 
 #[derive(Clone)]
 struct Written {
-    path: PathBuf,
+    /// `None` once it has moved to somewhere outside the places.
+    path: Option<PathBuf>,
     /// File systems reuse the inode of a deleted file.
     created: Option<SystemTime>,
     inode: u64,
@@ -45,10 +48,39 @@ impl WrittenFiles {
         self.files.lock().get(&key).is_some_and(|file| file.created == created)
     }
 
-    pub(super) fn remove(&self, path: &Path) {
-        if let Some(key) = key_of(path) {
-            self.files.lock().remove(&key);
+    pub(super) fn remove(&self, id: FileId) {
+        self.files.lock().remove(&id.numbers());
+    }
+
+    /// Adds the file of a database that was moved out of the places, and may come back.
+    pub(super) fn add_moved(&self, file: &File) {
+        if let (Ok(id), Ok(found)) = (file.id(), file.metadata())
+            && found.created().is_ok()
+        {
+            self.add(id.numbers(), &found, None);
         }
+    }
+
+    fn add(&self, key: (u64, u64), found: &Metadata, path: Option<PathBuf>) {
+        let created = found.created().ok();
+        let mut files = self.files.lock();
+        if files.get(&key).is_some_and(|known| known.created == created && known.path == path) {
+            return;
+        }
+        let value = |file: &Written| (file.path.is_some(), file.since);
+        if files.len() >= MAX_FILES
+            && let Some((&oldest, _)) = files.iter().min_by_key(|(_, file)| value(file))
+        {
+            files.remove(&oldest);
+        }
+        let inode = Stamp::from_metadata(found).inode();
+        files.insert(key, Written { path, created, inode, since: env::now() });
+    }
+
+    /// Returns true once for each path.
+    fn is_first_report(&self, path: &Path) -> bool {
+        let mut reported = self.reported.lock();
+        reported.len() < MAX_REPORTS && reported.insert(path.to_owned())
     }
 
     pub(super) fn clear(&self) {
@@ -59,39 +91,43 @@ impl WrittenFiles {
 impl Store {
     /// Records that the application's SQLite is writing to the file at `path`.
     pub fn note_written(&self, path: &Path) {
-        let Some((key, stamp)) = key_of(path).zip(Stamp::at(path)) else { return };
-        let created = created_at(path);
-        let path = resolve(path);
-        let mut files = self.written.files.lock();
-        if files.get(&key).is_some_and(|known| known.created == created && known.path == path) {
-            return;
+        if let Some((key, found)) = key_of(path).zip(path.metadata().ok()) {
+            self.written.add(key, &found, Some(resolve(path)));
         }
-        if files.len() >= MAX_FILES
-            && let Some((&oldest, _)) = files.iter().min_by_key(|(_, file)| file.since)
-        {
-            files.remove(&oldest);
+    }
+
+    /// Tells the user once that the application reads the file `name`, which is not replicated.
+    pub fn report_read(&self, name: &str) {
+        let path = self.places.paths(name).database;
+        if self.written.is_first_report(&path) {
+            tracing::warn!(
+                target: FILES_TARGET,
+                "the application only reads {}, so the cluster has not adopted that file, and it will be \
+                 missing after a failover. To replicate it, run: {}",
+                path.display(),
+                self.places.adopt_command()
+            );
         }
-        files.insert(key, Written { path, created, inode: stamp.inode(), since: env::now() });
     }
 
     /// Tells the user once about each written file that has stayed where it is for `min_age`, unless
     /// it is in the folder for temporary files.
     pub fn report_written(&self, min_age: Duration) {
         let files = self.written.files.lock().clone();
-        let mut reported = self.written.reported.lock();
         for (key, Written { path, since, .. }) in files {
-            if reported.len() >= MAX_REPORTS || reported.contains(&path) {
-                continue;
-            }
+            let Some(path) = path else { continue };
             let has_stayed = env::since(since) >= min_age && key_of(&path) == Some(key);
-            if has_stayed && !self.is_temporary(&path) && self.places.name_of(&path).is_none() {
+            if has_stayed
+                && !self.is_temporary(&path)
+                && self.places.name_of(&path).is_none()
+                && self.written.is_first_report(&path)
+            {
                 tracing::warn!(
                     target: FILES_TARGET,
                     "the application writes to {}, which is not replicated. If it must survive a \
                      failover, add it with --database on every machine",
                     path.display()
                 );
-                reported.push(path);
             }
         }
     }
@@ -103,13 +139,18 @@ impl Store {
         rest.iter().next().is_none_or(|top| !self.places.dir().starts_with(temporary.join(top)))
     }
 
-    /// The names of the written files that are in the places now. Those that are gone are forgotten.
+    /// The names of the written files that are in the places now.
     pub(super) fn find_written_arrivals(&self) -> Vec<String> {
         let files = self.written.files.lock().clone();
-        let (stayed, moved): (Vec<_>, Vec<_>) =
-            files.into_iter().partition(|(key, file)| key_of(&file.path) == Some(*key));
-        let mut names: Vec<_> =
-            stayed.iter().filter_map(|(_, file)| self.places.name_of(&file.path)).collect();
+        let mut names = Vec::new();
+        let mut moved = Vec::new();
+        for (key, file) in files {
+            match &file.path {
+                Some(path) if key_of(path) == Some(key) => names.extend(self.places.name_of(path)),
+                Some(_) => moved.push((key, file)),
+                None => {}
+            }
+        }
         let now = env::now();
         for (key, file) in moved {
             let is_wanted = |path: &Path| key_of(path) == Some(key) && self.written.contains(path);
@@ -119,8 +160,10 @@ impl Store {
             }
             let mut files = self.written.files.lock();
             // A new file may have got the inode meanwhile.
-            if files.get(&key).is_some_and(|known| known.since == file.since) {
-                files.remove(&key);
+            match files.get_mut(&key).filter(|known| known.since == file.since) {
+                Some(known) if known.created.is_some() => known.path = None,
+                Some(_) => _ = files.remove(&key),
+                None => {}
             }
         }
         names

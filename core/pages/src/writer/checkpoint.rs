@@ -152,7 +152,7 @@ impl Writer {
         self.sync_wal()?;
         self.stamp = None;
         let (shape, files, mut page) = (self.state.shape, &self.files, self.state.shape.zeros());
-        files.checksums.set_stamp(Stamp::Checkpoint(self.state.salt))?;
+        self.stamp_as_changing()?;
         for (&number, frame) in self.frames.range(..=shape.page_count) {
             if (backfilled + 1..=limit).contains(frame) {
                 self.read_verified(number, &mut page)?;
@@ -172,6 +172,12 @@ impl Writer {
         }
         self.files.index.set_backfilled(limit);
         Ok(())
+    }
+
+    /// Call this before writing to the database file.
+    pub(super) fn stamp_as_changing(&self) -> Result<()> {
+        let inode = Stamp::of(&self.files.database)?.inode();
+        self.files.checksums.set_stamp(Stamp::Checkpoint { salt: self.state.salt, inode })
     }
 
     /// Starts the WAL from its beginning, if the database file has all frames and no snapshot uses

@@ -17,13 +17,15 @@ impl Writer {
     /// Ends the use of files of which another program has moved or deleted some. Returns the database
     /// file, which then has every commit, wherever it is.
     ///
-    /// This does not wait for snapshots. They keep the old checksums, and so reject the new pages.
+    /// This does not wait for snapshots. Those of a [`Reader`](crate::Reader) keep the old checksums, and so
+    /// reject the new pages. After a failure, the WAL stays where it is.
     pub(crate) fn detach(mut self) -> Result<Arc<LockFile>> {
         self.check_not_failed()?;
         self.check_not_overwritten()?;
         if self.has_unmerged_frames() {
-            self.files.checksums.set_stamp(Stamp::Checkpoint(self.state.salt))?;
-            let in_wal = self.frames.range(..=self.state.shape.page_count);
+            self.stamp_as_changing()?;
+            // The pages that need space come first, so that a full disk leaves the old ones intact.
+            let in_wal = self.frames.range(..=self.state.shape.page_count).rev();
             self.write_pages(in_wal.map(|(number, _)| *number), &self.files.database)?;
         }
         if self.still_has(&self.paths.checksums) {

@@ -8,7 +8,7 @@ mod transaction;
 use std::collections::BTreeMap;
 use std::io;
 
-use quorumlite_base::host::folder::TrackedPath;
+use quorumlite_base::host::folder::{FileId, TrackedPath};
 
 pub use self::transaction::Transaction;
 use crate::checksum_file::Stamp;
@@ -144,6 +144,10 @@ impl Writer {
     /// The database file as this writer has left it, unless a checkpoint has failed.
     pub(crate) fn stamp(&self) -> Option<Stamp> {
         self.stamp
+    }
+
+    pub(crate) fn file_id(&self) -> Result<FileId> {
+        self.files.database.id()
     }
 
     pub(crate) fn set_origin(&self, origin: Origin) -> Result<()> {

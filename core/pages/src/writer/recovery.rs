@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use quorumlite_base::host::folder::TrackedPath;
+use quorumlite_base::host::folder::{FileId, TrackedPath};
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
@@ -12,7 +12,7 @@ use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
 use crate::files::{Files, Paths, remove, remove_journals, sync_folder};
-use crate::lock_file::{LockFile, SHARED_BYTES};
+use crate::lock_file::{LockFile, PLAIN_SHARED_BYTES};
 use crate::page::{
     MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, unpack_page_size,
 };
@@ -32,7 +32,8 @@ impl Writer {
         let mut options = fs::File::options();
         let open = || File::open(&paths.database, options.read(true).write(true).create(true));
         let database = LockFile::open(&paths.database, true, None, open)?;
-        let is_unused = database.try_lock(SHARED_BYTES, Lock::Exclusive)?;
+        // Our own readers may still have a file open that another program has truncated.
+        let is_unused = database.try_lock(PLAIN_SHARED_BYTES, Lock::Exclusive)?;
         // An empty checksum file marks a creation that has not finished.
         let is_unfinished = is_unused
             && file_size(&paths.checksums)? == Some(0)
@@ -45,8 +46,11 @@ impl Writer {
             return Err(Error::Locked);
         }
         remove_journals(paths)?;
-        let checksums = File::open_beside(&paths.checksums, &database)?;
-        checksums.set_len(0).and_then(|()| checksums.sync())?;
+        if !is_unfinished {
+            // Those readers keep the old checksums, and so reject the new pages.
+            remove(&paths.checksums)?;
+        }
+        File::open_beside(&paths.checksums, &database)?.sync()?;
         paths.sync_folders()?;
         database.write(0, &empty_database(page_size))?;
         database.sync()?;
@@ -153,6 +157,10 @@ impl Writer {
             sealed: None,
             synced: None,
         };
+        if FileId::at(&paths.database).ok() != Some(writer.file_id()?) {
+            // Another file has taken the path since this one was opened.
+            return Err(Error::Locked);
+        }
         // The next checkpoint copies all frames, because the previous one may not have reached the disk.
         writer.files.index.set_backfilled(0);
         writer.files.index.set_backfill_attempted(state.frames);
@@ -183,7 +191,7 @@ impl Writer {
             matching.max_by_key(|position| position.index).copied()
         };
         let is_trusted = match self.files.checksums.stamp()? {
-            Some(Stamp::Checkpoint(salt)) => salt == self.state.salt,
+            Some(Stamp::Checkpoint { salt, .. }) => salt == self.state.salt,
             stamp => stamp == self.stamp,
         };
         if is_trusted {

@@ -12,6 +12,8 @@ mod history;
 mod kills;
 #[cfg(unix)]
 mod links;
+#[cfg(unix)]
+mod logged;
 mod other_programs;
 mod snapshots;
 mod transfers;

@@ -260,16 +260,18 @@ fn closing_a_store_keeps_the_synced_commits_of_a_wal_that_was_removed() {
 
 #[test]
 #[cfg(unix)]
-fn a_snapshot_keeps_a_store_from_copying_part_of_a_wal_that_was_removed() {
+fn a_file_whose_wal_was_removed_is_completed_and_an_older_snapshot_rejects_its_new_pages() {
     let (store, _dir) = crate::transfers::open();
     let path = store.places().paths(MAIN).database;
     assert!(store.checkpoint(MAIN, true).unwrap());
-    let before = fs::read(&path).unwrap();
     crate::transfers::write(&store, 1);
-    let _snapshot = store.snapshot(MAIN).unwrap();
-    // This changes only one of the pages of the first commit again.
-    crate::transfers::fill(&store, 3..4, 9);
+    let (mut snapshot, state) = store.snapshot(MAIN).unwrap().unwrap();
+    crate::transfers::fill(&store, 300..301, 9);
     fs::remove_file(path.with_extension("db-wal")).unwrap();
+    store.inspect(MAIN).unwrap();
+    let mut page = vec![0; state.page_size as usize];
+    assert!(matches!(snapshot.read(300, &mut page), Err(Error::DamagedPage(300))));
     store.close();
-    assert!(fs::read(&path).unwrap() == before, "the log could no longer be replayed on the file");
+    let writer = Writer::open(&store.places().paths(MAIN), None).unwrap();
+    assert_eq!(writer.checksum(), store.state(MAIN).checksum);
 }

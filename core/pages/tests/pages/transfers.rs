@@ -1,7 +1,7 @@
 //! The snapshots that a store keeps for other stores.
 
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
-use quorumlite_pages::store::Store;
+use quorumlite_pages::store::{Examined, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Places};
 use tempfile::TempDir;
 
@@ -15,6 +15,7 @@ pub fn open() -> (Store, TempDir) {
     store
         .adopt(
             MAIN,
+            Examined::at(&store.places().paths(MAIN).database),
             |_| Ok(true),
             |change| {
                 let index = store.applied() + 1;

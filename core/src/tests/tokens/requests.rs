@@ -23,7 +23,7 @@ fn required(method: Method) -> Option<Rights> {
         // A device sends only the command that resolves a request ID.
         Command | CommitPages | LeaseDatabases => None,
         Append | Vote | Transfer | Ping | RequestPages | ReadLease => None,
-        ReportPath | ProbePath | CompareFiles => None,
+        ReportPath | ProbePath | CompareFiles | ExchangeDisputes => None,
         SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages | FetchPages => None,
         Query | CancelQuery | LogBarrier | ResetClock => None,
         Join | JoinVia | RemoveMember | TransferLeadership | ListMembers => None,

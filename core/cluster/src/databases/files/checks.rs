@@ -33,7 +33,8 @@ impl Databases {
         current: &mut Option<Supervise>,
     ) -> Result<()> {
         // Whatever has happened until now is judged by what was running then.
-        self.check_files(Duration::ZERO, true).await?;
+        let has_others = self.runners.borrow().len() > usize::from(current.is_some());
+        self.check_files(if has_others { SETTLE_TIME } else { Duration::ZERO }, true).await?;
         if current.is_some() {
             // A commit that another task has begun needs the fence until it ends.
             drop(self.files.committing.write().await);
@@ -43,6 +44,8 @@ impl Databases {
         if next.is_some() && self.runners.borrow().is_empty() {
             self.on_store(Store::forget_recent_changes).await?;
         }
+        // `run` watches this folder.
+        self.on_store(Store::note_use).await?;
         if request.takes_over {
             self.set_leftovers_aside().await?;
         }
@@ -80,7 +83,10 @@ impl Databases {
         if !self.replica.has_only_copy() && !self.replica.is_dial_out() {
             self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
             let set_aside = |store: &Store| {
-                let leftovers = store.find_new(store.places());
+                let mut leftovers = store.find_new(store.places());
+                for (name, _) in store.disputes() {
+                    leftovers.remove(&name);
+                }
                 leftovers.iter().try_for_each(|name| store.set_aside_foreign(name))
             };
             self.on_store(set_aside).await??;

@@ -11,7 +11,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::proto::{Change, Commit, Load};
-use quorumlite_pages::store::Store;
+use quorumlite_pages::store::{Examined, Store};
 use quorumlite_pages::{ChangeEncoder, check_name};
 use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
@@ -42,12 +42,13 @@ impl Databases {
     pub(super) async fn commit_file(
         self: &Arc<Self>,
         ticket: &Ticket,
+        file: Examined,
         fence: Option<Fence>,
     ) -> Result<()> {
-        self.commit_changes(ticket, fence, |store, name, send| {
+        self.commit_changes(ticket, fence, move |store, name, send| {
             let checks = store.state(name).exists() || store.is_reused(name);
             store.save_previous(name);
-            store.adopt(name, |path| prepare_plain_file(path, checks), send)
+            store.adopt(name, file, |path| prepare_plain_file(path, checks), send)
         })
         .await
     }
@@ -57,6 +58,7 @@ impl Databases {
         self: &Arc<Self>,
         old: &Ticket,
         new: &Ticket,
+        file: Examined,
         fence: Option<Fence>,
     ) -> Result<()> {
         let state = self.store.state(&old.name);
@@ -75,6 +77,7 @@ impl Databases {
             store.save_previous(name);
             store.adopt(
                 name,
+                file,
                 |_| Ok(true),
                 |change| {
                     if change.is_chunk {
@@ -102,7 +105,8 @@ impl Databases {
         if self.store.state(name).exists() {
             return Ok(());
         }
-        self.commit_file(&ticket, None).await
+        let file = Examined::at(&self.store.places().paths(name).database);
+        self.commit_file(&ticket, file, None).await
     }
 
     /// Answers a [`Load`] with the log index.

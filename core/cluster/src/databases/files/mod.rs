@@ -6,6 +6,7 @@
 
 mod checks;
 mod commit;
+mod disputes;
 mod new_places;
 mod reconcile;
 mod repair;
@@ -17,17 +18,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prost::Message;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::proto::{Access, Opened};
 use quorumlite_pages::store::{Found, Store};
+use quorumlite_transport::Lane;
 use tokio::sync::RwLock;
 
 use self::new_places::NewPlaces;
 use super::Databases;
 use super::gates::Gates;
 use crate::config::Config;
+use crate::consensus::{MemberEntry, codec};
+use crate::proto::Method;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the only copy of a database is tried again after the file system has reported an error.
@@ -67,6 +73,13 @@ impl Databases {
         let mut failing_since = None;
         loop {
             if let Ok(Found::Ready(opened)) = self.inspect(name).await {
+                if opened.id == 0 && self.describe_dispute(name).is_some() {
+                    // The user may just have chosen.
+                    self.refresh(Consistency::Linearizable, deadline).await?;
+                    self.exchange_disputes().await?;
+                    let Some(reason) = self.describe_dispute(name) else { continue };
+                    return Err(Error::new(ErrorCode::ConfigDatabases, reason));
+                }
                 return Ok(Some(opened));
             }
             let owned = name.to_owned();
@@ -82,7 +95,12 @@ impl Databases {
             match self.reconcile(name, Some(access), deadline).await {
                 Ok(true) if env::now() < deadline + self.timeout => {}
                 Ok(true) => return Err(quorumlite_pages::Error::Locked.into()),
-                Ok(false) if access == Access::Read => return Ok(None),
+                Ok(false) if access == Access::Read => {
+                    if !self.replica.has_only_copy() {
+                        self.store.report_read(name);
+                    }
+                    return Ok(None);
+                }
                 // After a takeover, `run` may have yet to tell this node about its command.
                 Ok(false) if !self.knows_supervisors.is_cancelled() && env::now() < deadline => {
                     env::sleep(RETRY_INTERVAL).await
@@ -120,6 +138,22 @@ impl Databases {
     ) -> Result<T> {
         let store = self.store.clone();
         blocking(move || Ok(work(&store))).await
+    }
+
+    /// Returns `None` if `member` does not answer.
+    async fn ask_member<T: Message + Default>(
+        &self,
+        member: &MemberEntry,
+        method: Method,
+        request: &impl Message,
+        timeout: Duration,
+    ) -> Option<T> {
+        let address = self.replica.consensus.membership.address_of(member);
+        let node_id = Some(member.node_id.as_str());
+        let body = codec::encode(request);
+        let call =
+            self.replica.client.call(&address, node_id, Lane::Bulk, method as u32, body, timeout);
+        codec::decode(call.await.ok()?, "an answer about files").ok()
     }
 
     fn not_replicated(&self, name: &str) -> Error {

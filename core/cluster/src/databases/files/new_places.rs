@@ -18,10 +18,8 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::markers;
 use quorumlite_pages::store::{FILES_TARGET, Store};
-use quorumlite_transport::Lane;
 
 use super::sources::{Answers, Choice, choose, highest_standing, sources};
-use crate::consensus::codec;
 use crate::databases::Databases;
 use crate::plain_file::{content_hash, file_stamp};
 use crate::proto::{CompareFilesRequest, CompareFilesResponse, Method, OfferedFile, Standing};
@@ -222,23 +220,11 @@ impl Databases {
     ) -> Result<(Answers, Vec<String>)> {
         let membership = &self.replica.consensus.membership;
         let others: Vec<_> = membership.others().collect();
-        let body = &codec::encode(&request);
-        let calls = others.iter().map(|member| async move {
-            let address = membership.address_of(member);
-            let method = Method::CompareFiles as u32;
-            let client = &self.replica.client;
-            let call = client.call(
-                &address,
-                Some(&member.node_id),
-                Lane::Bulk,
-                method,
-                body.clone(),
-                ANSWER_TIMEOUT,
-            );
-            codec::decode(call.await.ok()?, "a list of files").ok()
-        });
+        let ask = |member| self.ask_member(member, Method::CompareFiles, &request, ANSWER_TIMEOUT);
+        let calls: Vec<_> = others.iter().map(ask).collect();
         let calls = join_all(calls);
-        let own = self.answer_comparison(CompareFilesRequest { duplicates: Vec::new(), ..request });
+        let own = self
+            .answer_comparison(CompareFilesRequest { duplicates: Vec::new(), ..request.clone() });
         let (own, responses) = tokio::join!(own, calls);
         let mut answers = Answers::from([(self.replica.node_id().to_owned(), own?)]);
         let mut silent = Vec::new();

@@ -2,27 +2,31 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
-use quorumlite_pages::proto::{Access, Runner};
-use quorumlite_pages::store::{Difference, Finding, Found};
+use quorumlite_pages::proto::{Access, Runner, Supervise};
+use quorumlite_pages::store::{Difference, Examined, Finding, Found};
 use quorumlite_system::Fence;
 
+use super::RETRY_INTERVAL;
 use super::rules::{Action, Circumstances, decide};
 use crate::databases::Databases;
 use crate::databases::gates::Subject;
 
 /// One call gives up if the files keep changing for this many steps.
 const MAX_STEPS: usize = 200;
+/// Another program may be about to fill an empty file, as `git` and `cp` do.
+const FILL_TIME: Duration = Duration::from_millis(500);
 
 /// The next thing to do about a file.
 struct Step {
     /// The database concerned. After a rename, that is the old name.
     name: String,
     difference: Difference,
+    file: Examined,
     action: Action,
     /// That of the command to which the action is credited.
     fence: Option<Fence>,
@@ -44,6 +48,7 @@ impl Step {
         self.name == other.name
             && self.difference == other.difference
             && self.action == other.action
+            && self.file == other.file
     }
 }
 
@@ -58,12 +63,27 @@ impl Databases {
     ) -> Result<bool> {
         // After a power cut, the file may have commits that this node has not applied again yet.
         self.refresh(Consistency::Linearizable, deadline).await?;
+        let filled_by = env::now() + FILL_TIME;
         let mut has_restored = false;
         for _ in 0..MAX_STEPS {
             let Some(step) = self.plan(name, access).await? else { return Ok(true) };
             match step.action {
                 Action::Leave => return Ok(false),
-                Action::Refuse => return Err(self.refuse(&step.name, step.problem)),
+                Action::Refuse => {
+                    if step.difference == Difference::NewAfterDrop
+                        && !self.runners.borrow().is_empty()
+                    {
+                        self.dispute(&step.name).await?;
+                    }
+                    return Err(self.refuse(&step.name, step.problem));
+                }
+                _ if step.file.is_empty
+                    && access != Some(Access::Create)
+                    && env::now() < filled_by =>
+                {
+                    env::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
                 // A repair that has not helped is not repeated at once.
                 Action::Restore if has_restored => break,
                 _ => self.take_step(&step, name, access, deadline).await?,
@@ -99,14 +119,20 @@ impl Databases {
         tickets.sort_by_key(|ticket| ticket.name != step.name);
         let committed = match (step.action, &tickets[..]) {
             (Action::Drop, [ticket]) => self.commit_deletion(ticket, step.fence).await,
-            (Action::Adopt, [ticket]) => self.commit_file(ticket, step.fence).await,
-            (Action::Rename, [old, new]) => self.commit_rename(old, new, step.fence).await,
-            _ => return self.restore(&step.name, step.new_name(), step.problem.clone()).await,
+            (Action::Adopt, [ticket]) => self.commit_file(ticket, step.file, step.fence).await,
+            (Action::Rename, [old, new]) => {
+                self.commit_rename(old, new, step.file, step.fence).await
+            }
+            _ => {
+                return self
+                    .restore(&step.name, step.new_name(), step.file, step.problem.clone())
+                    .await;
+            }
         };
         drop(tickets);
         match committed {
             Err(error) if step.problem.is_some() && is_bad_file(&error) => {
-                self.restore(&step.name, step.new_name(), step.problem.clone()).await
+                self.restore(&step.name, step.new_name(), step.file, step.problem.clone()).await
             }
             committed => committed,
         }
@@ -138,7 +164,8 @@ impl Databases {
                 if !self.store.has_bad_sector(&name) || self.replica.has_only_copy() {
                     return Err(error.clone());
                 }
-                Finding { difference: Difference::Damaged, is_recent: false }
+                let file = Examined::at(&self.store.places().paths(&name).database);
+                Finding { difference: Difference::Damaged, is_recent: false, file }
             }
             _ => self.store.examine(&name)?,
         };
@@ -147,7 +174,14 @@ impl Databases {
         let (circumstances, fence) =
             self.circumstances(&name, &finding, access.filter(|_| name == opened));
         let action = decide(&finding.difference, circumstances);
-        Ok(Some(Step { name, difference: finding.difference, action, fence, problem: found.err() }))
+        Ok(Some(Step {
+            name,
+            difference: finding.difference,
+            file: finding.file,
+            action,
+            fence,
+            problem: found.err(),
+        }))
     }
 
     /// The database to deal with first: the one whose file is now at the path of `name`, or else `name`.
@@ -174,7 +208,9 @@ impl Databases {
     ) -> (Circumstances, Option<Fence>) {
         let places = self.store.places();
         let runners = self.runners.borrow();
-        let first = runners.first().copied().unwrap_or_default();
+        let rank =
+            |runner: &&Supervise| (runner.runner() == Runner::Command, runner.fence.is_some());
+        let first = runners.iter().max_by_key(rank).copied().unwrap_or_default();
         let mut circumstances = Circumstances {
             is_standalone: self.replica.has_only_copy()
                 || InjectedBug::AdoptChangedFile.is_active(),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::FetchRequest;
-use quorumlite_pages::store::{FILES_TARGET, Store};
+use quorumlite_pages::store::{Examined, FILES_TARGET, Store};
 
 use crate::consensus::{codec, fetch_database};
 use crate::databases::Databases;
@@ -21,6 +21,7 @@ impl Databases {
         &self,
         name: &str,
         new_name: Option<&str>,
+        mut examined: Examined,
         problem: Option<Error>,
     ) -> Result<()> {
         let owned = name.to_owned();
@@ -29,6 +30,7 @@ impl Databases {
         };
         let findings = &self.replica.file_faults.findings;
         findings.send_if_modified(|findings| findings.damaged.insert(name.to_owned()));
+        let is_renamed = new_name.is_some();
         // On a standalone node, a renamed file is the only copy.
         let new_name = new_name.filter(|_| !self.replica.has_only_copy()).map(str::to_owned);
         let restore = move |store: &Store| {
@@ -37,7 +39,10 @@ impl Databases {
                 _ = store.complete_renamed(&owned, &new_name);
                 store.set_aside_foreign(&new_name)?;
             }
-            store.restore(&owned)
+            if is_renamed {
+                examined = Examined::at(&store.places().paths(&owned).database);
+            }
+            store.restore(&owned, examined)
         };
         if !self.on_store(restore).await?? {
             self.fetch(name, problem.clone()).await?;
@@ -85,10 +90,7 @@ impl Databases {
         }
         let places = self.store.places();
         let path = places.paths(name).database;
-        let way_back = match self.store.last_copy_of(name) {
-            Some(copy) => format!("run: {}", places.load_command(&copy, name)),
-            None => "follow the line about it in the logs of the machines".to_owned(),
-        };
+        let way_back = self.way_back(name);
         let message = format!(
             "the database {name:?} was dropped or renamed, and another program's file then took its \
              name, so both are kept until you choose. If the application copies databases itself, give \
@@ -102,7 +104,7 @@ impl Databases {
     fn advise(&self, name: &str, problem: Error, reason: &str) -> Error {
         let places = self.store.places();
         problem.with_advice(format_args!(
-            "{reason}, and nothing was deleted. Put the right file or its volume back. Or get a backup \
+            "{reason}, and nothing was deleted. Put the right file or its volume back. Or restore a backup \
              with `quorumlite restore`, and load that or any other file with: {}",
             places.load_command("FILE".as_ref(), name)
         ))

@@ -48,7 +48,9 @@ pub(super) fn decide(difference: &Difference, circumstances: Circumstances) -> A
     let may_reuse_name = is_standalone || adopts_replaced;
 
     match difference {
-        Difference::NewAfterDrop if !may_reuse_name && access.is_some() => Action::Refuse,
+        Difference::NewAfterDrop if !may_reuse_name && (may_commit || access.is_some()) => {
+            Action::Refuse
+        }
         Difference::New | Difference::NewAfterDrop if may_commit && is_for_writing => Action::Adopt,
         Difference::New | Difference::NewAfterDrop => Action::Leave,
         Difference::Written if may_commit => Action::Adopt,
@@ -96,7 +98,7 @@ mod tests {
             (New,          None,         false, [Leave,   Leave,   Leave,   Leave,   Leave,   Leave]),
             (New,          Some(Read),   false, [Leave,   Leave,   Leave,   Leave,   Leave,   Leave]),
             (New,          Some(Write),  false, [Adopt,   Adopt,   Adopt,   Adopt,   Leave,   Adopt]),
-            (NewAfterDrop, None,         false, [Leave,   Leave,   Leave,   Leave,   Leave,   Leave]),
+            (NewAfterDrop, None,         false, [Refuse,  Leave,   Leave,   Refuse,  Leave,   Leave]),
             (NewAfterDrop, Some(Read),   false, [Refuse,  Leave,   Leave,   Refuse,  Refuse,  Leave]),
             (NewAfterDrop, Some(Write),  false, [Refuse,  Adopt,   Adopt,   Refuse,  Refuse,  Adopt]),
             (Written,      None,         true,  [Adopt,   Adopt,   Adopt,   Adopt,   Restore, Adopt]),

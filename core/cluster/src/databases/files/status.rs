@@ -10,7 +10,7 @@ impl Databases {
     pub(crate) fn error(&self) -> Option<String> {
         let obstacle = self.files.new_places.obstacle.lock().clone();
         let obstacle = obstacle.filter(|obstacle| obstacle.needs_user);
-        obstacle.map(|obstacle| obstacle.reason).or_else(|| self.replica.file_faults.refusal())
+        obstacle.map(|obstacle| obstacle.reason).or_else(|| self.refusal())
     }
 
     /// See `Status::database_warning`.
@@ -19,12 +19,12 @@ impl Databases {
         let shared_damage = self.replica.file_faults.findings.borrow().shared_damage.clone();
         let warnings = [
             obstacle.map(|obstacle| obstacle.reason),
-            self.replica.file_faults.refusal().or_else(|| self.describe_problem()),
+            self.refusal().or_else(|| self.describe_problem()),
             shared_damage,
             self.describe_kept(),
             self.describe_unplaced(),
         ];
-        warnings.into_iter().flatten().reduce(|all, next| format!("{all}\nAlso, {next}"))
+        warnings.into_iter().flatten().reduce(|all, next| format!("{all}\n{next}"))
     }
 
     /// See `Status::kept_files`.
@@ -40,6 +40,12 @@ impl Databases {
         unknown.take(MAX_LISTED).cloned().collect()
     }
 
+    fn refusal(&self) -> Option<String> {
+        let dispute =
+            || self.store.disputes().iter().find_map(|(name, _)| self.describe_dispute(name));
+        self.replica.file_faults.refusal().or_else(dispute)
+    }
+
     fn describe_problem(&self) -> Option<String> {
         let problems = self.store.problems();
         let (_, error) = problems.first()?;
@@ -49,7 +55,7 @@ impl Databases {
     }
 
     fn describe_kept(&self) -> Option<String> {
-        let (path, name) = self.store.kept_files().pop()?;
+        let (path, name) = self.store.kept_files().into_iter().take(MAX_LISTED).next_back()?;
         Some(self.store.describe_kept(&path, &name))
     }
 

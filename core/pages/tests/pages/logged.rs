@@ -1,0 +1,141 @@
+//! A store that can read its log again restores files from it, and saves complete copies.
+
+use std::fs;
+use std::sync::{Arc, Mutex};
+
+use quorumlite_pages::proto::{Change, State};
+use quorumlite_pages::store::{Difference, Entry, Store};
+use quorumlite_pages::{ChangeEncoder, Pages, Paths, Places, Writer};
+use tempfile::TempDir;
+
+use crate::history::{History, Image};
+
+const NAME: &str = "app.db";
+
+/// The log of one database, in a folder that is a place.
+struct Log {
+    dir: TempDir,
+    entries: Arc<Mutex<Vec<Entry>>>,
+    image: Image,
+    state: State,
+}
+
+impl Log {
+    /// The first entry creates the database.
+    fn new() -> Log {
+        let mut image = History::generate(1, 512, 20).image(20).clone();
+        let shape = image.shape();
+        let encoder = ChangeEncoder { database: NAME, base: State::default(), shape };
+        let read = |number, page: &mut [u8]| Ok(image.read(number, page)?);
+        let creation = encoder.encode(None, 1..=shape.page_count, read, |_| panic!()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = Log { dir, entries: Arc::default(), image, state: State::default() };
+        log.append(creation);
+        log
+    }
+
+    fn append(&mut self, change: Change) {
+        self.state = State { index: self.state.index + 1, ..change.result() };
+        self.entries.lock().unwrap().push((self.state.index, vec![change]));
+    }
+
+    /// A commit that changes one byte in each of these pages.
+    fn change(&mut self, pages: &[u32]) -> Change {
+        let mut old = self.image.clone();
+        for number in pages {
+            let byte = &mut self.image.bytes[*number as usize * 512 - 1];
+            *byte = byte.wrapping_add(1);
+        }
+        let encoder = ChangeEncoder { database: NAME, base: self.state, shape: old.shape() };
+        let read = |number, page: &mut [u8]| Ok(self.image.read(number, page)?);
+        encoder.encode(Some(&mut old), pages.iter().copied(), read, |_| panic!()).unwrap()
+    }
+
+    fn commit(&mut self, pages: &[u32]) {
+        let change = self.change(pages);
+        self.append(change);
+    }
+
+    /// Opens a store whose catalog has `state`.
+    fn open(&self, state: State) -> Store {
+        let places = Places::parse(&[self.dir.path().to_owned()]).unwrap();
+        fs::create_dir_all(places.dir()).unwrap();
+        let entries = self.entries.clone();
+        let read = move |index| Ok(entries.lock().unwrap()[index as usize - 1].1.clone());
+        let indexes = (0, state.index, state.index);
+        Store::open(places, vec![(NAME.to_owned(), state)], indexes, Box::new(read)).unwrap()
+    }
+
+    fn apply(&self, store: &Store) {
+        let entries = self.entries.lock().unwrap().clone();
+        store.apply(&entries, self.state.index);
+    }
+}
+
+#[test]
+fn the_log_completes_a_partly_checkpointed_file_that_has_lost_its_wal() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    assert!(store.checkpoint(NAME, true).unwrap());
+    log.commit(&[2, 3]);
+    log.apply(&store);
+    let snapshot = store.snapshot(NAME).unwrap();
+    log.commit(&[3]);
+    log.apply(&store);
+    // The file gets page 2 of the first commit, but not page 3.
+    assert!(!store.checkpoint(NAME, false).unwrap());
+    assert_eq!(store.sync(), log.state.index);
+    drop((snapshot, store));
+    fs::remove_file(log.dir.path().join("app.db-wal")).unwrap();
+
+    let store = log.open(log.state);
+    store.inspect(NAME).unwrap_err();
+    let finding = store.examine(NAME).unwrap();
+    assert_eq!(finding.difference, Difference::Damaged);
+    assert!(store.restore(NAME, finding.file).unwrap());
+    assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == log.image);
+    assert_eq!(store.kept_files(), []);
+}
+
+#[test]
+fn a_copy_has_the_commits_that_are_applied_together_with_the_drop_or_the_load() {
+    for is_drop in [true, false] {
+        let mut log = Log::new();
+        log.commit(&[2]);
+        let last_version = log.image.clone();
+        let discard = if is_drop {
+            ChangeEncoder::drop(NAME, log.state).unwrap()
+        } else {
+            Change { is_replacement: true, ..log.change(&[3]) }
+        };
+        log.append(discard);
+        let store = log.open(State::default());
+        log.apply(&store);
+
+        let database = store.last_copy_of(NAME).unwrap();
+        let paths = Paths { database, checksums: log.dir.path().join("sums"), obstacle: None };
+        assert!(Image::of(&mut Writer::open(&paths, None).unwrap()).unwrap() == last_version);
+        assert_eq!(log.dir.path().join(NAME).exists(), !is_drop);
+    }
+}
+
+#[test]
+fn a_decision_about_one_file_does_not_affect_the_next() {
+    let log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    let path = log.dir.path().join(NAME);
+    let replace = |text| {
+        fs::write(log.dir.path().join("new"), text).unwrap();
+        fs::rename(log.dir.path().join("new"), &path).unwrap();
+    };
+    replace("first");
+    store.inspect(NAME).unwrap_err();
+    let examined = store.examine(NAME).unwrap().file;
+    replace("second");
+
+    assert!(store.restore(NAME, examined).unwrap_err().retryable());
+    assert!(store.adopt(NAME, examined, |_| panic!(), |_| panic!()).unwrap_err().retryable());
+    assert_eq!(fs::read_to_string(&path).unwrap(), "second");
+}
