@@ -342,6 +342,9 @@ else
 	$(unknown)
 endif
 
+files-test: python-build ## Mix commits, file operations and faults under `run` (QUORUMLITE_FILE_STEPS=2000, QUORUMLITE_FILE_SEED=1)
+	export QUORUMLITE_FILE_STEPS=$(or $(QUORUMLITE_FILE_STEPS),2000); $(PYTEST) --capture=no tests/test_run_model.py
+
 vfs-memory-test: python-build ## Run the differential test of the VFS under Valgrind (QUORUMLITE_DIFFERENTIAL_SEEDS=15)
 	export QUORUMLITE_VALGRIND=1; $(PYTEST) tests/test_pages_differential.py
 

@@ -11,9 +11,15 @@ import textwrap
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 import quorumlite
+
+if TYPE_CHECKING:
+    from deployments import Deployment, Member
+
+pytest.register_assert_rewrite("deployments")
 
 # A timeout that only a hang exceeds.
 HANG = 60.0
@@ -126,3 +132,23 @@ def fleet(tmp_path: Path) -> Iterator[Fleet]:
     fleet = Fleet(tmp_path)
     yield fleet
     fleet.server.close()
+
+
+@pytest.fixture
+def deployment(tmp_path: Path) -> Iterator[Deployment]:
+    """Three machines for `run --instances one`, which have not started."""
+    import deployments  # It imports this module.
+
+    deployment = deployments.Deployment(tmp_path)
+    with deployments.cleaning_up(deployment.members):
+        yield deployment
+
+
+@pytest.fixture
+def single(tmp_path: Path) -> Iterator[Member]:
+    """A machine for `run` without a cluster, which has not started."""
+    import deployments  # It imports this module.
+
+    member = deployments.Member(tmp_path / "single")
+    with deployments.cleaning_up([member]):
+        yield member

@@ -62,13 +62,15 @@ class Site:
         self.node = self.data / ".quorumlite"
         self.variables = {"XDG_CACHE_HOME": str(folder / "cache")}
         self.flags = ["--database", "data/"]
+        # A command that starts `run`, for example with other limits.
+        self.launcher: list[str] = []
         self.process: subprocess.Popen[str] | None = None
 
     def spawn(self) -> None:
         """Start the application without waiting for it."""
         with open(self.folder / "errors", "a") as errors:
             self.process = subprocess.Popen(
-                [*TOOL, "run", *self.flags, "--", sys.executable, "-c", AGENT],
+                [*self.launcher, *TOOL, "run", *self.flags, "--", sys.executable, "-c", AGENT],
                 cwd=self.folder,
                 env=os.environ | self.variables,
                 stdin=subprocess.PIPE,
