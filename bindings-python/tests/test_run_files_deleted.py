@@ -212,7 +212,7 @@ def test_deleted_exports_do_not_fill_the_disks(deployment: Deployment) -> None:
         active = deployment.start()
         active.write([1], padding=10 << 20)
         standby = deployment.standbys[0]
-        standby.replace_file([7], "kept.db")
+        write_plain(standby.data / "kept.db", [7])
         active.write([1], "kept.db")
         # Together, the exports are larger than a disk.
         for number in range(21):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import time
 from pathlib import Path
 
 import pytest
@@ -23,45 +22,51 @@ pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and proce
 slow = pytest.mark.slow
 
 
-@pytest.mark.parametrize("mode", ["delete", pytest.param("wal", marks=slow)])
-def test_the_log_replaces_a_wal_that_was_deleted_after_a_kill(single: Member, mode: str) -> None:
+def write_steadily(member: Member, mode: str, seconds: float) -> list[int]:
+    """Return the committed rows.
+
+    Every two seconds, a node syncs its files and no longer needs the log to recover from a crash.
+    While the commits continue, they are still only in the WAL.
+    """
+    member.write([0])
+    member.run(f"""
+        import itertools, time
+        db = open_in({mode!r})
+        end = time.monotonic() + {seconds}
+        for value in itertools.count(1):
+            time.sleep(0.02)
+            insert(db, [value])
+            if time.monotonic() > end:
+                break
+    """)
+    return list(range(member.run("value") + 1))
+
+
+@pytest.mark.parametrize(
+    ("mode", "seconds"),
+    [("wal", 0), pytest.param("wal", 6, marks=slow), pytest.param("delete", 6, marks=slow)],
+)
+def test_the_log_replaces_a_wal_that_was_deleted_after_a_kill(
+    single: Member, mode: str, seconds: float
+) -> None:
     single.start()
-    single.write([1])
-    single.run(f"db = open_in({mode!r})\nfor value in (2, 3): insert(db, [value])")
+    rows = write_steadily(single, mode, seconds)
     single.kill()
     (single.data / "app.db-wal").unlink()
     single.start()
-    single.write([4])
-    assert single.read() == [1, 2, 3, 4]
+    single.write([-1])
+    assert single.read() == [*rows, -1]
     assert not single.kept()
 
 
 @slow
-def test_the_log_replaces_a_wal_that_was_already_synced(single: Member) -> None:
-    single.start()
-    single.write([1])
-    single.run("db = open_in('wal'); insert(db, [2])")
-    # The node syncs its files every two seconds, and a restart replays only what follows.
-    time.sleep(5)
-    single.run("insert(db, [3])")
-    single.kill()
-    (single.data / "app.db-wal").unlink()
-    single.start()
-    assert single.read() == [1, 2, 3]
-
-
-@slow
 def test_the_log_replaces_the_wals_of_a_whole_cluster(deployment: Deployment) -> None:
-    active = deployment.start_with([1])
-    active.run("db = open_in('wal'); insert(db, [2])")
-    # As above.
-    time.sleep(5)
-    active.run("insert(db, [3])")
+    rows = write_steadily(deployment.start(), "wal", seconds=6)
     for member in deployment.members:
         member.kill()
         (member.data / "app.db-wal").unlink()
     deployment.start()
-    deployment.check_usable([1, 2, 3])
+    deployment.check_usable(rows)
 
 
 @pytest.mark.parametrize("end", ["stop", pytest.param("kill", marks=slow)])
