@@ -286,7 +286,7 @@ def test_a_job_without_run_is_locked_out_of_an_idle_site(deployment: Deployment)
 def test_a_writer_is_reported_if_the_descriptors_cannot_lock_it_out(deployment: Deployment) -> None:
     deployment.start_with([1])
     standby = deployment.standbys[0]
-    names = [f"{number}.db" for number in range(300)]
+    names = [f"{number:03}.db" for number in range(300)]
     for name in names:
         deployment.active.write([1], name)
     standby.until_file([1], names[-1])

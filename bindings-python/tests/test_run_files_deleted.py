@@ -241,3 +241,27 @@ def test_deleted_exports_do_not_fill_the_disks(deployment: Deployment) -> None:
         standby.until_kept([7], "kept.db")
         commands[-1].run()
         deployment.check_usable([1], name)
+
+
+@slow
+def test_a_copy_expires_after_an_hour(single: Member) -> None:
+    single.start()
+    single.write([1])
+    for value in (2, 3):
+        single.load(write_plain(single.folder / f"{value}.db", [value]))
+    single.stop()
+
+    def make_older(undo: LoadCommand, minutes: int) -> Path:
+        folder = undo.file.parent
+        microseconds, version = folder.name.split("-")
+        earlier = int(microseconds) - minutes * 60_000_000
+        return folder.rename(folder.with_name(f"{earlier}-{version}"))
+
+    first, second = single.undo_commands()
+    expired = make_older(first, minutes=61)
+    recent = make_older(second, minutes=55)
+    single.start()
+    assert expired.name in single.until_line("has expired")
+    eventually(lambda: not expired.exists())
+    single.stop()
+    assert rows_in(recent / "app.db") == [2]
