@@ -72,4 +72,13 @@ class LoopDisk:
         succeeds("umount", "--lazy", self.folder)
 
     def _mount(self) -> bool:
-        return succeeds("mount", "-o", "loop,noatime,noinit_itable", self.image, self.folder)
+        # `mount -o loop` would reuse the file system that was shut down, if a mount namespace that
+        # another program has created meanwhile still has it.
+        attach = ["losetup", "--find", "--show", str(self.image)]
+        device = subprocess.run(attach, capture_output=True, text=True, check=False).stdout.strip()
+        if not device:
+            return False
+        is_mounted = succeeds("mount", "-o", "noatime,noinit_itable", device, self.folder)
+        # This takes effect when the device is unmounted.
+        succeeds("losetup", "--detach", device)
+        return is_mounted

@@ -122,10 +122,14 @@ def test_a_replaced_file_is_set_aside_and_the_named_command_loads_it(
 
 
 @slow
-def test_a_truncated_file_is_restored(deployment: Deployment) -> None:
+@pytest.mark.parametrize("connection", ["closed", "open"])
+def test_a_truncated_file_is_restored(deployment: Deployment, connection: str) -> None:
     active = deployment.start_with([1])
+    active.run("db = open_in('wal'); insert(db, [2])")
+    if connection == "closed":
+        active.run("db.close()")
     os.truncate(active.data / "app.db", 0)
-    deployment.check_usable([1])
+    deployment.check_usable([1, 2])
     assert not deployment.lines("was dropped")
 
 

@@ -432,6 +432,22 @@ class Scenario:
 
 
 @pytest.mark.slow
+def test_a_power_cut_loses_what_was_not_synced(tmp_path: Path) -> None:
+    disk = LoopDisk(tmp_path / "disk")
+    if not disk.create():
+        pytest.skip("needs root and loop devices on Linux")
+    try:
+        file = disk.folder / "file"
+        file.write_bytes(b"old")
+        disk.sync()
+        overwrite(file, 0, b"new")
+        disk.cut_power()
+        assert file.read_bytes() == b"old"
+    finally:
+        disk.unmount()
+
+
+@pytest.mark.slow
 def test_files_follow_the_model(tmp_path: Path) -> None:
     print(f"QUORUMLITE_FILE_SEED={SEED} QUORUMLITE_FILE_STEPS={STEPS}")
     with contextlib.ExitStack() as cleanup:
