@@ -194,3 +194,52 @@ def test_a_rename_on_a_standby_never_spreads(deployment: Deployment, takes_over:
     deployment.until_files("missing", "b.db")
     assert standby.kept("b.db")
     assert standby.databases() == {"a.db"}
+
+
+@slow
+@pytest.mark.parametrize(
+    ("renames", "expected"),
+    [
+        pytest.param(["a c", "c d"], {"b": [2, 4], "d": [1, 3]}, id="chain"),
+        pytest.param(["a c", "c a"], {"a": [1, 3], "b": [2, 4]}, id="back"),
+        pytest.param(["b c", "a b"], {"b": [1, 3], "c": [2, 4]}, id="rotation"),
+        pytest.param(["a c", "b a", "c b"], {"a": [2, 4], "b": [1, 3]}, id="swap"),
+    ],
+)
+def test_renames_in_quick_succession_keep_every_commit(
+    deployment: Deployment, renames: list[str], expected: dict[str, list[int]]
+) -> None:
+    active = deployment.start_with([1], "a")
+    deployment.start_with([2], "b")
+    active.run(f"""
+        a = connect("a")
+        b = connect("b")
+        insert(a, [3])
+        insert(b, [4])
+        for old, new in map(str.split, {renames}):
+            os.rename("data/" + old, "data/" + new)
+        a.close()
+        b.close()
+    """)
+    for name, rows in expected.items():
+        deployment.check_usable(rows, name)
+    until_equal(active.databases, set(expected))
+
+
+@slow
+@pytest.mark.parametrize("moved", ["folder", "file and journals"])
+def test_a_rename_that_includes_the_wal_keeps_every_commit(
+    deployment: Deployment, moved: str
+) -> None:
+    active = deployment.start()
+    active.run("os.mkdir('data/ann'); db = open_in('wal', 'ann/app.db'); insert(db, [1])")
+    if moved == "folder":
+        active.run("os.rename('data/ann', 'data/bob')")
+    else:
+        active.run("""
+            for name in sorted(os.listdir("data/ann")):
+                os.renames("data/ann/" + name, "data/bob/" + name)
+        """)
+    deployment.check_usable([1], "bob/app.db")
+    deployment.until_files("missing", "ann/app.db")
+    assert not deployment.lines("was dropped")

@@ -51,6 +51,8 @@ class Scenario:
         self.checker = Checker(deployment)
         self.random = random.Random(SEED)
         self.numbers = itertools.count(1)
+        # An earlier main file of each name, as a repository or a deployment would have it.
+        self.old_copies: dict[str, bytes] = {}
         self.counts: collections.Counter[str] = collections.Counter()
 
     def run(self) -> None:
@@ -136,7 +138,10 @@ class Scenario:
     # Commits
 
     def commit(self) -> None:
-        self.commit_to(self.existing_name())
+        name = self.existing_name()
+        if self.random.random() < 0.3:
+            self.old_copies[name] = (self.active.data / name).read_bytes()
+        self.commit_to(name)
 
     def create(self) -> None:
         self.commit_to(self.free_name())
@@ -307,7 +312,7 @@ class Scenario:
         undos = [undo for undo in self.checker.undos() if undo.command.member.process]
         if undos:
             undo = undos[int(position * len(undos))]
-            print(f" {undo.command};", end="")
+            print(f" {undo.command.file};", end="")
             undo.command.run()
             self.checker.expect(self.model.load(undo.loss.name, undo.loss.rows))
             self.open(undo.loss.name, self.model)
@@ -356,13 +361,17 @@ class Scenario:
         """Do something that must change no database. Return the rows that must be kept, if any."""
         path = member.data / name
         value = next(self.numbers)
-        way = self.choose("replace", "copy over", "four bytes", "truncate", *more_ways)
+        way = self.choose("replace", "copy over", "old copy", "four bytes", "truncate", *more_ways)
         if way == "replace":
             member.replace_file([value], name)
             return [value]
         if way == "copy over":
             # A checkpoint may write to the same file, so these rows need not survive.
             shutil.copy2(write_plain(member.folder / f"foreign-{value}.db", [value]), path)
+        elif way == "old copy":
+            incoming = member.folder / "incoming"
+            incoming.write_bytes(self.old_copies.get(name) or path.read_bytes())
+            incoming.replace(path)
         elif way == "four bytes":
             offset = int(self.random.random() * path.stat().st_size) // 4 * 4
             print(f" at {offset};", end="")
