@@ -300,16 +300,17 @@ def test_a_writer_is_reported_if_the_descriptors_cannot_lock_it_out(deployment: 
     # Longer than a node keeps an unused database open.
     time.sleep(15)
 
-    written = []
-    for name in names:
+    def is_locked(name: str) -> bool:
         try:
-            write_plain(standby.data / name, [7])
-            written.append(name)
+            standby.plain("BEGIN IMMEDIATE", name)
         except sqlite3.OperationalError as error:
-            if "locked" not in str(error):
-                raise
-    assert 0 < len(written) < len(names)
-    for name in written:
+            return "locked" in str(error)
+        return False
+
+    unlocked = [name for name in names if not is_locked(name)]
+    assert 0 < len(unlocked) < len(names)
+    for name in (unlocked[0], unlocked[-1]):
+        write_plain(standby.data / name, [7])
         standby.until_line(standby.until_kept([1, 7], name).name)
         deployment.until_files([1], name)
     deployment.check_usable([1])

@@ -5,13 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+from pathlib import Path
 
 import pytest
-from deployments import (
-    Deployment,
-    rows_in,
-    write_plain,
-)
+from deployments import Deployment, LoadCommand, Member, rows_in, write_plain
 from disks import small_disk
 from machines import eventually
 from sites import RemoteError

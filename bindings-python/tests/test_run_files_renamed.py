@@ -7,12 +7,7 @@ import shutil
 import time
 
 import pytest
-from deployments import (
-    TABLE,
-    Deployment,
-    rows_in,
-    write_plain,
-)
+from deployments import TABLE, Deployment, rows_in, until_equal, write_plain
 from machines import eventually
 from sites import RemoteError
 

@@ -8,14 +8,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from deployments import (
-    Deployment,
-    Member,
-    remove_journals,
-    rows_in,
-    until_equal,
-    write_plain,
-)
+from deployments import Deployment, Member, remove_journals, rows_in, until_equal, write_plain
 from machines import eventually
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
