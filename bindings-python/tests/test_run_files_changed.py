@@ -134,6 +134,18 @@ def test_a_truncated_file_is_restored(deployment: Deployment, connection: str) -
 
 
 @slow
+def test_the_wal_of_a_killed_member_does_not_overwrite_another_file(deployment: Deployment) -> None:
+    deployment.start_with([1])
+    standby = deployment.standbys[0]
+    standby.kill()
+    # The WAL has every page of so new a database, and therefore hides those of the other file.
+    standby.replace_file([7])
+    deployment.start()
+    deployment.check_usable([1])
+    standby.until_kept([7])
+
+
+@slow
 def test_no_machine_overrules_the_others_when_all_are_active(deployment: Deployment) -> None:
     deployment.configure("--database", "data/", instances="all")
     deployment.spawn()
