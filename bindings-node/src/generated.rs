@@ -505,6 +505,8 @@ pub struct Status {
     pub local_read_percent: Option<u32>,
     pub database_warning: Option<String>,
     pub commit_error: Option<String>,
+    pub wal_bytes: f64,
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -561,6 +563,8 @@ impl From<quorumlite::Status> for Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            wal_bytes: from.wal_bytes as f64,
+            wal_warning: from.wal_warning,
         }
     }
 }

@@ -384,6 +384,8 @@ pub(crate) struct Status {
     pub local_read_percent: Option<u32>,
     pub database_warning: Option<String>,
     pub commit_error: Option<String>,
+    pub wal_bytes: u64,
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -440,6 +442,8 @@ impl From<quorumlite::Status> for Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }
@@ -776,6 +780,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("local_read_percent", self.local_read_percent)?;
         dict.set_item("database_warning", self.database_warning)?;
         dict.set_item("commit_error", self.commit_error)?;
+        dict.set_item("wal_bytes", self.wal_bytes)?;
+        dict.set_item("wal_warning", self.wal_warning)?;
         Ok(dict)
     }
 }

@@ -542,10 +542,9 @@ class Comparison:
         self.last = n
 
     def align_modes(self, step: Step) -> bool:
-        """Intended: no mode blocks other connections. Returns whether both sides run `step`."""
+        """Intended: no mode blocks readers. Returns whether both sides run `step`."""
         n, method = step[:2]
         if method == "locking_mode" and self.kind != "single":
-            self.call(1, step)
             return False
         if self.kind == "overlap":
             self.sides[0].prepare("a.db")

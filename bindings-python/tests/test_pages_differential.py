@@ -5,7 +5,8 @@ QUORUMLITE_VALGRIND=1, which `make vfs-memory-test` sets, runs them under Valgri
 
 These differences are intended, and differential.py marks where it allows them:
 
-1. Readers and a writer never block each other, in any journal mode or locking mode.
+1. Readers and a writer never block each other, in any journal mode. A connection in exclusive
+   locking mode blocks only other writers.
 2. A connection may leave WAL mode while others are open. They stay in it.
 3. A transaction with a stale snapshot may write if no page that it has read has changed.
 4. After a change of the page size, other connections fail until they are opened again.

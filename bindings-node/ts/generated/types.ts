@@ -477,6 +477,12 @@ export interface Status {
   databaseWarning: string | null;
   /** Why this node's last commit failed, if it did. */
   commitError: string | null;
+  /**
+   * The size of the WAL files of this node's open databases in bytes, as of a few seconds ago.
+   */
+  walBytes: number;
+  /** A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process. */
+  walWarning: string | null;
 }
 
 /** A member of the cluster. */

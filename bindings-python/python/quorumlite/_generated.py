@@ -826,6 +826,12 @@ class Status(Record, Ready):
     machine, or was kept aside."""
     commit_error: str | None
     """Why this node's last commit failed, if it did."""
+    wal_bytes: int
+    """The size of the WAL files of this node's open databases in bytes, as of a few seconds
+    ago."""
+    wal_warning: str | None
+    """A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
+    process."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -881,6 +887,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["local_read_percent"],
         fields["database_warning"],
         fields["commit_error"],
+        fields["wal_bytes"],
+        fields["wal_warning"],
     )
 
 

@@ -136,6 +136,10 @@ pub struct Status {
     pub database_warning: Option<String>,
     /// Why this node's last commit failed, if it did.
     pub commit_error: Option<String>,
+    /// The size of the WAL files of this node's open databases in bytes, as of a few seconds ago.
+    pub wal_bytes: u64,
+    /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
+    pub wal_warning: Option<String>,
 }
 
 /// The definition and progress of a change feed.

@@ -65,6 +65,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         line("http", url)?;
     }
     line("log", &format!("index {}, {} bytes", status.last_log_index, status.log_bytes))?;
+    line("wal", &format!("{} bytes", status.wal_bytes))?;
     line("applied", &format!("index {}", status.applied_index))?;
     if let Some(lag) = status.backup_lag_us {
         let seconds = |us: u64| us / 1_000_000;
@@ -93,6 +94,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         &status.failover_warning,
         &status.clock_warning,
         &status.space_warning,
+        &status.wal_warning,
         &status.backup_error,
         &status.options_warning,
         &status.damage,

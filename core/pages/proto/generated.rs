@@ -113,7 +113,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -140,6 +140,9 @@ pub mod request {
         /// Copies the WAL into the database file. If it is true, also empties the WAL.
         #[prost(bool, tag = "8")]
         Checkpoint(bool),
+        /// Starts the WAL from its beginning, if the readers allow that now.
+        #[prost(message, tag = "20")]
+        RewindWal(super::Empty),
         /// Ends the use of the database.
         #[prost(message, tag = "9")]
         Close(super::Empty),
@@ -258,6 +261,9 @@ pub struct Reply {
     pub index: u64,
     #[prost(bool, tag = "5")]
     pub is_lock_wanted: bool,
+    /// The connection should wait, and repeat `rewind_wal` before it writes.
+    #[prost(bool, tag = "10")]
+    pub must_pause: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {

@@ -42,6 +42,7 @@ mod change;
 mod checksum_file;
 mod delta;
 mod error;
+mod exclusive_lock;
 mod file;
 mod files;
 mod lock_file;
@@ -60,6 +61,7 @@ mod writer;
 pub use change::ChangeEncoder;
 pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
+pub use exclusive_lock::ExclusiveLock;
 pub use files::Paths;
 pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,

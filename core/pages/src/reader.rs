@@ -121,6 +121,37 @@ impl Reader {
         Ok(is_accepted)
     }
 
+    /// If the current snapshot is of the last commit, gives it the read mark that a new one would get. It
+    /// then holds back no more of the WAL than necessary, and is protected throughout.
+    ///
+    /// # Errors
+    /// `Malformed` without a snapshot; `Io`.
+    pub fn renew_mark(&mut self) -> Result<()> {
+        let (Some(Snapshot { header, state, .. }), Some((old, _))) = (self.last, self.pin) else {
+            return Err(Error::Malformed);
+        };
+        let index = &self.files.index;
+        let is_copied = index.backfilled() == state.frames;
+        let is_best =
+            if is_copied { old == 0 } else { old != 0 && index.mark(old) == state.frames };
+        if is_best {
+            return Ok(());
+        }
+        let Some((new, frame)) = self.lock_mark(state.frames)? else { return Ok(()) };
+        let skipped = if new == 0 { state.frames } else { index.backfilled() };
+        if frame != state.frames || !self.is_protected(header, new, frame) {
+            return index.unlock_marks(new..new + 1);
+        }
+        self.pin = Some((new, skipped));
+        index.unlock_marks(old..old + 1)
+    }
+
+    /// The size in bytes of the WAL's frames up to the last commit. This needs no system call.
+    pub fn wal_bytes(&self) -> u64 {
+        let state = self.files.index.header().map(|header| header.state());
+        state.map_or(0, |state| state.end_of(state.frames) - state.end_of(0))
+    }
+
     /// Ends the current snapshot, if there is one.
     pub fn end(&mut self) -> Result<()> {
         self.pin.take().map_or(Ok(()), |(mark, _)| self.files.index.unlock_marks(mark..mark + 1))
@@ -135,28 +166,39 @@ impl Reader {
             None => self.files.checksums.position(&header)?,
         };
         let Some((mark, frame)) = self.lock_mark(state.frames)? else { return Ok(None) };
-        let index = &mut self.files.index;
+        let index = &self.files.index;
         self.pin = Some((mark, if mark == 0 { state.frames } else { index.backfilled() }));
-        // Before the lock, a checkpoint may have copied later frames or started the WAL again.
-        if index.header() != Some(header) || mark != 0 && index.mark(mark) != frame {
+        if !self.is_protected(header, mark, frame) {
             return Ok(None);
         }
         let position = position.ok_or(Error::NotOpen)?;
-        index.map_up_to(state.frames)?;
+        self.files.index.map_up_to(state.frames)?;
         self.last = Some(Snapshot { header, state, position });
         Ok(Some(position))
+    }
+
+    /// Whether `mark`, which had the value `frame` and has just been locked, protects the commit `header`.
+    /// Before the lock, a checkpoint may have copied later frames or started the WAL again.
+    fn is_protected(&self, header: Header, mark: usize, frame: u32) -> bool {
+        let index = &self.files.index;
+        index.header() == Some(header) && (mark == 0 || index.mark(mark) == frame)
     }
 
     /// Locks a read mark that protects the first `frames`, and returns it with its value.
     fn lock_mark(&self, frames: u32) -> Result<Option<(usize, u32)>> {
         let index = &self.files.index;
-        if index.backfilled() == frames && index.try_lock_marks(0..1, Lock::Shared)? {
+        // A second lock on a mark that this reader holds would replace the first.
+        let is_other = |mark: &usize| self.pin.is_none_or(|(held, _)| held != *mark);
+        if index.backfilled() == frames
+            && is_other(&0)
+            && index.try_lock_marks(0..1, Lock::Shared)?
+        {
             return Ok(Some((0, frames)));
         }
         // An earlier mark is safe too, but holds back checkpoints more than necessary.
-        let marks = (1..MARKS).map(|mark| (mark, index.mark(mark)));
+        let marks = (1..MARKS).filter(is_other).map(|mark| (mark, index.mark(mark)));
         let mut best = marks.filter(|(_, frame)| *frame <= frames).max_by_key(|(_, frame)| *frame);
-        for mark in 1..MARKS {
+        for mark in (1..MARKS).filter(is_other) {
             if best.is_none_or(|(_, frame)| frame < frames) && index.try_set_mark(mark, frames)? {
                 best = Some((mark, frames));
             }

@@ -209,6 +209,19 @@ impl WalIndex {
         self.file.unlock(mark_locks(marks))
     }
 
+    /// The offset of the lock of the earliest of `marks` that is in use. The caller must hold none of them.
+    pub(crate) fn oldest_lock(&self, marks: Range<usize>) -> Result<Option<u64>> {
+        let mut marks = Vec::from_iter(marks);
+        marks.sort_by_cached_key(|mark| self.mark(*mark));
+        for mark in marks {
+            if !self.try_lock_marks(mark..mark + 1, Lock::Exclusive)? {
+                return Ok(Some(FIRST_MARK_LOCK + mark as u64));
+            }
+            self.unlock_marks(mark..mark + 1)?;
+        }
+        Ok(None)
+    }
+
     /// The last frame after `after` and up to `last` that holds the page `number`.
     pub(crate) fn find(&self, number: u32, after: u32, last: u32) -> Option<u32> {
         let regions = if after < last { locate(after + 1).0..locate(last).0 + 1 } else { 0..0 };

@@ -25,8 +25,9 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
         return;
     }
     let server = Server::new(node, owner, core.stop_servers.clone());
+    let is_under_run = !core.consensus.store().places().is_empty();
     // Bind before spawning, so that a client can connect as soon as the node is open.
-    let acceptor = Acceptor::bind(&dir, SOCKET, false);
+    let acceptor = Acceptor::bind(&dir, SOCKET, is_under_run);
     let consensus = core.consensus.clone();
     // Clients read the files without asking.
     let report_failure = async move {

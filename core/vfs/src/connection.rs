@@ -8,6 +8,9 @@
 //! - A write transaction that changes no page commits too, because it may have found its work done in
 //!   a version that is outdated or pending.
 
+mod locking_mode;
+mod wal_limit;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -25,6 +28,7 @@ use quorumlite_pages::{
     ChangeEncoder, MAIN, Pages, Paths, Shape, SharedMemory, names, set_shows_wal,
 };
 
+use self::locking_mode::LockingMode;
 use crate::client::{Client, is_node_gone, should_retry};
 use crate::dirty_pages::split;
 use crate::errors::exclusive_mode;
@@ -37,6 +41,8 @@ use crate::snapshot::Snapshot;
 const EARLY_ATTEMPTS: u32 = 3;
 /// A transaction does not begin if the files are replaced this often meanwhile.
 const BEGIN_ATTEMPTS: u32 = 100;
+/// A transaction that has paused this often for a large WAL begins anyway.
+const MAX_PAUSES: u32 = 4;
 /// How long a connection that is being opened waits for the node.
 const OPENING_TIME: Duration = Duration::from_secs(1);
 const CACHE_WORDS: usize = 512;
@@ -79,6 +85,11 @@ pub(crate) struct Connection {
     is_settled: bool,
     /// SQLite's cache may have pages of a commit that is not known to have succeeded.
     has_read_pending: bool,
+    /// See [`crate::Native::set_runs_single_writes`].
+    pub(crate) runs_single_writes: bool,
+    /// The size of the real WAL in bytes after the last attempt to have it rewound.
+    tried_wal_bytes: u64,
+    locking_mode: LockingMode,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,7 +137,7 @@ enum Lock {
 
 /// Why a transaction cannot write.
 pub(crate) enum Refusal {
-    /// Another transaction has the write lock.
+    /// Another transaction has the write lock, or another connection is in exclusive locking mode.
     Busy,
     /// Another has changed what this one may have read.
     Stale,
@@ -159,6 +170,9 @@ impl Connection {
             phase: Phase::Reading,
             is_settled: false,
             has_read_pending: false,
+            runs_single_writes: false,
+            tried_wal_bytes: 0,
+            locking_mode: LockingMode::default(),
         }
     }
 
@@ -196,7 +210,13 @@ impl Connection {
             }
             chosen => chosen,
         };
+        self.apply_locking_mode()?;
         self.begin(consistency, writes)?;
+        let mut pauses = 0;
+        while writes && pauses < MAX_PAUSES && self.pause_before_reading() {
+            pauses += 1;
+            self.begin(consistency, writes)?;
+        }
         let has_pending_pages = std::mem::take(&mut self.has_read_pending);
         if has_pending_pages && !InjectedBug::KeepPendingPagesInCache.is_active() {
             self.invalidate_cache();
@@ -526,6 +546,9 @@ impl Connection {
             _ => false,
         };
         if !is_confirmed && !self.is_speculative {
+            if self.lock == Lock::Free {
+                self.pause_with_snapshot();
+            }
             let mut wait = None;
             let grant = loop {
                 if let Some(grant) = self.lock_again(wait)? {
@@ -541,6 +564,10 @@ impl Connection {
                 self.unlock();
                 return moved.map(|_| Err(Refusal::Stale));
             }
+        }
+        if self.is_excluded().inspect_err(|_| self.unlock())? {
+            self.unlock();
+            return Ok(Err(Refusal::Busy));
         }
         self.lock = if self.is_speculative { Lock::Free } else { Lock::Held };
         self.phase = Phase::Writing;

@@ -254,6 +254,24 @@ impl DatabaseFile {
         (self.wal, self.change_counter) = (None, self.change_counter.wrapping_add(1 << 31));
     }
 
+    pub(crate) fn wal(&mut self) -> std::result::Result<&mut PrivateWal, c_int> {
+        self.wal.as_mut().ok_or(ffi::SQLITE_IOERR)
+    }
+
+    pub(crate) fn read_wal(&mut self, offset: u64, buffer: &mut [u8]) -> Status {
+        let page_size = self.connection.shape().page_size;
+        if let Some(place) = self.wal()?.place_in_database(offset, page_size) {
+            // The page may be beyond the end of a database that has shrunk since.
+            return match self.read(place, buffer) {
+                Err(ffi::SQLITE_IOERR_SHORT_READ) => Ok(()),
+                read => read,
+            };
+        }
+        let read = self.wal()?.read(offset, buffer);
+        let is_complete = self.check(read, ffi::SQLITE_IOERR_READ)?;
+        is_complete.then_some(()).ok_or(ffi::SQLITE_IOERR_SHORT_READ)
+    }
+
     pub(crate) fn write_wal(&mut self, offset: u64, bytes: &[u8], caller: &impl Caller) -> Status {
         let (Some(wal), Shape { page_size, .. }) = (&mut self.wal, self.connection.shape()) else {
             return Err(ffi::SQLITE_IOERR_WRITE);
@@ -264,7 +282,7 @@ impl DatabaseFile {
             self.has_committed = true;
             let (shape, offsets) =
                 (Shape { page_size, page_count: frames.page_count }, &frames.offsets);
-            let read = |number, page: &mut [u8]| wal.file.read(offsets[&number], page).map(drop);
+            let read = |number, page: &mut [u8]| wal.read(offsets[&number], page).map(drop);
             self.connection.commit(shape, offsets.keys().copied(), read, caller.keeps_reading())?;
             self.last_frame = frames.last;
             Ok(())
@@ -370,6 +388,9 @@ impl DatabaseFile {
         })?;
         self.outcome = Ok(());
         self.is_unlock_delayed = false;
+        if !self.connection.is_speculative {
+            self.discard_committed_pages();
+        }
         if let Some(wal) = &mut self.wal {
             wal.begin_write();
             self.last_frame = wal.last_frame();
@@ -377,6 +398,15 @@ impl DatabaseFile {
             self.connection.checkpoint_at_first_lock();
         }
         Ok(())
+    }
+
+    /// With an open cursor, one read transaction spans many commits. A snapshot that has moved for the
+    /// write lock includes them all, so their private copies are no longer needed.
+    fn discard_committed_pages(&mut self) {
+        self.dirty.clear();
+        if let Some(wal) = &mut self.wal {
+            wal.discard_frames(self.connection.shape().page_size);
+        }
     }
 
     fn end_write(&mut self) {

@@ -7,7 +7,7 @@ use quorumlite_base::error::Result;
 
 use crate::spool::Spool;
 
-/// The written pages, which outlast a commit if the read transaction continues.
+/// The written pages, which outlast their commit until the snapshot ends or includes it.
 pub(crate) struct DirtyPages {
     spool: Spool,
     /// The unit of storage. It is not the page size of a `VACUUM` that changes that.

@@ -47,31 +47,17 @@ pub(crate) struct Sqlite {
     db: *const *mut sqlite3,
     has_shared_cache: bool,
     busy_handler: Option<(unsafe extern "C" fn(*mut c_void) -> c_int, *mut c_void)>,
-    shows_exclusive_mode: bool,
 }
 
 impl Sqlite {
     pub(crate) fn new(api: &'static Api, has_shared_cache: bool) -> Sqlite {
         let db = std::ptr::null();
-        Sqlite { api, db, has_shared_cache, busy_handler: None, shows_exclusive_mode: false }
+        Sqlite { api, db, has_shared_cache, busy_handler: None }
     }
 
     fn running(&self) -> impl Iterator<Item = crate::api::Running<'_>> {
         // SAFETY: SQLite has provided the pointer, and `self` is borrowed only during its calls.
         unsafe { self.db.as_ref().map(|db| self.api.running(*db)) }.into_iter().flatten()
-    }
-
-    /// Answers `PRAGMA locking_mode` without changing it: in exclusive mode SQLite would never ask for
-    /// a snapshot again.
-    fn pragma(&mut self, name: &CStr, value: Option<&CStr>) -> Option<&'static CStr> {
-        let is = |text: &CStr, word: &str| text.to_bytes().eq_ignore_ascii_case(word.as_bytes());
-        if is(name, "locking_mode") {
-            let mode = value.filter(|it| is(it, "exclusive") || is(it, "normal"));
-            self.shows_exclusive_mode =
-                mode.map_or(self.shows_exclusive_mode, |it| is(it, "exclusive"));
-            return self.shows_exclusive_mode.then_some(c"exclusive");
-        }
-        None
     }
 }
 
@@ -179,18 +165,13 @@ unsafe fn on_database(
     })
 }
 
-impl File {
-    /// The content of a WAL or a journal.
-    fn spool(&mut self) -> Result<&mut Spool, c_int> {
-        let spool = match self {
-            File::Journal(spool) => Some(spool),
-            // SAFETY: the database file outlives its WAL, and is not in a call of its own.
-            File::Wal(database) => unsafe { Handle::database(*database) }
-                .and_then(|(database, _)| Some(&mut database.wal.as_mut()?.file)),
-            File::Database(..) => None,
-        };
-        spool.ok_or(ffi::SQLITE_IOERR)
-    }
+/// The database file of a [`File::Wal`].
+///
+/// # Safety
+/// SQLite must be calling that WAL. Its database file outlives it, and is then not in a call of its own.
+unsafe fn owner_of_wal<'a>(database: *mut sqlite3_file) -> Result<&'a mut DatabaseFile, c_int> {
+    // SAFETY: see above.
+    unsafe { Handle::database(database) }.map(|(file, _)| file).ok_or(ffi::SQLITE_IOERR)
 }
 
 static METHODS: sqlite3_io_methods = sqlite3_io_methods {
@@ -239,7 +220,9 @@ unsafe extern "C" fn read(
     };
     guard(|| match file {
         File::Database(database, _) => database.read(offset as u64, buffer),
-        other => match other.spool()?.read(offset as u64, buffer) {
+        // SAFETY: SQLite is calling this WAL.
+        File::Wal(database) => unsafe { owner_of_wal(*database) }?.read_wal(offset as u64, buffer),
+        File::Journal(spool) => match spool.read(offset as u64, buffer) {
             Ok(is_complete) => is_complete.then_some(()).ok_or(ffi::SQLITE_IOERR_SHORT_READ),
             Err(error) => Err(report("".as_ref(), &error, ffi::SQLITE_IOERR_READ)),
         },
@@ -273,7 +256,9 @@ unsafe extern "C" fn truncate(handle: *mut sqlite3_file, size: sqlite3_int64) ->
         // SAFETY: see the top of the file.
         match unsafe { file(handle) } {
             File::Database(database, _) => database.truncate(size as u64),
-            other => other.spool()?.truncate(size as u64),
+            // SAFETY: SQLite is calling this WAL.
+            File::Wal(database) => unsafe { owner_of_wal(*database) }?.wal()?.truncate(size as u64),
+            File::Journal(spool) => spool.truncate(size as u64),
         }
         Ok(())
     })
@@ -288,7 +273,8 @@ unsafe extern "C" fn file_size(handle: *mut sqlite3_file, size: *mut sqlite3_int
     guard(|| unsafe {
         *size = match file(handle) {
             File::Database(database, _) => database.file_size()?,
-            other => other.spool()?.len(),
+            File::Wal(database) => owner_of_wal(*database)?.wal()?.len(),
+            File::Journal(spool) => spool.len(),
         } as sqlite3_int64;
         Ok(())
     })
@@ -338,7 +324,9 @@ unsafe extern "C" fn file_control(
             }
             ffi::SQLITE_FCNTL_PRAGMA => {
                 let [answer, name, value] = &mut *argument.cast::<[*mut c_char; 3]>();
-                if CStr::from_ptr(*name).to_bytes().eq_ignore_ascii_case(b"wal_checkpoint") {
+                let is_named =
+                    |word: &[u8]| CStr::from_ptr(*name).to_bytes().eq_ignore_ascii_case(word);
+                if is_named(b"wal_checkpoint") {
                     database.prepare_checkpoint();
                 }
                 let value = (!value.is_null()).then(|| CStr::from_ptr(*value));
@@ -348,9 +336,10 @@ unsafe extern "C" fn file_control(
                         database.connection.options = options.ok_or(ffi::SQLITE_ERROR)?;
                         c"ok"
                     }
-                    None => {
-                        sqlite.pragma(CStr::from_ptr(*name), value).ok_or(ffi::SQLITE_NOTFOUND)?
+                    None if is_named(b"locking_mode") => {
+                        database.connection.set_locking_mode(value).ok_or(ffi::SQLITE_NOTFOUND)?
                     }
+                    None => return Err(ffi::SQLITE_NOTFOUND),
                 };
                 *answer = sqlite.api.allocate(text);
             }

@@ -47,6 +47,12 @@ impl Native {
         self.connection().is_speculative = is_speculative;
     }
 
+    /// Says that the connection runs the single writes of all machines. Neither a reader on this one nor
+    /// a connection in exclusive locking mode delays it then.
+    pub fn set_runs_single_writes(&mut self) {
+        self.connection().runs_single_writes = true;
+    }
+
     /// Whether the connection fails unless its database exists. Otherwise its first commit creates that.
     pub fn set_must_exist(&mut self, must_exist: bool) {
         self.connection().must_exist = must_exist;

@@ -2,7 +2,8 @@
 //! (<https://www.sqlite.org/walformat.html>).
 //!
 //! Between read transactions the WAL counts as checkpointed, so SQLite reads every page through the
-//! database file. The WAL has only the frames of the current read transaction.
+//! database file. The WAL has only the frames of the current read transaction, and stores only those of
+//! its last write transaction. SQLite reads only the last frame of a page, so the snapshot can supply the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +25,9 @@ const LAST_FRAME: usize = 4;
 const BACKFILLED: usize = 24;
 
 pub(crate) struct PrivateWal {
-    pub(crate) file: Spool,
+    /// The content of the WAL after its first `discarded_bytes`.
+    file: Spool,
+    discarded_bytes: u64,
     /// SQLite has pointers into these.
     regions: Vec<Arc<[AtomicU32]>>,
     /// The page number of each frame.
@@ -52,6 +55,7 @@ impl PrivateWal {
         let (regions, numbers) = Default::default();
         let mut wal = PrivateWal {
             file,
+            discarded_bytes: 0,
             regions,
             numbers,
             earlier_frames: 0,
@@ -92,10 +96,50 @@ impl PrivateWal {
     /// Discards the frames, as a checkpoint would. SQLite keeps its cache.
     pub(crate) fn end_read(&mut self) {
         self.regions[0][BACKFILLED].store(self.last_frame(), Relaxed);
-        if self.file.len() > 0 {
-            self.file.truncate(0);
+        if self.len() > 0 {
+            self.truncate(0);
             self.numbers = Vec::new();
         }
+    }
+
+    /// The size in bytes that SQLite sees.
+    pub(crate) fn len(&self) -> u64 {
+        self.discarded_bytes + self.file.len()
+    }
+
+    /// Shortens it to at most `len` bytes.
+    pub(crate) fn truncate(&mut self, len: u64) {
+        self.discarded_bytes = self.discarded_bytes.min(len);
+        self.file.truncate(len - self.discarded_bytes);
+    }
+
+    /// Frees the content of all frames. The snapshot must include those that are committed.
+    pub(crate) fn discard_frames(&mut self, page_size: u32) {
+        if self.len() > 0 && self.last_frame() > 0 {
+            self.discarded_bytes = HEADER + u64::from(self.last_frame()) * frame_size(page_size);
+            self.file.truncate(0);
+        }
+    }
+
+    /// If `offset` is within the page of a discarded frame, returns that byte's offset in the database.
+    pub(crate) fn place_in_database(&self, offset: u64, page_size: u32) -> Option<u64> {
+        if !(HEADER..self.discarded_bytes).contains(&offset) {
+            return None;
+        }
+        let frame = (offset - HEADER) / frame_size(page_size);
+        let within =
+            ((offset - HEADER) % frame_size(page_size)).checked_sub(FRAME_HEADER as u64)?;
+        Some(u64::from(self.numbers[frame as usize] - 1) * u64::from(page_size) + within)
+    }
+
+    /// As [`Spool::read`], with zeros for a discarded frame. Of its header SQLite reads only the checksum,
+    /// to compute later ones, which nobody verifies.
+    pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<bool> {
+        if offset < self.discarded_bytes {
+            buffer.fill(0);
+            return Ok(true);
+        }
+        self.file.read(offset - self.discarded_bytes, buffer)
     }
 
     /// Stores a write to the WAL, and returns the transaction if that completes a commit frame. SQLite
@@ -106,12 +150,16 @@ impl PrivateWal {
         bytes: &[u8],
         page_size: u32,
     ) -> Result<Option<Frames>> {
-        self.file.write(offset, bytes)?;
+        // SQLite overwrites a committed frame only when it starts the WAL again.
+        if offset < self.discarded_bytes {
+            self.truncate(offset);
+        }
+        self.file.write(offset - self.discarded_bytes, bytes)?;
         let Some(offset) = offset.checked_sub(HEADER) else {
             self.earlier_frames = 0;
             return Ok(None);
         };
-        let frame_size = FRAME_HEADER as u64 + u64::from(page_size);
+        let frame_size = frame_size(page_size);
         let (frame, is_header) = ((offset / frame_size) as usize, offset % frame_size == 0);
         if let (true, [number, page_count, ..]) = (is_header, bytes.as_chunks().0) {
             self.numbers.resize(self.numbers.len().max(frame + 1), 0);
@@ -133,4 +181,8 @@ impl PrivateWal {
         offsets.extend((self.earlier_frames..=frame).map(|it| (self.numbers[it], page_at(it))));
         Ok(Some(Frames { offsets, page_count: self.page_count, last: frame as u32 + 1 }))
     }
+}
+
+fn frame_size(page_size: u32) -> u64 {
+    FRAME_HEADER as u64 + u64::from(page_size)
 }

@@ -103,6 +103,31 @@ impl Snapshot {
         Ok(has_moved)
     }
 
+    /// Moves to the last commit in the files if that is `version`, and stops holding back the WAL before
+    /// it. Returns whether it is.
+    pub(crate) fn renew(&mut self, version: u64) -> Result<bool> {
+        let Some((reader, _)) = self.reader.as_mut().filter(|_| self.is_pinned) else {
+            return Ok(false);
+        };
+        let mut last = None;
+        reader.advance(|position, _| {
+            last = (position.version == version).then_some(position);
+            last.is_some()
+        })?;
+        let Some(Position { index, checksum, .. }) = last else { return Ok(false) };
+        let page_count = reader.shape().page_count;
+        self.state = State { version, checksum, index, page_count, ..self.state };
+        self.pending.clear();
+        self.kept = None;
+        reader.renew_mark()?;
+        Ok(true)
+    }
+
+    /// The size of the real WAL's frames in bytes, including those after the snapshot.
+    pub(crate) fn wal_bytes(&self) -> u64 {
+        self.reader.as_ref().map_or(0, |(reader, _)| reader.wal_bytes())
+    }
+
     pub(crate) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }

@@ -682,6 +682,12 @@ public struct Status: Sendable, Hashable {
     public let databaseWarning: String?
     /// Why this node's last commit failed, if it did.
     public let commitError: String?
+    /// The size of the WAL files of this node's open databases in bytes, as of a few seconds
+    /// ago.
+    public let walBytes: UInt64
+    /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
+    /// process.
+    public let walWarning: String?
 }
 
 extension Status {
@@ -737,6 +743,8 @@ extension Status {
         localReadPercent = native.localReadPercent
         databaseWarning = native.databaseWarning
         commitError = native.commitError
+        walBytes = native.walBytes
+        walWarning = native.walWarning
     }
 }
 

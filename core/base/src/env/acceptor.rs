@@ -3,12 +3,14 @@
 //! Programs that copy a directory (`shutil.copytree`, `fs.cp`) fail on a socket, and a killed
 //! process leaves its socket behind. So on systems with a [`WakeSocket`], the socket file exists
 //! only briefly after a client asks for it. Established connections outlive the file.
+//! With an [`UnlinkedSocket`], most clients need not ask.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::local_socket::{Listener, Stream, WakeSocket, remove_stale};
+use super::unlinked_socket::UnlinkedSocket;
 use crate::env;
 use crate::host::folder::FileId;
 
@@ -31,6 +33,7 @@ pub struct Acceptor {
     name: &'static str,
     wake_socket: io::Result<WakeSocket>,
     listener: Option<Listener>,
+    unlinked: Option<UnlinkedSocket>,
 }
 
 impl Acceptor {
@@ -38,12 +41,14 @@ impl Acceptor {
     /// in another network namespace, which cannot send a wake-up.
     pub fn bind(dir: &Path, name: &'static str, is_permanent: bool) -> Acceptor {
         _ = remove_stale(dir, name);
-        let wake_socket = match is_permanent {
-            true => Err(io::ErrorKind::Unsupported.into()),
-            false => WakeSocket::bind(dir, name),
+        let unlinked = is_permanent.then(|| UnlinkedSocket::bind(dir, name).ok()).flatten();
+        let wake_socket = if is_permanent && unlinked.is_none() {
+            Err(io::ErrorKind::Unsupported.into())
+        } else {
+            WakeSocket::bind(dir, name)
         };
         let (dir, id) = (dir.to_owned(), FileId::of_target(dir).ok());
-        let mut acceptor = Acceptor { dir, id, name, wake_socket, listener: None };
+        let mut acceptor = Acceptor { dir, id, name, wake_socket, listener: None, unlinked };
         if acceptor.wake_socket.is_err() {
             acceptor.listen();
         }
@@ -60,11 +65,11 @@ impl Acceptor {
             // The socket closes only when no connection or wake-up is waiting.
             tokio::select! {
                 biased;
-                Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => match accepted {
+                Some(accepted) = self.next_connection() => match accepted {
                     Ok(stream) => serve(stream),
                     Err(_) => env::sleep(RETRY_DELAY).await,
                 },
-                Some(woken) = next_wake_up(self.wake_socket.as_ref().ok(), paused_until) => {
+                Some(woken) = self.next_wake_up(paused_until) => {
                     if let Err(error) = woken {
                         self.wake_socket = Err(error);
                     }
@@ -90,6 +95,29 @@ impl Acceptor {
         }
     }
 
+    /// Returns `None` at once if nothing listens.
+    async fn next_connection(&self) -> Option<io::Result<Stream>> {
+        tokio::select! {
+            biased;
+            Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => Some(accepted),
+            Some(accepted) = async { Some(self.unlinked.as_ref()?.accept().await) } => Some(accepted),
+            else => None,
+        }
+    }
+
+    /// Returns `None` at once if the socket file stays without wake-ups.
+    async fn next_wake_up(&self, not_before: Instant) -> Option<io::Result<()>> {
+        let socket = self.wake_socket.as_ref().ok()?;
+        if env::now() < not_before {
+            env::sleep_until(not_before).await;
+        }
+        tokio::select! {
+            biased;
+            woken = socket.woken() => Some(woken),
+            Some(woken) = async { Some(self.unlinked.as_ref()?.name_requested().await) } => Some(woken),
+        }
+    }
+
     fn listen(&mut self) {
         // If the directory was moved, its path may now belong to another node.
         if self.listener.is_some() || FileId::of_target(&self.dir).ok() != self.id {
@@ -112,12 +140,4 @@ fn may_block(change: impl FnOnce()) {
         true => change(),
         false => tokio::task::block_in_place(change),
     }
-}
-
-async fn next_wake_up(socket: Option<&WakeSocket>, not_before: Instant) -> Option<io::Result<()>> {
-    let socket = socket?;
-    if env::now() < not_before {
-        env::sleep_until(not_before).await;
-    }
-    Some(socket.woken().await)
 }

@@ -12,6 +12,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
 pub use super::local_stream::{BLOCKING_TIME, Stream, SyncStream};
+use super::unlinked_socket;
 use crate::host::folder::Folder;
 use crate::host::fork::{CloseOnFork, ForkGuard};
 use crate::host::{owner, private};
@@ -99,12 +100,18 @@ pub fn connect_blocking(dir: &Path, name: &str) -> io::Result<SyncStream> {
 }
 
 fn connect_as<T>(dir: &Path, name: &str, wrap: fn(Socket) -> io::Result<T>) -> io::Result<T> {
+    if let Some((path, _file)) = unlinked_socket::find(dir, name) {
+        return connect_to(&path, wrap);
+    }
     let folder = Folder::open(dir)?;
-    let short = SocketPath::to(&folder, name)?;
+    connect_to(&SocketPath::to(&folder, name)?.path, wrap)
+}
+
+fn connect_to<T>(path: &Path, wrap: fn(Socket) -> io::Result<T>) -> io::Result<T> {
     let _no_fork = ForkGuard::new();
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
-    socket.connect(&SockAddr::unix(&short.path)?)?;
+    socket.connect(&SockAddr::unix(path)?)?;
     wrap(socket)
 }
 
@@ -173,8 +180,12 @@ impl WakeSocket {
         self.0.recv(&mut [0]).await.map(drop)
     }
 
-    /// Sends a wake-up to the socket for `name` in `dir`. Returns whether that socket exists.
+    /// Asks for the socket `name` in `dir`, unless it can be reached without a file. Returns whether a
+    /// listener is known to exist.
     pub fn wake(dir: &Path, name: &str) -> bool {
+        if unlinked_socket::find(dir, name).is_some() || unlinked_socket::request_name(dir, name) {
+            return true;
+        }
         let woken = WakeSocket::address(dir, name).and_then(|address| {
             let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
             socket.set_nonblocking(true)?;

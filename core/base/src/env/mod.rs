@@ -22,6 +22,8 @@ pub mod socket;
 mod task_group;
 mod tasks;
 pub mod threads;
+#[cfg_attr(not(target_os = "linux"), path = "no_unlinked_socket.rs")]
+mod unlinked_socket;
 
 pub use blocking::blocking;
 pub use injected_bug::InjectedBug;

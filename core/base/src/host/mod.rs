@@ -16,6 +16,7 @@ pub mod folder;
 pub mod fork;
 #[cfg_attr(windows, path = "windows/locale.rs")]
 pub mod locale;
+pub mod lock_holders;
 #[cfg(unix)]
 pub(crate) mod owner;
 pub mod per_process;

@@ -118,6 +118,9 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     add("quorumlite_write_lock_held_seconds", help, seconds(held.unwrap_or(0)));
     let help = "Connections that wait on this node for a write lock.";
     add("quorumlite_write_lock_waiters", help, gauge(status.write_lock_waiters));
+    add("quorumlite_wal_bytes", "Size of the open databases' WAL files.", gauge(status.wal_bytes));
+    let help = "1 if a read transaction keeps a WAL above 32 MiB.";
+    add("quorumlite_wal_held", help, gauge(u64::from(status.wal_warning.is_some())));
 
     let calls = totals.counters;
     add("quorumlite_writes_total", "Writes that were acknowledged.", counter(&calls.writes));

@@ -12,6 +12,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const OUTAGE_POLLS: u64 = 3;
 /// A file that the application has deleted or replaced is in the log sooner than this.
 const DATABASE_POLLS: u64 = 5;
+/// A short read during a large commit is out of the status sooner than this.
+const WAL_POLLS: u64 = 4;
 /// A cluster has no failover while it starts or a member restarts, so that must last for a minute.
 const FAILOVER_POLLS: u64 = 60 / POLL_INTERVAL.as_secs();
 
@@ -64,6 +66,7 @@ impl Alarms {
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");
         check(status.database_warning, DATABASE_POLLS, "all databases can be used again");
+        check(status.wal_warning, WAL_POLLS, "the WAL is small again");
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");
         check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");

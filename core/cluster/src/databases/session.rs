@@ -288,6 +288,7 @@ impl Session {
             }
             Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
             Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,
+            Some(Call::RewindWal(_)) => reply.must_pause = self.rewind_wal(databases).await?,
             Some(Call::Close(_)) => self.close(databases).await,
             Some(Call::Supervise(Supervise { is_active, fence, is_first })) => {
                 let adoption = databases.first_adoption.lock().take();
@@ -491,6 +492,13 @@ impl Session {
         };
         let is_done = databases.on_store(move |store| store.checkpoint(&name, truncates)).await??;
         is_done.then_some(()).ok_or_else(busy)
+    }
+
+    /// Returns whether the connection should wait and ask again.
+    async fn rewind_wal(&self, databases: &Databases) -> Result<bool> {
+        let user = self.user.as_ref().ok_or_else(|| codec::malformed("a request"))?;
+        let name = user.name().to_owned();
+        databases.on_store(move |store| store.rewind_or_pause(&name)).await?
     }
 
     async fn close(&mut self, databases: &Databases) {

@@ -101,6 +101,8 @@ impl Reporter {
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
             database_warning: self.databases.warning(),
             commit_error: self.databases.commit_error(),
+            wal_bytes: self.consensus.store().wal_bytes(),
+            wal_warning: self.consensus.store().wal_warning(),
             failover_warning: self.failover_warning(&tolerance),
             can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
             node_id: self.replica.node_id().to_owned(),

@@ -204,6 +204,7 @@ impl<'a> Worker<'a> {
         let (requests, queue) = (requests.collect::<Vec<_>>(), self.queue);
         let executing = &self.databases.lease_table.executing;
         executing.lock().insert(queue.name.clone());
+        connection.native().set_runs_single_writes();
         let results = connection.run_batch(&requests, &self.cancel, &position);
         executing.lock().remove(&queue.name);
         self.queue.leave(self.generation).then_some(results)

@@ -45,6 +45,7 @@ impl Store {
         for database in self.all() {
             self.sync_database(&database, IDLE_TIME);
         }
+        self.review_wals();
         self.expire_served();
         if self.is_used.load(SeqCst) {
             self.delete_dropped();
@@ -71,6 +72,7 @@ impl Store {
             || self.all().iter().any(|it| !it.history.lock().unsynced.is_empty())
             || !self.served.lock().is_empty()
             || !self.problems().is_empty()
+            || self.wal_warning().is_some()
     }
 
     /// Syncs and closes all databases. Later calls fail or do nothing.
@@ -207,7 +209,7 @@ impl Store {
     }
 
     /// Runs `work` on the writer. If that fails, so does the database.
-    fn on_writer<T>(
+    pub(super) fn on_writer<T>(
         &self,
         database: &Arc<Database>,
         file: &mut File,

@@ -13,6 +13,7 @@ mod check;
 mod discard;
 mod external;
 mod history;
+mod large_wal;
 mod maintenance;
 mod partial;
 mod preview;
@@ -37,6 +38,8 @@ pub use self::backup::{BACKUP_MAGIC, Restoration};
 pub use self::check::{check_file, file_index, find_unlogged_file, sync_file};
 pub use self::external::Found;
 use self::history::History;
+pub use self::large_wal::{LARGE_WAL_BYTES, MAX_WRITER_PAUSE, MIN_REWIND_BYTES};
+use self::large_wal::{Pause, WalReport};
 pub use self::maintenance::stored_synced_index;
 use self::transfer::Served;
 use crate::checksum_file::Stamp;
@@ -81,6 +84,7 @@ pub struct Store {
     is_closed: AtomicBool,
     /// See [`Store::work_without_log`].
     has_log: AtomicBool,
+    wal_report: Mutex<WalReport>,
 }
 
 /// `history` is locked only briefly, and may be locked while `file` is.
@@ -106,6 +110,7 @@ struct File {
     used: Option<Instant>,
     /// The size of the WAL in bytes when a checkpoint last could not rewind it.
     stuck_at: u64,
+    pause: Option<Pause>,
     /// The database file when it was last known to be right, and its version then.
     seen: Option<(Stamp, u64)>,
     /// Its volume then. If that differs now, the file has not been deleted but is out of reach.
@@ -164,6 +169,7 @@ impl Store {
             is_used: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             has_log: AtomicBool::new(true),
+            wal_report: Mutex::default(),
         };
         let synced = store.load_synced(applied, !catalog.is_empty())?.max(purged);
         for index in synced + 1..=applied {

@@ -80,6 +80,11 @@ impl Writer {
         Ok(self.checkpoint()? && self.restart_wal(false)?)
     }
 
+    /// As [`Writer::rewind_wal`], but copies and syncs nothing unless it can copy all frames.
+    pub(crate) fn rewind_wal_at_once(&mut self) -> Result<bool> {
+        Ok(self.checkpoint_at_least(self.state.frames)? && self.restart_wal(false)?)
+    }
+
     /// Checkpoints, and empties the WAL file. Returns false if a snapshot prevents that.
     pub fn truncate_wal(&mut self) -> Result<bool> {
         Ok(self.checkpoint()? && self.restart_wal(true)?)

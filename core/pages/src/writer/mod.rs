@@ -16,7 +16,7 @@ use crate::file::at;
 use crate::files::{Files, Paths};
 use crate::page::{Pages, Position, Shape, page_checksum};
 use crate::wal::{self, WalState};
-use crate::wal_index::Header;
+use crate::wal_index::{Header, MARKS};
 
 /// Applies commits to a database, and checkpoints it. It holds SQLite's write lock for as long as it
 /// lives, and 8 bytes of memory for each page.
@@ -63,6 +63,23 @@ impl Writer {
     /// The size of the WAL's frames in bytes, by which the caller decides when to checkpoint.
     pub fn wal_bytes(&self) -> u64 {
         self.state.end_of(self.state.frames) - self.state.end_of(0)
+    }
+
+    /// The size of the WAL file in bytes, which keeps some space after it is rewound.
+    pub(crate) fn wal_file_bytes(&self) -> u64 {
+        self.files.wal.len().unwrap_or(0)
+    }
+
+    /// A value that changes whenever the WAL is rewound.
+    pub(crate) fn wal_salt(&self) -> [u8; 8] {
+        self.state.salt
+    }
+
+    /// The offset in the WAL's index that the readers of the oldest snapshot have locked.
+    pub(crate) fn oldest_read_lock(&self) -> Result<Option<u64>> {
+        // Readers of the database file alone do not hold a WAL that has been copied there.
+        let first_mark = usize::from(!self.has_unmerged_frames());
+        self.files.index.oldest_lock(first_mark..MARKS)
     }
 
     /// How many bytes of frames the WAL file can take without growing, if no reader delays its restart.

@@ -9,6 +9,7 @@ mod drops;
 mod history;
 #[cfg(unix)]
 mod kills;
+mod large_wal;
 mod other_programs;
 mod snapshots;
 mod transfers;

@@ -20,7 +20,7 @@ fn snapshots_keep_their_content_through_commits_and_checkpoints() {
         let mut connections: Vec<_> = (0..2).map(|_| (connect(&paths), None)).collect();
         let (mut index, mut restarts) = (0, 0);
         for _ in 0..if page_size > 4096 { 150 } else { 1500 } {
-            match random.u8(..8) {
+            match random.u8(..9) {
                 0 | 1 => {
                     let (last, before) = (index + random.u64(1..4), writer.wal_bytes());
                     writer.apply(&history.commits(index + 1..=last)).unwrap();
@@ -29,7 +29,15 @@ fn snapshots_keep_their_content_through_commits_and_checkpoints() {
                 }
                 2 => _ = writer.checkpoint().unwrap(),
                 3 => _ = writer.truncate_wal().unwrap(),
-                4..7 => {
+                4 => {
+                    if let (reader, Some(began)) = &mut readers[random.usize(..4)] {
+                        if reader.advance(|_, _| random.bool()).unwrap() {
+                            *began = index;
+                        }
+                        reader.renew_mark().unwrap();
+                    }
+                }
+                5..8 => {
                     for (reader, began) in readers.iter_mut().filter(|_| random.bool()) {
                         began.take().inspect(|began| history.check(reader, *began));
                         reader.end().unwrap();

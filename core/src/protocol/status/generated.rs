@@ -110,6 +110,10 @@ pub(crate) struct Status {
     pub database_warning: Option<String>,
     #[prost(string, optional, tag = "52106972")]
     pub commit_error: Option<String>,
+    #[prost(uint64, tag = "35317015")]
+    pub wal_bytes: u64,
+    #[prost(string, optional, tag = "74753744")]
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -166,6 +170,8 @@ impl From<quorumlite_base::status::Status> for Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }
@@ -370,6 +376,8 @@ impl From<Status> for quorumlite_base::status::Status {
             local_read_percent: from.local_read_percent,
             database_warning: from.database_warning,
             commit_error: from.commit_error,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }

@@ -702,6 +702,15 @@ public data class Status(
     val databaseWarning: String?,
     /** Why this node's last commit failed, if it did. */
     val commitError: String?,
+    /**
+     * The size of the WAL files of this node's open databases in bytes, as of a few seconds
+     * ago.
+     */
+    val walBytes: Long,
+    /**
+     * A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
+     */
+    val walWarning: String?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -756,6 +765,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     localReadPercent = localReadPercent?.toInt(),
     databaseWarning = databaseWarning,
     commitError = commitError,
+    walBytes = walBytes.toLong(),
+    walWarning = walWarning,
 )
 
 /** A member of the cluster. */

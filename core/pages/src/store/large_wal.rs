@@ -1,0 +1,135 @@
+//! Deals with a WAL that readers keep from being rewound: pauses the writers, and reports the readers.
+//!
+//! A WAL can be rewound only once every snapshot is of its last commit. With readers that overlap, that
+//! needs a pause between two commits. The log is never paused, because other machines would wait. Instead
+//! each connection on this machine asks here before it writes to a large WAL, and waits without any lock.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::host::lock_holders::lock_holders;
+
+use super::{Database, Store};
+use crate::writer::Writer;
+
+/// A writer can have the WAL rewound from this size in bytes. One with an open cursor must do so before
+/// [`Store::limit_wal`] tries, which would wait for that cursor in vain.
+pub const MIN_REWIND_BYTES: u64 = 4 << 20;
+/// Writers pause for the readers when the WAL's frames have this many bytes.
+pub const LARGE_WAL_BYTES: u64 = 16 << 20;
+/// The longest pause. It must outlast the current reads, and then those that have begun meanwhile.
+pub const MAX_WRITER_PAUSE: Duration = Duration::from_secs(1);
+/// A WAL of this many bytes is reported if it cannot be rewound.
+const WARNING_BYTES: u64 = 32 << 20;
+/// A warning is kept for this long, because finding the readers means searching all processes.
+const WARNING_TIME: Duration = Duration::from_secs(10);
+
+/// The last pause of a database's writers.
+#[derive(Clone, Copy)]
+pub(super) struct Pause {
+    /// That of the WAL, which gets another one when it is rewound.
+    salt: [u8; 8],
+    end: Instant,
+    /// The size of the WAL in bytes at which the next pause begins. It grows by a factor, so a reader
+    /// that never ends causes ever fewer pauses.
+    next_bytes: u64,
+}
+
+/// What the last [`Store::sync`] has found.
+#[derive(Clone, Default)]
+pub(super) struct WalReport {
+    bytes: u64,
+    /// The text, and when it was made.
+    warning: Option<(String, Instant)>,
+}
+
+/// A large WAL that cannot be rewound. The order is by size.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct HeldWal {
+    bytes: u64,
+    name: String,
+    /// The offset of the oldest reader's lock in the WAL's index.
+    lock: u64,
+}
+
+impl Store {
+    /// Rewinds the WAL of `name` for a writer, if the readers allow that now. Returns whether the writer
+    /// should wait and ask again.
+    ///
+    /// # Errors
+    /// Those of [`Writer::checkpoint`].
+    pub fn rewind_or_pause(&self, name: &str) -> Result<bool> {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        let Some(writer) = &file.writer else { return Ok(false) };
+        let bytes = writer.wal_bytes();
+        if bytes < MIN_REWIND_BYTES {
+            return Ok(false);
+        }
+        let salt = writer.wal_salt();
+        let pause = file.pause.filter(|pause| pause.salt == salt);
+        if bytes >= pause.map_or(LARGE_WAL_BYTES, |pause| pause.next_bytes) {
+            let end = env::now() + MAX_WRITER_PAUSE;
+            file.pause = Some(Pause { salt, end, next_bytes: bytes + bytes / 2 });
+            return Ok(true);
+        }
+        let is_rewound = self.on_writer(&database, &mut file, Writer::rewind_wal_at_once)?;
+        Ok(!is_rewound && pause.is_some_and(|pause| env::now() < pause.end))
+    }
+
+    /// The size of all open WAL files in bytes, at the last [`Store::sync`]. This does not block.
+    pub fn wal_bytes(&self) -> u64 {
+        self.wal_report.lock().bytes
+    }
+
+    /// Names the largest WAL that readers keep from shrinking, and those readers. This does not block.
+    pub fn wal_warning(&self) -> Option<String> {
+        self.wal_report.lock().warning.clone().map(|(text, _)| text)
+    }
+
+    /// Shrinks the large WALs whose readers have ended, and reports on the others.
+    pub(super) fn review_wals(&self) {
+        let mut bytes = 0;
+        let mut largest = None;
+        for database in self.all() {
+            largest = largest.max(self.shrink_large_wal(&database));
+            bytes += database.file.lock().writer.as_deref().map_or(0, Writer::wal_file_bytes);
+        }
+        let previous = self.wal_report.lock().warning.clone();
+        let recent = previous.filter(|(_, made)| env::since(*made) < WARNING_TIME);
+        let warning =
+            largest.map(|wal| recent.unwrap_or_else(|| (self.describe_wal(&wal), env::now())));
+        *self.wal_report.lock() = WalReport { bytes, warning };
+    }
+
+    /// Returns the WAL if a reader is in the way.
+    fn shrink_large_wal(&self, database: &Arc<Database>) -> Option<HeldWal> {
+        let mut file = database.file.lock();
+        let bytes = file.writer.as_ref()?.wal_bytes();
+        if bytes < WARNING_BYTES || database.history.lock().problem.is_some() {
+            return None;
+        }
+        // Readers are also reported if the disk is too full for a checkpoint.
+        if let Ok(true) = self.on_writer(database, &mut file, Writer::rewind_wal_at_once) {
+            return None;
+        }
+        let lock = file.writer.as_ref()?.oldest_read_lock().ok()??;
+        Some(HeldWal { bytes, name: database.name.clone(), lock })
+    }
+
+    fn describe_wal(&self, wal: &HeldWal) -> String {
+        let paths = self.places.paths(&wal.name);
+        let mut readers = lock_holders(&paths.beside("-shm"), wal.lock).join(" and ");
+        if readers.is_empty() {
+            readers = "some process on this machine".to_owned();
+        }
+        format!(
+            "{} has grown to {} MiB, because a read transaction is open in {readers}. End that \
+             transaction or its unfinished cursor, or stop the program if it is a tool such as Litestream",
+            paths.beside("-wal").display(),
+            wal.bytes >> 20
+        )
+    }
+}
