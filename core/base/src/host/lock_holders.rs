@@ -9,12 +9,11 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use super::folder::FileId;
-use crate::env::simulation::simulator;
 
 /// Describes each process that has locked the byte at `offset` of `path`, as in "litestream (process 7)".
 /// Only Linux tells, and only about the processes that this user may inspect.
 pub fn lock_holders(path: &Path, offset: u64) -> Vec<String> {
-    if !cfg!(target_os = "linux") || simulator().is_some() {
+    if !cfg!(target_os = "linux") {
         return Vec::new();
     }
     let Ok(file) = FileId::of_target(path) else { return Vec::new() };

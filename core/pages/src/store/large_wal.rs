@@ -121,7 +121,11 @@ impl Store {
 
     fn describe_wal(&self, wal: &HeldWal) -> String {
         let paths = self.places.paths(&wal.name);
-        let mut readers = lock_holders(&paths.beside("-shm"), wal.lock).join(" and ");
+        let mut readers = match env::simulation::simulator() {
+            // The machine's real processes would make a simulation unrepeatable.
+            Some(_) => String::new(),
+            None => lock_holders(&paths.beside("-shm"), wal.lock).join(" and "),
+        };
         if readers.is_empty() {
             readers = "some process on this machine".to_owned();
         }
