@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::local_socket::{Listener, Stream, WakeSocket, remove_stale};
+use super::local_socket::{Listener, Stream, WakeSocket, connect_blocking, remove_stale};
 use super::unlinked_socket::UnlinkedSocket;
 use crate::env;
 use crate::host::folder::FileId;
@@ -33,7 +33,26 @@ pub struct Acceptor {
     name: &'static str,
     wake_socket: io::Result<WakeSocket>,
     listener: Option<Listener>,
-    unlinked: Option<UnlinkedSocket>,
+    unlinked: Option<UnlinkedListener>,
+}
+
+struct UnlinkedListener {
+    socket: UnlinkedSocket,
+    listener: Listener,
+}
+
+impl UnlinkedListener {
+    /// Returns `None` if the system does not support it.
+    fn bind(dir: &Path, name: &'static str) -> Option<UnlinkedListener> {
+        if !cfg!(target_os = "linux") {
+            return None;
+        }
+        let listener = Listener::bind(dir, name).ok()?;
+        let socket = UnlinkedSocket::new(dir, name).ok()?;
+        // An emulation of Linux may not be able to connect to a removed file.
+        connect_blocking(dir, name).ok()?;
+        Some(UnlinkedListener { socket, listener })
+    }
 }
 
 impl Acceptor {
@@ -41,7 +60,7 @@ impl Acceptor {
     /// in another network namespace, which cannot send a wake-up.
     pub fn bind(dir: &Path, name: &'static str, is_permanent: bool) -> Acceptor {
         _ = remove_stale(dir, name);
-        let unlinked = is_permanent.then(|| UnlinkedSocket::bind(dir, name).ok()).flatten();
+        let unlinked = is_permanent.then(|| UnlinkedListener::bind(dir, name)).flatten();
         let wake_socket = if is_permanent && unlinked.is_none() {
             Err(io::ErrorKind::Unsupported.into())
         } else {
@@ -100,7 +119,7 @@ impl Acceptor {
         tokio::select! {
             biased;
             Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => Some(accepted),
-            Some(accepted) = async { Some(self.unlinked.as_ref()?.accept().await) } => Some(accepted),
+            Some(accepted) = async { Some(self.unlinked.as_ref()?.listener.accept().await) } => Some(accepted),
             else => None,
         }
     }
@@ -114,7 +133,7 @@ impl Acceptor {
         tokio::select! {
             biased;
             woken = socket.woken() => Some(woken),
-            Some(woken) = async { Some(self.unlinked.as_ref()?.name_requested().await) } => Some(woken),
+            Some(woken) = async { Some(self.unlinked.as_ref()?.socket.name_requested().await) } => Some(woken),
         }
     }
 

@@ -3,17 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use super::local_socket::Stream;
-
-pub(super) enum UnlinkedSocket {}
+pub(super) struct UnlinkedSocket;
 
 impl UnlinkedSocket {
-    pub(super) fn bind(_: &Path, _: &'static str) -> io::Result<UnlinkedSocket> {
+    pub(super) fn new(_: &Path, _: &str) -> io::Result<UnlinkedSocket> {
         Err(io::ErrorKind::Unsupported.into())
-    }
-
-    pub(super) async fn accept(&self) -> io::Result<Stream> {
-        std::future::pending().await
     }
 
     pub(super) async fn name_requested(&self) -> io::Result<()> {

@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, inotify};
 use tokio::net::unix::pipe::Receiver;
 
-use super::local_socket::{Listener, Stream, connect_blocking};
 use crate::host::folder::{FileId, Folder};
 use crate::host::fork::{CloseOnFork, ForkGuard};
 
@@ -25,16 +24,16 @@ const MAX_ADDRESS_BYTES: u64 = 128;
 pub(super) struct UnlinkedSocket {
     _address_file: CloseOnFork<File>,
     _socket_file: CloseOnFork<File>,
-    listener: Listener,
     requests: CloseOnFork<Receiver>,
 }
 
 impl UnlinkedSocket {
+    /// Removes the file of the listening socket `name` in `dir`, and writes its address file.
+    ///
     /// # Errors
     /// The system lacks `/proc` or inotify, or the directory cannot be written.
-    pub(super) fn bind(dir: &Path, name: &'static str) -> io::Result<UnlinkedSocket> {
+    pub(super) fn new(dir: &Path, name: &str) -> io::Result<UnlinkedSocket> {
         let folder = Folder::open(dir)?;
-        let listener = Listener::bind(dir, name)?;
         let socket_file = open(&dir.join(name), OFlags::PATH | OFlags::NOFOLLOW)?;
         folder.remove(name)?;
 
@@ -48,19 +47,7 @@ impl UnlinkedSocket {
         let process = fs::read_link("/proc/self")?;
         let path = format!("/proc/{}/fd/{}", process.display(), socket_file.as_raw_fd());
         address_file.write_all(format!("{path} {}", identify(&socket_file)?).as_bytes())?;
-
-        // An emulation of Linux may not be able to connect to a removed file.
-        connect_blocking(dir, name)?;
-        Ok(UnlinkedSocket {
-            _address_file: address_file,
-            _socket_file: socket_file,
-            listener,
-            requests,
-        })
-    }
-
-    pub(super) async fn accept(&self) -> io::Result<Stream> {
-        self.listener.accept().await
+        Ok(UnlinkedSocket { _address_file: address_file, _socket_file: socket_file, requests })
     }
 
     /// Waits until a client has called [`request_name`].
