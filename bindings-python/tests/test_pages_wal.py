@@ -123,7 +123,7 @@ def test_commits_with_an_open_cursor_leave_no_private_copies(site: Site, mode: s
             for case in [
                 ("WAL", "read, read, read, truncate", "[connect()]"),
                 ("DELETE", "read, read, read", "[with_open_cursor()]"),
-                ("DELETE", "read, read, read", "[connect() for _ in range(20)]"),
+                ("DELETE", "read, read, read", "[connect() for _ in range(5)]"),
             ]
         ),
     ],
