@@ -508,6 +508,8 @@ pub struct Status {
     pub database_error: Option<String>,
     pub kept_files: Vec<String>,
     pub unreplicated_files: Vec<String>,
+    pub wal_bytes: f64,
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -567,6 +569,8 @@ impl From<quorumlite::Status> for Status {
             database_error: from.database_error,
             kept_files: from.kept_files,
             unreplicated_files: from.unreplicated_files,
+            wal_bytes: from.wal_bytes as f64,
+            wal_warning: from.wal_warning,
         }
     }
 }

@@ -387,6 +387,8 @@ pub(crate) struct Status {
     pub database_error: Option<String>,
     pub kept_files: Vec<String>,
     pub unreplicated_files: Vec<String>,
+    pub wal_bytes: u64,
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -446,6 +448,8 @@ impl From<quorumlite::Status> for Status {
             database_error: from.database_error,
             kept_files: from.kept_files,
             unreplicated_files: from.unreplicated_files,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }
@@ -785,6 +789,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("database_error", self.database_error)?;
         dict.set_item("kept_files", self.kept_files)?;
         dict.set_item("unreplicated_files", self.unreplicated_files)?;
+        dict.set_item("wal_bytes", self.wal_bytes)?;
+        dict.set_item("wal_warning", self.wal_warning)?;
         Ok(dict)
     }
 }

@@ -58,7 +58,8 @@ def test_a_failover_soon_after_a_rename_finds_one_name(
 @slow
 def test_a_rename_is_one_entry_although_nobody_opens_the_file(deployment: Deployment) -> None:
     active = deployment.start()
-    active.write([1], "a.db", padding=10 << 20)
+    # A database above 1 MiB also needs chunks, which take effect only with that entry.
+    active.write([1], "a.db", padding=500_000)
     deployment.until_files([1], "a.db")
     before = active.status()["applied_index"]
     active.run("os.mkdir('data/archive'); os.rename('data/a.db', 'data/archive/b.db')")

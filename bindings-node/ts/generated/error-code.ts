@@ -50,7 +50,7 @@ export const ErrorCode = {
    * A transaction could not continue to read after its file was repaired or its commit failed.
    */
   SNAPSHOT_LOST: "SNAPSHOT_LOST",
-  /** The database was deleted or replaced after this connection had opened it. */
+  /** The database was deleted, renamed or replaced after this connection had opened it. */
   DATABASE_REPLACED: "DATABASE_REPLACED",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
@@ -246,8 +246,8 @@ export const ErrorCode = {
   CONFIG_LOAD: "CONFIG_LOAD",
   /**
    * A `--database` of `run` is invalid or differs from the running node's, the extension is
-   * missing, the application's SQLite cannot use it or encrypts the file, or its user is not
-   * that of `run`.
+   * missing, the application's SQLite cannot use it or encrypts the file, its user is not that
+   * of `run`, or a file is not replicated until you choose it.
    */
   CONFIG_DATABASES: "CONFIG_DATABASES",
   /**

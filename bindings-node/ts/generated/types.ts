@@ -492,6 +492,12 @@ export interface Status {
    * replicated because no command has opened them for writing.
    */
   unreplicatedFiles: string[];
+  /**
+   * The size of the WAL files of this node's open databases in bytes, as of a few seconds ago.
+   */
+  walBytes: number;
+  /** A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process. */
+  walWarning: string | null;
 }
 
 /** A member of the cluster. */

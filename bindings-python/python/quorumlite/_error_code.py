@@ -45,7 +45,7 @@ class ErrorCode:
     """A transaction could not continue to read after its file was repaired or its commit
     failed."""
     DATABASE_REPLACED: Final = "DATABASE_REPLACED"
-    """The database was deleted or replaced after this connection had opened it."""
+    """The database was deleted, renamed or replaced after this connection had opened it."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
     NO_LEADER: Final = "NO_LEADER"
@@ -186,8 +186,8 @@ class ErrorCode:
     or has changed since its import."""
     CONFIG_DATABASES: Final = "CONFIG_DATABASES"
     """A ``--database`` of ``run`` is invalid or differs from the running node's, the extension
-    is missing, the application's SQLite cannot use it or encrypts the file, or its user is not
-    that of ``run``."""
+    is missing, the application's SQLite cannot use it or encrypts the file, its user is not
+    that of ``run``, or a file is not replicated until you choose it."""
     CONFIG_DATABASE_UNKNOWN: Final = "CONFIG_DATABASE_UNKNOWN"
     """The node has no database of this name, or none was named and it has only others than
     ``main``."""

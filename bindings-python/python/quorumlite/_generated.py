@@ -835,6 +835,12 @@ class Status(Record, Ready):
     unreplicated_files: list[str]
     """The names of up to 100 SQLite files that match a ``--database`` on this machine, but are
     not replicated because no command has opened them for writing."""
+    wal_bytes: int
+    """The size of the WAL files of this node's open databases in bytes, as of a few seconds
+    ago."""
+    wal_warning: str | None
+    """A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
+    process."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -893,6 +899,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["database_error"],
         fields["kept_files"],
         fields["unreplicated_files"],
+        fields["wal_bytes"],
+        fields["wal_warning"],
     )
 
 

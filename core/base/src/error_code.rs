@@ -41,7 +41,7 @@ pub enum ErrorCode {
     /// A transaction could not continue to read after its file was repaired or its commit
     /// failed.
     SnapshotLost,
-    /// The database was deleted or replaced after this connection had opened it.
+    /// The database was deleted, renamed or replaced after this connection had opened it.
     DatabaseReplaced,
     /// A lock was lost before its release; a write that it guarded was not applied.
     LockLost,
@@ -178,8 +178,8 @@ pub enum ErrorCode {
     /// has changed since its import.
     ConfigLoad,
     /// A `--database` of `run` is invalid or differs from the running node's, the extension is
-    /// missing, the application's SQLite cannot use it or encrypts the file, or its user is not
-    /// that of `run`.
+    /// missing, the application's SQLite cannot use it or encrypts the file, its user is not
+    /// that of `run`, or a file is not replicated until you choose it.
     ConfigDatabases,
     /// The node has no database of this name, or none was named and it has only others than
     /// `main`.

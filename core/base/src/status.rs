@@ -145,6 +145,10 @@ pub struct Status {
     /// The names of up to 100 SQLite files that match a `--database` on this machine, but are not
     /// replicated because no command has opened them for writing.
     pub unreplicated_files: Vec<String>,
+    /// The size of the WAL files of this node's open databases in bytes, as of a few seconds ago.
+    pub wal_bytes: u64,
+    /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
+    pub wal_warning: Option<String>,
 }
 
 /// The definition and progress of a change feed.

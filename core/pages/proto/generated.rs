@@ -122,7 +122,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 21, 22, 23"
+        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -149,6 +149,9 @@ pub mod request {
         /// Copies the WAL into the database file. If it is true, also empties the WAL.
         #[prost(bool, tag = "8")]
         Checkpoint(bool),
+        /// Starts the WAL from its beginning, if the readers allow that now.
+        #[prost(message, tag = "16")]
+        RewindWal(super::Empty),
         /// Ends the use of the database.
         #[prost(message, tag = "9")]
         Close(super::Empty),
@@ -170,14 +173,14 @@ pub mod request {
         #[prost(message, tag = "15")]
         AwaitChunks(super::Empty),
         /// Takes one step in adopting the files of new places. The reply says what the application must wait for.
-        #[prost(message, tag = "20")]
+        #[prost(message, tag = "17")]
         CompareFiles(super::Empty),
         /// Adopts this machine's files that the cluster does not have, on the user's word.
-        #[prost(message, tag = "21")]
+        #[prost(message, tag = "18")]
         AdoptFiles(super::Empty),
-        #[prost(message, tag = "22")]
+        #[prost(message, tag = "19")]
         Load(super::Load),
-        #[prost(message, tag = "23")]
+        #[prost(message, tag = "20")]
         PlainFile(super::PlainFile),
     }
 }
@@ -304,11 +307,14 @@ pub struct Reply {
     #[prost(bool, tag = "5")]
     pub is_lock_wanted: bool,
     /// Why the application cannot start yet.
-    #[prost(string, optional, tag = "10")]
+    #[prost(string, optional, tag = "6")]
     pub waits_for: ::core::option::Option<::prost::alloc::string::String>,
     /// The names of the adopted files.
-    #[prost(string, repeated, tag = "11")]
+    #[prost(string, repeated, tag = "7")]
     pub adopted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The connection should wait, and repeat `rewind_wal` before it writes.
+    #[prost(bool, tag = "8")]
+    pub must_pause: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {

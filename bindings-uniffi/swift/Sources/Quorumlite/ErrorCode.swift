@@ -39,7 +39,7 @@ public enum ErrorCode {
     /// A transaction could not continue to read after its file was repaired or its commit
     /// failed.
     public static let `snapshotLost` = "SNAPSHOT_LOST"
-    /// The database was deleted or replaced after this connection had opened it.
+    /// The database was deleted, renamed or replaced after this connection had opened it.
     public static let `databaseReplaced` = "DATABASE_REPLACED"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
@@ -179,8 +179,8 @@ public enum ErrorCode {
     /// has changed since its import.
     public static let `configLoad` = "CONFIG_LOAD"
     /// A `--database` of `run` is invalid or differs from the running node's, the extension is
-    /// missing, the application's SQLite cannot use it or encrypts the file, or its user is not
-    /// that of `run`.
+    /// missing, the application's SQLite cannot use it or encrypts the file, its user is not
+    /// that of `run`, or a file is not replicated until you choose it.
     public static let `configDatabases` = "CONFIG_DATABASES"
     /// The node has no database of this name, or none was named and it has only others than
     /// `main`.

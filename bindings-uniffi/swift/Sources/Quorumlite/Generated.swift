@@ -691,6 +691,12 @@ public struct Status: Sendable, Hashable {
     /// The names of up to 100 SQLite files that match a `--database` on this machine, but are
     /// not replicated because no command has opened them for writing.
     public let unreplicatedFiles: [String]
+    /// The size of the WAL files of this node's open databases in bytes, as of a few seconds
+    /// ago.
+    public let walBytes: UInt64
+    /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
+    /// process.
+    public let walWarning: String?
 }
 
 extension Status {
@@ -749,6 +755,8 @@ extension Status {
         databaseError = native.databaseError
         keptFiles = native.keptFiles
         unreplicatedFiles = native.unreplicatedFiles
+        walBytes = native.walBytes
+        walWarning = native.walWarning
     }
 }
 

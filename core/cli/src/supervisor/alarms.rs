@@ -12,6 +12,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const OUTAGE_POLLS: u64 = 3;
 /// A file that the application has deleted or replaced is in the log sooner than this.
 const DATABASE_POLLS: u64 = 5;
+/// A short read during a large commit is out of the status sooner than this.
+const WAL_POLLS: u64 = 4;
 /// A cluster has no failover while it starts or a member restarts, so that must last for a minute.
 const FAILOVER_POLLS: u64 = 60 / POLL_INTERVAL.as_secs();
 
@@ -73,6 +75,7 @@ impl Alarms {
             warnings.find(is_news).filter(|_| status.database_error.is_none()).map(str::to_owned);
         check(status.database_error, OUTAGE_POLLS, "all databases can be used again");
         check(warning, DATABASE_POLLS, "");
+        check(status.wal_warning, WAL_POLLS, "the WAL is small again");
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");
         check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");

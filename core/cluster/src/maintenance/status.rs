@@ -104,6 +104,8 @@ impl Reporter {
             unreplicated_files: self.databases.unreplicated_files(),
             database_warning: self.databases.warning(),
             commit_error: self.databases.commit_error(),
+            wal_bytes: self.consensus.store().wal_bytes(),
+            wal_warning: self.consensus.store().wal_warning(),
             failover_warning: self.failover_warning(&tolerance),
             can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
             node_id: self.replica.node_id().to_owned(),

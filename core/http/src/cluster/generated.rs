@@ -56,6 +56,8 @@ pub struct Status {
     pub database_error: Option<String>,
     pub kept_files: Vec<String>,
     pub unreplicated_files: Vec<String>,
+    pub wal_bytes: u64,
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -115,6 +117,8 @@ impl From<quorumlite::Status> for Status {
             database_error: from.database_error,
             kept_files: from.kept_files,
             unreplicated_files: from.unreplicated_files,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }

@@ -16,6 +16,7 @@ mod copies;
 mod examine;
 mod external;
 mod history;
+mod large_wal;
 mod maintenance;
 mod partial;
 mod preview;
@@ -48,6 +49,8 @@ pub use self::examine::{Difference, Examined, Finding};
 use self::external::ExternalChange;
 pub use self::external::Found;
 use self::history::History;
+pub use self::large_wal::{LARGE_WAL_BYTES, MAX_WRITER_PAUSE, MIN_REWIND_BYTES};
+use self::large_wal::{Pause, WalReport};
 pub use self::maintenance::stored_synced_index;
 use self::renames::Listing;
 use self::set_aside::KeptFiles;
@@ -108,6 +111,7 @@ pub struct Store {
     is_closed: AtomicBool,
     /// See [`Store::work_without_log`].
     has_log: AtomicBool,
+    wal_report: Mutex<WalReport>,
 }
 
 /// `history` is locked only briefly, and may be locked while `file` is.
@@ -133,6 +137,7 @@ struct File {
     used: Option<Instant>,
     /// The size of the WAL in bytes when a checkpoint last could not rewind it.
     stuck_at: u64,
+    pause: Option<Pause>,
     /// The database file when it was last known to be right, and its version then.
     seen: Option<(Stamp, u64)>,
     /// Its volume then. If that differs now, the file has not been deleted but is out of reach.
@@ -190,6 +195,7 @@ impl Store {
             is_used: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             has_log: AtomicBool::new(true),
+            wal_report: Mutex::default(),
         };
         let synced = store.load_synced(applied, !catalog.is_empty())?.max(purged);
         for index in synced + 1..=applied {

@@ -47,6 +47,11 @@ impl Writer {
     /// # Errors
     /// `DamagedPage`, and those of [`Writer::sync`]. After a lack of space, it can be repeated.
     pub fn checkpoint(&mut self) -> Result<bool> {
+        self.checkpoint_at_least(0)
+    }
+
+    /// Does nothing unless the snapshots allow copying this many frames.
+    fn checkpoint_at_least(&mut self, min_frames: u32) -> Result<bool> {
         self.check_not_failed()?;
         let (index, frames) = (&self.files.index, self.state.frames);
         let (backfilled, mut limit) = (index.backfilled(), frames);
@@ -59,7 +64,10 @@ impl Writer {
                 limit = frame;
             }
         }
-        if limit <= backfilled || !index.try_lock_marks(0..1, Lock::Exclusive)? {
+        if limit <= backfilled
+            || limit < min_frames
+            || !index.try_lock_marks(0..1, Lock::Exclusive)?
+        {
             return Ok(false);
         }
         let copied = self.backfill(backfilled, limit);
@@ -70,6 +78,11 @@ impl Writer {
     /// Checkpoints, and starts the WAL from its beginning. Returns false if a snapshot prevents that.
     pub fn rewind_wal(&mut self) -> Result<bool> {
         Ok(self.checkpoint()? && self.restart_wal(false)?)
+    }
+
+    /// As [`Writer::rewind_wal`], but copies and syncs nothing unless it can copy all frames.
+    pub(crate) fn rewind_wal_at_once(&mut self) -> Result<bool> {
+        Ok(self.checkpoint_at_least(self.state.frames)? && self.restart_wal(false)?)
     }
 
     /// Checkpoints, and empties the WAL file. Returns false if a snapshot prevents that.

@@ -10,6 +10,7 @@ mod drops;
 mod history;
 #[cfg(unix)]
 mod kills;
+mod large_wal;
 #[cfg(unix)]
 mod links;
 #[cfg(unix)]

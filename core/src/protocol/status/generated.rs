@@ -116,6 +116,10 @@ pub(crate) struct Status {
     pub kept_files: Vec<String>,
     #[prost(string, repeated, tag = "45384464")]
     pub unreplicated_files: Vec<String>,
+    #[prost(uint64, tag = "35317015")]
+    pub wal_bytes: u64,
+    #[prost(string, optional, tag = "74753744")]
+    pub wal_warning: Option<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -175,6 +179,8 @@ impl From<quorumlite_base::status::Status> for Status {
             database_error: from.database_error,
             kept_files: from.kept_files,
             unreplicated_files: from.unreplicated_files,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }
@@ -382,6 +388,8 @@ impl From<Status> for quorumlite_base::status::Status {
             database_error: from.database_error,
             kept_files: from.kept_files,
             unreplicated_files: from.unreplicated_files,
+            wal_bytes: from.wal_bytes,
+            wal_warning: from.wal_warning,
         }
     }
 }

@@ -54,7 +54,7 @@ public object ErrorCode {
      * failed.
      */
     public const val SNAPSHOT_LOST: String = "SNAPSHOT_LOST"
-    /** The database was deleted or replaced after this connection had opened it. */
+    /** The database was deleted, renamed or replaced after this connection had opened it. */
     public const val DATABASE_REPLACED: String = "DATABASE_REPLACED"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
@@ -253,8 +253,8 @@ public object ErrorCode {
     public const val CONFIG_LOAD: String = "CONFIG_LOAD"
     /**
      * A `--database` of `run` is invalid or differs from the running node's, the extension is
-     * missing, the application's SQLite cannot use it or encrypts the file, or its user is not
-     * that of `run`.
+     * missing, the application's SQLite cannot use it or encrypts the file, its user is not
+     * that of `run`, or a file is not replicated until you choose it.
      */
     public const val CONFIG_DATABASES: String = "CONFIG_DATABASES"
     /**

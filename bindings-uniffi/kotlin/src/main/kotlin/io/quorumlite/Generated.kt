@@ -717,6 +717,15 @@ public data class Status(
      * not replicated because no command has opened them for writing.
      */
     val unreplicatedFiles: List<String>,
+    /**
+     * The size of the WAL files of this node's open databases in bytes, as of a few seconds
+     * ago.
+     */
+    val walBytes: Long,
+    /**
+     * A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
+     */
+    val walWarning: String?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -774,6 +783,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     databaseError = databaseError,
     keptFiles = keptFiles,
     unreplicatedFiles = unreplicatedFiles,
+    walBytes = walBytes.toLong(),
+    walWarning = walWarning,
 )
 
 /** A member of the cluster. */
