@@ -86,7 +86,9 @@ def applied_index(machine: Machine) -> int:
     return int(index)
 
 
-def check_history(machines: list[Machine], survivor: Machine, instances: int) -> None:
+def check_history(
+    machines: list[Machine], survivor: Machine, instances: int, resumed: Machine | None = None
+) -> None:
     """Every acknowledged row exists, and each instance's rows precede its successor's."""
     output = "".join(machine.output() for machine in machines)
     rows = survivor.query("SELECT id, instance FROM event")
@@ -94,7 +96,8 @@ def check_history(machines: list[Machine], survivor: Machine, instances: int) ->
     writers = [row.split("|")[1] for row in rows]
     changes = sum(before != after for before, after in pairwise(writers))
     assert changes + 1 == len(set(writers)) == instances
-    assert "UNIQUE" not in output
+    # A suspended instance that resumes can meet its successor's rows just before it is killed.
+    assert not any("UNIQUE" in machine.output() for machine in machines if machine is not resumed)
 
 
 def test_one_instance_runs_and_the_others_take_over(machines: list[Machine]) -> None:
@@ -424,7 +427,7 @@ def test_a_suspended_machine_is_replaced_and_ends_its_command(machines: list[Mac
     assert not active.is_active()
     active.wait_for(f"standby: the command runs on {successor.name}")
     successor.wait_for(f"member {active.name} is reachable again")
-    check_history(machines, successor, instances=2)
+    check_history(machines, successor, instances=2, resumed=active)
 
 
 @pytest.mark.slow

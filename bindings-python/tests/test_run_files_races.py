@@ -86,14 +86,14 @@ def test_a_reused_name_stays_refused_after_a_failover(deployment: Deployment, ch
 
 
 @slow
-def test_a_rename_and_a_deletion_on_a_full_disk(solo: Member) -> None:
-    solo.flags = ["--database", "first/", *solo.flags]
-    with small_disk(solo.data, 8):
-        solo.start().write([1], "a.db")
-        solo.write([1], "b.db")
+def test_a_rename_and_a_deletion_on_a_full_disk(single: Member) -> None:
+    single.flags = ["--database", "first/", *single.flags]
+    with small_disk(single.data, 8):
+        single.start().write([1], "a.db")
+        single.write([1], "b.db")
         # The log could otherwise build both again.
-        solo.stop()
-        solo.start().run("""
+        single.stop()
+        single.start().run("""
             both = [connect("a.db"), connect("b.db")]
             for db in both:
                 insert(db, [2], padding=500_000)
@@ -104,31 +104,31 @@ def test_a_rename_and_a_deletion_on_a_full_disk(solo: Member) -> None:
                 db.close()
             os.remove("data/filler")
         """)
-        assert solo.read("renamed.db") == [1, 2]
-        solo.write([3], "b.db")
-        assert solo.read("b.db") == [3]
-        solo.kill()
+        assert single.read("renamed.db") == [1, 2]
+        single.write([3], "b.db")
+        assert single.read("b.db") == [3]
+        single.kill()
 
 
 @slow
-def test_the_commits_of_a_file_that_was_moved_away_after_a_kill_are_kept(solo: Member) -> None:
-    solo.start().write([1])
+def test_the_commits_of_a_file_that_was_moved_away_after_a_kill_are_kept(single: Member) -> None:
+    single.start().write([1])
     # The reader keeps the second commit in the WAL.
-    solo.run("reader = connect(); reader.executescript('BEGIN; SELECT * FROM t;'); write([2])")
-    solo.kill()
-    moved = (solo.data / "app.db").rename(solo.folder / "moved.db")
-    line = solo.start().until_line("without its last commits")
+    single.run("reader = connect(); reader.executescript('BEGIN; SELECT * FROM t;'); write([2])")
+    single.kill()
+    moved = (single.data / "app.db").rename(single.folder / "moved.db")
+    line = single.start().until_line("without its last commits")
     shutil.copy(line.split(" copy ")[1].split(" beside ")[0], f"{moved}-wal")
     assert rows_in(moved) == [1, 2]
 
 
-def test_a_reader_never_sees_the_unfinished_transaction_of_a_new_file(solo: Member) -> None:
-    solo.start()
-    source = write_plain(solo.folder / "source.db", [1] * 100, padding=3000)
+def test_a_reader_never_sees_the_unfinished_transaction_of_a_new_file(single: Member) -> None:
+    single.start()
+    source = write_plain(single.folder / "source.db", [1] * 100, padding=3000)
     with closing(sqlite3.connect(source)) as db:
         db.executescript("PRAGMA cache_size = 5; BEGIN; UPDATE t SET v = 2;")
         for suffix in ("", "-journal"):
-            shutil.copy(f"{source}{suffix}", solo.data / f"app.db{suffix}")
+            shutil.copy(f"{source}{suffix}", single.data / f"app.db{suffix}")
     with pytest.raises(RemoteError, match="disk I/O error"):
-        solo.read(access="ro")
-    assert solo.read() == [1] * 100
+        single.read(access="ro")
+    assert single.read() == [1] * 100

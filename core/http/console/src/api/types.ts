@@ -48,6 +48,7 @@ export interface Status {
   version: string;
   sqlite_version: string;
   database_warning: string | null;
+  wal_warning: string | null;
   clock_warning: string | null;
   backup_error: string | null;
   backup_age_us: number | null;

@@ -21,11 +21,12 @@ export function alarms(status: Status): Alarm[] {
   );
   const all: Alarm[] = [
     ["bad", "This replica is damaged", "damaged-replica", status.damage],
-    ["bad", "A database cannot be used", "damaged-replica", status.database_warning],
+    ["bad", "A database needs attention", "damaged-replica", status.database_warning],
     ["warn", "A member is down", "lost-member", names && `No response from ${names}`],
     ["warn", "There is no failover", "lost-member", status.failover_warning],
     ["warn", "A member is slow", "slow-member", problems.join(". ")],
     ["warn", "Space is running out", "full-disk", status.space_warning],
+    ["warn", "A reader keeps a WAL large", "full-disk", status.wal_warning],
     ["warn", "A clock is wrong", "wrong-clock", status.clock_warning],
     ["warn", "Automatic backups are failing", "backups", status.backup_error],
     ["warn", "The voters have different options", "different-options", status.options_warning],
