@@ -294,9 +294,16 @@ def test_a_damaged_page_is_repaired_from_the_wal(site: Site) -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 @pytest.mark.slow
-def test_idle_databases_have_no_descriptors(site: Site) -> None:
-    site.start().run("for n in range(20): sql('CREATE TABLE t(v)', f'{n}.db')")
+def test_idle_databases_keep_half_of_the_descriptors_at_most(site: Site) -> None:
+    site.launcher = ["sh", "-c", 'ulimit -n 1000 && exec "$@"', "sh"]
+    site.start().run("for n in range(120): sql('CREATE TABLE t(v)', f'{n}.db')")
     assert site.process
     descriptors = Path(f"/proc/{site.process.pid}/fd")
-    eventually(lambda: not any(".db" in os.path.realpath(it) for it in descriptors.iterdir()))
-    assert len(list(site.data.glob("*.db*"))) == 20
+
+    def open_databases() -> int:
+        return sum(os.path.realpath(link).endswith(".db") for link in descriptors.iterdir())
+
+    # Each has five descriptors.
+    eventually(lambda: open_databases() <= 100)
+    assert open_databases() == 100
+    eventually(lambda: len(list(site.data.glob("*.db-wal"))) == 100)

@@ -132,3 +132,18 @@ def test_a_reader_never_sees_the_unfinished_transaction_of_a_new_file(single: Me
     with pytest.raises(RemoteError, match="disk I/O error"):
         single.read(access="ro")
     assert single.read() == [1] * 100
+
+
+def test_a_backup_is_copied_back_while_the_wal_has_every_page(single: Member) -> None:
+    single.start().run("""
+        db = connect()
+        insert(db, [1])
+        db.execute("VACUUM INTO 'backup'")
+        insert(db, [2])
+        db.executescript("PRAGMA wal_checkpoint; PRAGMA user_version = 1")
+        insert(db, [3])
+        os.utime("data/app.db")
+        assert read() == [1, 2, 3]
+        shutil.copyfile("backup", "data/app.db")
+    """)
+    assert single.read() == [1]

@@ -1,5 +1,6 @@
 //! The four files of a database: [`Paths`] names them, and [`Files`] has them open.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use crate::error::{Error, Result};
 pub(crate) use crate::file::remove;
 use crate::file::{File, Lock, at, link_count};
 use crate::lock_file::{LockFile, OWN_SHARED_BYTE, SHARED_BYTES};
-use crate::page::{MAGIC, Shape};
-use crate::wal;
+use crate::page::{MAGIC, Shape, page_checksum};
+use crate::wal::{self, Recovered};
 use crate::wal_index::WalIndex;
 
 /// Where a database is.
@@ -154,10 +155,43 @@ pub(crate) fn remove_journals(paths: &Paths) -> Result<()> {
 
 /// Whether the WAL has commits, and a [`Writer`](crate::Writer) has made all of them.
 pub(crate) fn has_own_wal(paths: &Paths) -> bool {
-    let wal = File::open_existing(&paths.beside("-wal"), false);
-    let Ok(Some(recovered)) = wal.and_then(|file| wal::recover(&file)) else { return false };
-    ChecksumFile::open(&paths.checksums)
-        .is_some_and(|checksums| checksums.has_record_of(&recovered.state))
+    open_own_wal(paths).is_some()
+}
+
+fn open_own_wal(paths: &Paths) -> Option<(File, Recovered, ChecksumFile)> {
+    let wal = File::open_existing(&paths.beside("-wal"), false).ok()?;
+    let recovered = wal::recover(&wal).ok()??;
+    let checksums = ChecksumFile::open(&paths.checksums)?;
+    checksums.has_record_of(&recovered.state).then_some((wal, recovered, checksums))
+}
+
+/// Whether our own WAL lies beside a file with a page that no checkpoint can have written. If the WAL
+/// has that page too, both together look sound, and the next checkpoint would destroy that file.
+pub(crate) fn wal_covers_foreign_file(paths: &Paths) -> Result<bool> {
+    let Some((wal, Recovered { state, pages }, checksums)) = open_own_wal(paths) else {
+        return Ok(false);
+    };
+    let mut page = state.shape.zeros();
+    // A page of zeros has the checksum 0, and a partial checkpoint can leave such gaps.
+    let mut in_wal = BTreeSet::from([0]);
+    for (frame, number) in (1..).zip(pages) {
+        state.read(&wal, frame, &mut page)?;
+        in_wal.insert(page_checksum(number, &page));
+    }
+    let database = Files::open_database(paths, false)?;
+    let page_size = u64::from(state.shape.page_size);
+    let stored = checksums.checksums((database.len()? / page_size) as u32)?;
+    // The first page of a new file has no stored checksum.
+    for (number, stored) in (1..).zip(stored).skip(1) {
+        if number != state.shape.lock_page() {
+            database.read(u64::from(number - 1) * page_size, &mut page)?;
+            let found = page_checksum(number, &page);
+            if found != stored && !in_wal.contains(&found) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 pub(crate) fn is_sqlite_file(path: &Path) -> bool {

@@ -115,8 +115,8 @@ impl Store {
     pub fn is_reused(&self, name: &str) -> bool {
         !self.state(name).exists()
             && self.places.has_place(name)
-            && self.copies.last_version_of(name).is_some()
             && is_sqlite_file(&self.places.paths(name).database)
+            && self.copies.last_version_of(name).is_some()
     }
 
     fn describe_missing(&self, name: &str, file: &File, paths: &Paths) -> Difference {

@@ -16,7 +16,7 @@ use quorumlite_base::host::folder::FileId;
 use super::replay::stamp_at;
 use super::{Database, File, Store, unavailable};
 use crate::checksum_file::{ChecksumFile, Stamp};
-use crate::files::{Paths, is_sqlite_file};
+use crate::files::{Paths, is_sqlite_file, wal_covers_foreign_file};
 use crate::lock_file::LockFile;
 use crate::page::Pages;
 use crate::places::Places;
@@ -204,6 +204,28 @@ impl Store {
             change.latest = (stamp, env::now());
         }
         env::since(change.latest.1) >= settle_time
+    }
+
+    /// Returns whether the file of `name` may be opened after `change`, and keeps what that would destroy.
+    pub(super) fn prepare_to_open(&self, name: &str, change: &ExternalChange) -> Result<bool> {
+        let paths = self.places.paths(name);
+        if stamp_at(&paths.database).is_none() {
+            return Ok(false);
+        }
+        let is_replaced = change.has_other_file(&paths.database);
+        if change.is_undecided && change.was_observed {
+            // Opening would also create files beside another program's database, which may be incomplete.
+            return Ok(!is_replaced && !wal_covers_foreign_file(&paths)?);
+        }
+        let origin = ChecksumFile::open(&paths.checksums).and_then(|checksums| checksums.origin());
+        // A power cut during a checkpoint leaves torn pages.
+        let may_be_torn = !is_replaced
+            && !change.was_observed
+            && !origin.is_some_and(|origin| origin.is_from_this_boot());
+        if !may_be_torn && wal_covers_foreign_file(&paths)? {
+            self.copy_aside(name, &[""])?;
+        }
+        Ok(true)
     }
 
     /// Drops the writer if another program has touched the files, and records what it has changed.

@@ -239,6 +239,8 @@ impl Store {
                 self.stop_if_fatal(&error.into());
             }
             file.seen = stamp_at(&path).zip(file.seen.map(|(_, version)| version));
+            // The next database may then stay locked.
+            self.open.lock().retain(|other| !Arc::ptr_eq(other, database));
         }
     }
 

@@ -348,13 +348,16 @@ impl Store {
         let synced = first.map_or(history.state.position(), |commit| commit.base);
         let is_known = !history.is_empty();
         drop(history);
-        // Opening would create files beside another program's database, which may be incomplete.
-        let is_foreign = observed.is_some_and(|change| change.has_other_file(&paths.database));
-        if !is_foreign && (is_known || paths.checksums.exists()) {
+        if is_known || paths.checksums.exists() {
             // A file that cannot be reached is not missing.
             paths.check_reachable()?;
             paths.database.try_exists().map_err(at(&paths.database))?;
             self.move_to_place(&database.name, &paths)?;
+            if let Some(change) = &file.change
+                && !self.prepare_to_open(&database.name, change)?
+            {
+                return Ok(());
+            }
             if let Some(writer) = self.open_existing(&paths, Some(synced))? {
                 self.keep_open(database, file, writer);
             }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::host::system;
 
+use super::external::ExternalChange;
 use super::history::{Commit, History};
 use super::replay::{MISSED, stamp_at};
 use super::{Examined, Loan, Store, damaged};
@@ -69,6 +70,9 @@ impl Store {
         let change = file.change.clone();
         drop(file);
         if loan.writer.is_none() {
+            if let Some(change) = change.clone() {
+                self.prepare_to_open(name, &ExternalChange { is_undecided: false, ..change })?;
+            }
             loan.writer = self.open_existing(paths, None)?;
         }
         let state = self.state(name);

@@ -18,6 +18,8 @@ use crate::places::{MAIN, RESERVED_SUFFIX};
 
 /// Follows the path of a database in that of a file that was set aside.
 const KEPT: &str = ".kept-";
+/// The status is read many times a second, so it cannot look at every file.
+const MAX_LISTED: usize = 100;
 
 #[derive(Default)]
 pub(super) struct KeptFiles {
@@ -34,11 +36,21 @@ pub fn original_path(path: &Path) -> Option<PathBuf> {
 }
 
 impl Store {
-    /// The files that were set aside and still exist, each with the name of its database.
+    /// Up to 100 files that were set aside and still exist, each with the name of its database.
     pub fn kept_files(&self) -> Vec<(PathBuf, String)> {
         let mut files = self.kept.files.lock();
-        files.retain(|path, _| path.exists());
-        files.clone().into_iter().collect()
+        let mut listed = Vec::new();
+        files.retain(|path, name| {
+            if listed.len() == MAX_LISTED {
+                return true;
+            }
+            let exists = path.exists();
+            if exists {
+                listed.push((path.clone(), name.clone()));
+            }
+            exists
+        });
+        listed
     }
 
     /// Adds the files that were set aside before this node started to [`Store::kept_files`].
@@ -137,8 +149,11 @@ impl Store {
             journals_with_data(kept).is_empty()
                 && File::have_same_bytes(kept, &paths.database).unwrap_or(false)
         };
-        let all = self.kept.files.lock().clone();
-        all.into_iter().filter(|(_, owner)| owner == name).map(|(kept, _)| kept).find(is_same)
+        let all = self.kept.files.lock();
+        let own: Vec<_> =
+            all.iter().filter(|(_, owner)| *owner == name).map(|(kept, _)| kept.clone()).collect();
+        drop(all);
+        own.into_iter().find(is_same)
     }
 
     fn report_kept(&self, name: &str, kept: PathBuf) {

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use quorumlite_base::error::Result;
+use quorumlite_base::host::files;
 
 use super::external::ExternalChange;
 use super::{FILES_TARGET, File, Store};
@@ -12,6 +13,8 @@ use crate::files::{has_own_wal, remove};
 use crate::markers::{self, Disputes};
 use crate::page::Pages;
 use crate::proto::Change;
+
+const LARGE_BYTES: u64 = 1 << 20;
 
 impl Store {
     /// Saves the database `name` from its moved or deleted file, if that is still open. The caller must
@@ -99,15 +102,19 @@ impl Store {
             return;
         }
         let verb = if change.result().exists() { "replaced" } else { "dropped" };
-        let advice = match self.copies.find(change.base_version) {
-            Some(copy) => format!("To undo that, run: {}", self.places.load_command(&copy, name)),
+        let copy = self.copies.find(change.base_version);
+        let advice = match &copy {
+            Some(copy) => format!("To undo that, run: {}", self.places.load_command(copy, name)),
             None => {
                 "This machine has no copy of its last version, but another member or a backup may"
                     .to_owned()
             }
         };
         tracing::warn!(target: FILES_TARGET, "the database {name:?} was {verb}. {advice}");
-        self.expire_copies();
+        // Small copies can wait for the next sync, since an application may drop thousands at once.
+        if copy.is_some_and(|copy| files::len(&copy).is_ok_and(|bytes| bytes >= LARGE_BYTES)) {
+            self.expire_copies();
+        }
     }
 
     /// The last copy stays for as long as the user has to choose between it and a new file.

@@ -29,7 +29,7 @@ impl Databases {
 
     /// See `Status::kept_files`.
     pub(crate) fn kept_files(&self) -> Vec<String> {
-        let kept = self.store.kept_files().into_iter().take(MAX_LISTED);
+        let kept = self.store.kept_files().into_iter();
         kept.map(|(path, _)| path.display().to_string()).collect()
     }
 
@@ -55,7 +55,7 @@ impl Databases {
     }
 
     fn describe_kept(&self) -> Option<String> {
-        let (path, name) = self.store.kept_files().into_iter().take(MAX_LISTED).next_back()?;
+        let (path, name) = self.store.kept_files().pop()?;
         Some(self.store.describe_kept(&path, &name))
     }
 
