@@ -147,15 +147,11 @@ def test_a_foreign_file_on_a_dropped_name_is_refused_until_the_user_chooses(
 
 
 @slow
-@pytest.mark.parametrize("event", ["rename", "restart"])
-def test_a_name_is_also_refused_after_a(deployment: Deployment, event: str) -> None:
-    active = deployment.start_with([1])
-    if event == "rename":
-        active.run("os.rename('data/app.db', 'data/b.db'); read('b.db')")
-    else:
-        drop(deployment)
-        deployment.stop()
-        active = deployment.start()
+def test_a_name_is_also_refused_after_a_restart(deployment: Deployment) -> None:
+    deployment.start_with([1])
+    drop(deployment)
+    deployment.stop()
+    active = deployment.start()
     active.replace_file([7])
     with pytest.raises(RemoteError):
         active.write([8])

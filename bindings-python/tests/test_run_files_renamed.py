@@ -239,3 +239,16 @@ def test_a_rename_that_includes_the_wal_keeps_every_commit(
     deployment.check_usable([1], "bob/app.db")
     deployment.until_files("missing", "ann/app.db")
     assert not deployment.lines("was dropped")
+
+
+@slow
+def test_a_copy_can_be_edited_and_renamed_again_and_again(deployment: Deployment) -> None:
+    active = deployment.start_with([1])
+    for value in (2, 3):
+        active.run(f"""
+            read()
+            shutil.copy("data/app.db", "data/app.tmp")
+            write([{value}], "app.tmp")
+            os.replace("data/app.tmp", "data/app.db")
+        """)
+    deployment.check_usable([1, 2, 3])

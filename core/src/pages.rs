@@ -1,10 +1,12 @@
 //! The calls with which `quorumlite run` replicates an application's own SQLite files.
 
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::host::private::{self, Existing};
 use quorumlite_cluster::DataDirectory;
 pub use quorumlite_pages::proto::{Runner, Supervise};
 pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
@@ -35,6 +37,9 @@ pub fn set_places(places: Places) -> Result<Places> {
             return Ok(stored);
         } else if let Some(_locked) = DataDirectory::try_lock(&dir, false)? {
             note_new_places(&dir, &stored, &places)?;
+            // The directory is often inside a checkout, where `git clean` would delete it.
+            _ = private::create_file(&dir.join(".gitignore"), Existing::Truncate)
+                .and_then(|mut file| file.write_all(b"*\n"));
             return places.save().map(|()| places);
         }
         env::block_for(RETRY_INTERVAL);

@@ -242,7 +242,11 @@ async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Node,
         }
         node.create_database(name, None).await?;
     }
-    print_warning(&format!("there is no database {name:?}, so the load creates it"), json);
+    let warning = format!(
+        "there is no database {name:?}, so the load creates it. If an application had it open before it \
+         was dropped, restart that, for example with `quorumlite move`"
+    );
+    print_warning(&warning, json);
     Ok(node.on_database(name))
 }
 

@@ -210,7 +210,7 @@ pub struct DatabaseLease {
     pub is_ending: bool,
 }
 /// Asks a member for the SQLite files that it has and the cluster does not. Places are named by their keys.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CompareFilesRequest {
     /// Where to look. The member need not replicate these places yet.
     #[prost(string, repeated, tag = "1")]
@@ -218,9 +218,9 @@ pub struct CompareFilesRequest {
     /// The files whose content is to be compared.
     #[prost(string, repeated, tag = "2")]
     pub hashed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The sender is about to adopt these files, and the member's have no other data.
-    #[prost(string, repeated, tag = "3")]
-    pub duplicates: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The sender is about to adopt these files, so the member need not keep its own if they are the same.
+    #[prost(message, repeated, tag = "3")]
+    pub adopted: ::prost::alloc::vec::Vec<OfferedFile>,
     /// The cluster has adopted the files of these places.
     #[prost(string, repeated, tag = "4")]
     pub finished: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,

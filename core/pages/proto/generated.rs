@@ -55,6 +55,9 @@ pub struct Change {
     /// For a rename: the drop of the old name, which takes effect in the same entry. Needs feature version 2.
     #[prost(message, optional, boxed, tag = "10")]
     pub renamed_from: ::core::option::Option<::prost::alloc::boxed::Box<Change>>,
+    /// For a drop or a replacement: when it was sent, in seconds since 1970. Only messages use it.
+    #[prost(uint64, tag = "11")]
+    pub sent_at: u64,
 }
 /// The body of a log entry: consecutive changes of one database.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -45,6 +45,7 @@ mod error;
 mod exclusive_lock;
 mod file;
 mod files;
+mod journal_mode;
 mod lock_file;
 pub mod markers;
 pub mod names;
@@ -65,6 +66,7 @@ pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use exclusive_lock::ExclusiveLock;
 pub use files::Paths;
+pub use journal_mode::{may_have_hot_journal, switch_to_wal};
 pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,
 };

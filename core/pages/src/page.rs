@@ -12,7 +12,7 @@ pub const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// could not be opened again.
 pub(crate) const FIXED_BYTES: usize = 20;
 /// The change counter, and its copy that shows whether the page count is valid.
-const CHANGE_COUNTERS: [usize; 2] = [24, 92];
+pub(crate) const CHANGE_COUNTERS: [usize; 2] = [24, 92];
 const ROLLBACK_BIT: u8 = 0x80;
 /// SQLite locks the bytes from this offset of the database file, and stores nothing in their page.
 pub(crate) const LOCK_OFFSET: u64 = 1 << 30;

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_pages::switch_to_wal;
 use rusqlite::{Connection, OpenFlags};
 
 /// How long to wait for another program that has locked the file.
@@ -51,5 +52,12 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     // This lets SQLite continue if it cannot parse the schema.
     conn.execute_batch("PRAGMA writable_schema = ON").map_err(convert)?;
     let had_wal = pragma("PRAGMA journal_mode")? == "wal";
-    pragma("PRAGMA journal_mode = WAL").map(|_| had_wal)
+    if path.metadata().is_ok_and(|found| found.len() == 0) {
+        // This creates the first page.
+        pragma("PRAGMA journal_mode = WAL")?;
+    }
+    drop(conn);
+    let switched = switch_to_wal(path).map_err(Error::from);
+    switched.map_err(|error| error.context(format_args!("cannot adopt {}", path.display())))?;
+    Ok(had_wal)
 }

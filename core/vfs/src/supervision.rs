@@ -1,13 +1,12 @@
 //! The requests about files that belong to no SQLite connection, such as those of `quorumlite run`.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_pages::may_have_hot_journal;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Load, Open, PlainFile, Reply, Supervise};
 
@@ -96,6 +95,7 @@ impl Mount {
     /// Whether the node says that the file `name` is not replicated, and leaves it so for a reader.
     pub(crate) fn is_unreplicated(&self, name: &str) -> bool {
         let paths = self.places.paths(name);
+        // The VFS hides the journals in its places, so SQLite would read a half-written transaction.
         if paths.checksums.exists()
             || !paths.database.is_file()
             || may_have_hot_journal(&paths.database)
@@ -144,13 +144,4 @@ impl Supervision {
         self.client.connect(|| self.mount.connect())?;
         self.client.call(Call::Supervise(Supervise::default()), env::FOREVER).map(drop)
     }
-}
-
-/// The VFS hides the journals in its places, so SQLite would read a half-written transaction
-/// (<https://www.sqlite.org/lockingv3.html#hot_journals>).
-fn may_have_hot_journal(database: &Path) -> bool {
-    let mut journal = database.as_os_str().to_owned();
-    journal.push("-journal");
-    let mut first = [0];
-    File::open(journal).and_then(|mut file| file.read_exact(&mut first)).is_ok() && first != [0]
 }

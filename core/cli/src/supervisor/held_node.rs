@@ -11,7 +11,7 @@ use super::args::{Instances, RunArgs};
 use super::options::Variables;
 use super::replication::Replication;
 use super::supervisor_file::SupervisorFile;
-use super::{alarms, say, summary};
+use super::{say, summary};
 use crate::failure::{Failure, print_error, unusable};
 use crate::paths;
 
@@ -65,7 +65,6 @@ impl HeldNode {
             }
         };
         let held = HeldNode { node, is_member, duty, replication };
-        alarms::report(held.node.clone(), held.instances().is_some());
         if matches!(held.duty, Duty::Beside) {
             say("another `run` supervises this database, so this command runs once, here").await;
         }
@@ -117,7 +116,7 @@ impl Duty {
 }
 
 /// Prints the warnings about files, and about HTTP clients such as wrong passwords. The others
-/// repeat what [`alarms`] says once.
+/// repeat what [`alarms`](super::alarms) says once.
 fn log_warnings() -> Result<()> {
     quorumlite::host::start_logging("warning", |records| {
         for record in records

@@ -13,7 +13,7 @@ use super::held_node::HeldNode;
 use super::instance::{self, End, Kind};
 use super::monitor::{Condition, Monitor};
 use super::process::Signals;
-use super::say;
+use super::{alarms, say};
 use crate::failure::Failure;
 use crate::system::shell;
 
@@ -126,6 +126,7 @@ impl Supervisor<'_> {
             }
         }
         self.monitor.intent.send_modify(|intent| intent.has_files = true);
+        alarms::report(self.held.node.clone(), self.held.instances().is_some());
         Ok(true)
     }
 

@@ -10,7 +10,7 @@
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -96,6 +96,10 @@ impl Databases {
         let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
         change.is_replacement =
             decoded.forgets_keys && change.base_version != 0 && change.result().exists();
+        if change.discards_data() {
+            change.sent_at =
+                env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        }
         let is_fenced_out = self.replica.consensus.database().leases().check_fence(fence).is_err();
         let has_conditions = is_fenced_out
             || !conditions.is_empty()

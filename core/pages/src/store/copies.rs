@@ -65,9 +65,10 @@ impl Copies {
         self.records.lock().iter().map(|record| record.name.clone()).collect()
     }
 
-    /// The version at which `name` was last dropped, replaced or renamed.
+    /// The version at which `name` was last dropped or replaced, unless it was renamed afterwards.
     pub(super) fn last_version_of(&self, name: &str) -> Option<u64> {
         Some(self.records.lock().iter().rfind(|record| record.name == name)?.version)
+            .filter(|version| *version != 0)
     }
 
     /// The copy of a database at `version`.
@@ -80,6 +81,18 @@ impl Copies {
         if let Some(record) = self.record_of(version) {
             return Ok(record.copy());
         }
+        self.add_named_record(name, version)
+    }
+
+    /// Records that `name` has become free without a loss of data.
+    pub(super) fn note_rename(&self, name: &str) -> Result<()> {
+        if self.last_version_of(name).is_some() {
+            self.add_named_record(name, 0)?;
+        }
+        Ok(())
+    }
+
+    fn add_named_record(&self, name: &str, version: u64) -> Result<PathBuf> {
         let record = self.add_record(name, version)?;
         let file = record.path.join(NAME_FILE);
         fs::write(&file, name).and_then(|()| files::sync(&file)).map_err(at(&file))?;
@@ -131,19 +144,24 @@ impl Copies {
         Ok(last)
     }
 
-    /// Deletes the copies that are too old, and the oldest ones if space is short. One stays if its
+    /// Deletes the copies that are too old, and the oldest large ones if space is short. One stays if its
     /// name and version are `needed`.
     pub(super) fn expire(&self, needed: impl Fn(&str, u64) -> bool) {
         let _expiring = self.expiring.lock();
         let records = self.records.lock().clone();
         let mut total: u64 = records.iter().map(|record| record.bytes).sum();
         let mut space = (total > 0).then(|| Space::at(&self.folder)).flatten();
+        // Deleting a much smaller copy than the others would free almost nothing.
+        let count = records.iter().filter(|record| record.bytes > 0).count().max(1);
+        let small = total / count as u64 / 2;
+        let newest =
+            records.iter().rfind(|record| record.bytes > small).map(|record| record.path.clone());
         for record in records {
             let is_old = unix_time().abs_diff(record.time) >= RETENTION;
-            let is_last = record.bytes == total;
+            let is_last = Some(&record.path) == newest.as_ref();
             let is_short =
                 |space: Space| space.free < min_free(space) || !is_last && total > space.free / 2;
-            let lacks_space = record.bytes > 0 && space.is_some_and(is_short);
+            let lacks_space = record.bytes > small && space.is_some_and(is_short);
             if !is_old && !lacks_space || needed(&record.name, record.version) {
                 continue;
             }

@@ -17,7 +17,7 @@ use crate::files::{Paths, is_sqlite_file};
 pub enum Difference {
     /// The log has no such database.
     New,
-    /// The same, but a database of this name was just dropped or renamed.
+    /// The same, but a database of this name was just dropped.
     NewAfterDrop,
     /// The application's SQLite has written the file elsewhere, and it was then moved here.
     Written,
@@ -111,7 +111,7 @@ impl Store {
         Ok(Finding { difference, is_recent, file: examined })
     }
 
-    /// Whether a SQLite file has taken the name of a database that was just dropped or renamed.
+    /// Whether a SQLite file has taken the name of a database that was just dropped.
     pub fn is_reused(&self, name: &str) -> bool {
         !self.state(name).exists()
             && self.places.has_place(name)

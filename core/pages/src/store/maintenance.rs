@@ -208,6 +208,10 @@ impl Store {
         if !is_sound || !is_dirty && !closes && !seals && !merges {
             return;
         }
+        // A checkpoint would write into whatever another program has left.
+        if file.writer.is_some() {
+            self.notice_changes(database, &mut file);
+        }
         let (used, last) =
             (file.used, database.history.lock().unsynced.last().map(|it| it.state.index));
         if self.update(database, &mut file).is_err() {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::files;
 
+use super::copies::unix_time;
 use super::external::ExternalChange;
 use super::{FILES_TARGET, File, Store};
 use crate::files::{has_own_wal, remove};
@@ -14,6 +15,8 @@ use crate::markers::{self, Disputes};
 use crate::page::Pages;
 use crate::proto::Change;
 
+/// A later line must not read like news, because its command may by then undo later commits too.
+const RECENT_SECONDS: u64 = 10;
 const LARGE_BYTES: u64 = 1 << 20;
 
 impl Store {
@@ -95,22 +98,31 @@ impl Store {
             return;
         }
         let name = &change.database;
-        self.check_saved(self.copies.record(name, change.base_version).map(drop));
         if is_rename {
+            self.check_saved(self.copies.note_rename(name));
             let new_name = &change.renamed_to;
             tracing::warn!(target: FILES_TARGET, "the database {name:?} was renamed to {new_name:?}");
             return;
         }
+        self.check_saved(self.copies.record(name, change.base_version).map(drop));
+        let age = unix_time().as_secs().saturating_sub(change.sent_at);
+        let when = if change.sent_at == 0 || age < RECENT_SECONDS {
+            String::new()
+        } else {
+            format!(
+                " {age} s ago, and this machine is only catching up. It may have newer data by now"
+            )
+        };
         let verb = if change.result().exists() { "replaced" } else { "dropped" };
         let copy = self.copies.find(change.base_version);
         let advice = match &copy {
             Some(copy) => format!("To undo that, run: {}", self.places.load_command(copy, name)),
             None => {
-                "This machine has no copy of its last version, but another member or a backup may"
+                "This machine has no copy of its last version: use a backup, or in a cluster another machine's copy"
                     .to_owned()
             }
         };
-        tracing::warn!(target: FILES_TARGET, "the database {name:?} was {verb}. {advice}");
+        tracing::warn!(target: FILES_TARGET, "the database {name:?} was {verb}{when}. {advice}");
         // Small copies can wait for the next sync, since an application may drop thousands at once.
         if copy.is_some_and(|copy| files::len(&copy).is_ok_and(|bytes| bytes >= LARGE_BYTES)) {
             self.expire_copies();

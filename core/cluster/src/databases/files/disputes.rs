@@ -72,16 +72,12 @@ impl Databases {
         self.exchange_disputes().await
     }
 
-    /// What the user must know if another member disputes `name`.
+    /// What the user must know if a member disputes `name`.
     pub(super) fn describe_dispute(&self, name: &str) -> Option<String> {
-        let mut others = self
-            .store
-            .disputes()
-            .into_iter()
-            .filter(|(_, member)| member != self.replica.node_id());
-        let (_, member) = others.find(|(disputed, _)| disputed == name)?;
+        let (_, member) =
+            self.store.disputes().into_iter().find(|(disputed, _)| disputed == name)?;
         Some(format!(
-            "the database {name:?} was dropped or renamed, and another program's file then took its name \
+            "the database {name:?} was dropped, and another program's file then took its name \
              on {member}, so both are kept until you choose. To use that file, run `quorumlite adopt` \
              there. To get the old database back, {}",
             self.way_back(name)

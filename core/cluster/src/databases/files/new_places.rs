@@ -7,6 +7,7 @@
 //! later are leftovers.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -80,6 +81,7 @@ impl Databases {
         // A file that was just renamed is not new.
         self.check_files(Duration::ZERO, true).await?;
         let names = self.on_store(|store| store.find_new(store.places())).await?;
+        self.announce_adoption(names.iter()).await?;
         for name in &names {
             self.adopt_new(name).await?;
         }
@@ -134,7 +136,7 @@ impl Databases {
                 Choice::Compare(_) => return Ok(self.wait_for("the files to stop changing")),
                 Choice::Differs { name, members } => return Ok(self.differs(&name, &members)),
                 Choice::Adopt(adopters) => {
-                    return self.adopt_share(places, &answers, adopters).await;
+                    return self.adopt_share(places, adopters).await;
                 }
             }
         }
@@ -145,16 +147,11 @@ impl Databases {
     async fn adopt_share(
         self: &Arc<Self>,
         places: Vec<String>,
-        answers: &Answers,
         adopters: BTreeMap<String, String>,
     ) -> Result<Option<Obstacle>> {
         let (own, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
             adopters.into_iter().partition(|(_, member)| member == self.replica.node_id());
-        // Only at a first start have the files of all members been compared.
-        if !own.is_empty() && highest_standing(answers) == Standing::None {
-            let duplicates = own.keys().cloned().collect();
-            self.ask_members(CompareFilesRequest { duplicates, ..Default::default() }).await?;
-        }
+        self.announce_adoption(own.keys()).await?;
         for name in own.keys() {
             let Err(error) = self.adopt_new(name).await else { continue };
             let reason = format!("{name:?} is not replicated: {}", error.message());
@@ -175,6 +172,30 @@ impl Databases {
         self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
         self.ask_members(CompareFilesRequest { finished: places, ..Default::default() }).await?;
         Ok(None)
+    }
+
+    /// Tells the other members about those of the files `names` that were compared.
+    async fn announce_adoption(
+        self: &Arc<Self>,
+        names: impl Iterator<Item = &String>,
+    ) -> Result<()> {
+        let names: Vec<_> = names.cloned().collect();
+        let this = self.clone();
+        let describe = move |store: &Store| -> Vec<_> {
+            let offer = |name: String| {
+                let hash = this
+                    .files
+                    .new_places
+                    .known_hash(&name, &store.places().paths(&name).database)?;
+                Some(OfferedFile { name, hash: Some(hash) })
+            };
+            names.into_iter().filter_map(offer).collect()
+        };
+        let adopted = self.on_store(describe).await?;
+        if !adopted.is_empty() {
+            self.ask_members(CompareFilesRequest { adopted, ..Default::default() }).await?;
+        }
+        Ok(())
     }
 
     fn wait_for(&self, event: &str) -> Option<Obstacle> {
@@ -223,8 +244,8 @@ impl Databases {
         let ask = |member| self.ask_member(member, Method::CompareFiles, &request, ANSWER_TIMEOUT);
         let calls: Vec<_> = others.iter().map(ask).collect();
         let calls = join_all(calls);
-        let own = self
-            .answer_comparison(CompareFilesRequest { duplicates: Vec::new(), ..request.clone() });
+        let own =
+            self.answer_comparison(CompareFilesRequest { adopted: Vec::new(), ..request.clone() });
         let (own, responses) = tokio::join!(own, calls);
         let mut answers = Answers::from([(self.replica.node_id().to_owned(), own?)]);
         let mut silent = Vec::new();
@@ -267,9 +288,9 @@ impl NewPlaces {
         if own.is_empty() {
             return Ok(CompareFilesResponse::default());
         }
-        for name in &request.duplicates {
-            let compared = self.hashes.lock().remove(name);
-            if compared.is_some_and(|(stamp, _)| stamp == file_stamp(&own.paths(name).database)) {
+        for OfferedFile { name, hash } in &request.adopted {
+            let known = self.known_hash(name, &own.paths(name).database);
+            if known.is_some_and(|known| known.is_empty() || Some(known) == *hash) {
                 store.note_duplicate(name);
             }
         }
@@ -308,13 +329,19 @@ impl NewPlaces {
         Ok(places)
     }
 
+    fn known_hash(&self, name: &str, path: &Path) -> Option<String> {
+        let (stamp, hash) = self.hashes.lock().get(name).cloned()?;
+        (stamp == file_stamp(path)).then_some(hash)
+    }
+
     /// See `OfferedFile.hash`. A file that cannot be read differs from every other.
-    fn hash(&self, name: &str, path: &std::path::Path) -> String {
+    fn hash(&self, name: &str, path: &Path) -> String {
+        if let Some(hash) = self.known_hash(name, path) {
+            return hash;
+        }
+        // Later requests wait for this result.
         let mut hashes = self.hashes.lock();
         let stamp = file_stamp(path);
-        if let Some((_, hash)) = hashes.get(name).filter(|(known, _)| *known == stamp) {
-            return hash.clone();
-        }
         let Ok(hash) = content_hash(path) else { return format!("unreadable: {stamp}") };
         let hash = hash.unwrap_or_default();
         hashes.insert(name.to_owned(), (stamp, hash.clone()));

@@ -92,7 +92,7 @@ impl Databases {
         let path = places.paths(name).database;
         let way_back = self.way_back(name);
         let message = format!(
-            "the database {name:?} was dropped or renamed, and another program's file then took its \
+            "the database {name:?} was dropped, and another program's file then took its \
              name, so both are kept until you choose. If the application copies databases itself, give \
              `run` the option --adopt-replaced. To use the new file, run `{}`. To get the old database \
              back, {way_back}",
