@@ -46,6 +46,8 @@ pub(super) struct ExternalChange {
     /// See [`Finding::is_recent`](super::Finding::is_recent).
     pub(super) is_recent: bool,
     pub(super) is_undecided: bool,
+    /// This node has begun to commit the change, so a later file at the path is the application's.
+    pub(super) is_accepted: bool,
     /// What is at the path, and since when.
     pub(super) latest: (Option<Stamp>, Instant),
 }
@@ -142,6 +144,13 @@ impl Store {
         let reused =
             self.copies.names().into_iter().filter(|name| includes_idle && self.is_reused(name));
         settled.chain(reused).chain(self.find_written_arrivals()).collect()
+    }
+
+    /// Call this before committing the deletion or the new name of the file of `name`.
+    pub fn accept_change(&self, name: &str) {
+        if let Some(change) = &mut self.database(name).file.lock().change {
+            change.is_accepted = true;
+        }
     }
 
     /// Says that no change so far was made by an application that starts now.
@@ -272,6 +281,7 @@ impl Store {
                 was_observed,
                 is_recent: was_observed,
                 is_undecided: true,
+                is_accepted: false,
                 latest: (found, env::now()),
             });
         }

@@ -253,7 +253,11 @@ impl Store {
         file.is_damaged = false;
         file.seen = None;
         let is_missing = stamp_at(&paths.database).is_none();
-        if is_replaced || is_missing || !is_ours && !plan.had_checksums {
+        let is_from_elsewhere =
+            file.change.as_ref().is_none_or(|change| change.was_observed && !change.is_accepted);
+        if is_replaced && is_from_elsewhere {
+            self.set_aside(&database.name)?;
+        } else if is_replaced || is_missing || !is_ours && !plan.had_checksums {
             // What is at the path belongs to another program.
         } else if !is_ours {
             self.drop_unrecognized(&database.name, &paths)?;

@@ -9,6 +9,7 @@ use quorumlite_base::host::files;
 
 use super::copies::unix_time;
 use super::external::ExternalChange;
+use super::replay::stamp_at;
 use super::{FILES_TARGET, File, Store};
 use crate::files::{has_own_wal, remove};
 use crate::markers::{self, Disputes};
@@ -65,7 +66,9 @@ impl Store {
         let Some(writer) = file.writer.as_mut().filter(|_| self.lacks_copy(version)) else {
             return;
         };
-        if is_dropped && writer.seal().unwrap_or(false) {
+        // Sealing would write into a file that another program has just overwritten.
+        let is_untouched = writer.stamp() == stamp_at(&self.places.paths(name).database);
+        if is_dropped && is_untouched && writer.seal().unwrap_or(false) {
             let moved = self.copies.take(name, version, &self.places.paths(name).database);
             if !self.lacks_copy(version) {
                 return self.check_saved(moved);

@@ -139,3 +139,16 @@ fn a_decision_about_one_file_does_not_affect_the_next() {
     assert!(store.adopt(NAME, examined, |_| panic!(), |_| panic!()).unwrap_err().retryable());
     assert_eq!(fs::read_to_string(&path).unwrap(), "second");
 }
+
+#[test]
+fn a_file_that_was_overwritten_just_before_another_machine_drops_it_is_set_aside() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    fs::write(log.dir.path().join(NAME), "other").unwrap();
+    log.append(ChangeEncoder::drop(NAME, log.state).unwrap());
+    log.apply(&store);
+
+    let (kept, _) = store.kept_files().pop().unwrap();
+    assert_eq!(fs::read_to_string(kept).unwrap(), "other");
+}

@@ -33,6 +33,7 @@ impl Databases {
     ) -> Result<()> {
         self.commit_changes(ticket, fence, |store, name, send| {
             store.save_previous(name);
+            store.accept_change(name);
             send(ChangeEncoder::drop(name, store.state(name))?)
         })
         .await
@@ -74,6 +75,7 @@ impl Databases {
                 store.note_written(&store.places().paths(&swapped).database);
             }
             store.complete_renamed(&old_name, name)?;
+            store.accept_change(&old_name);
             store.save_previous(name);
             store.adopt(
                 name,
