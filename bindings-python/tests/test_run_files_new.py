@@ -265,3 +265,29 @@ def test_a_write_outside_the_replicated_places_is_reported_once(single: Member) 
     assert "outside.db" in first
     assert "last.db" in second
     assert rows_in(single.folder / "outside.db") == [1, 2, 3]
+
+
+@slow
+def test_an_added_database_waits_for_the_latest_instance(deployment: Deployment) -> None:
+    """Another machine ran the application before, and the file appears during the rollout."""
+    name = "../more/extra.db"
+    for member in deployment.members:
+        (member.folder / "more").mkdir()
+    deployment.start_with([1]).stop()
+    active = deployment.find_active()
+    deployment.configure("--database", "data/", "--database", "more/")
+    deployment.spawn()
+    standbys = deployment.standbys
+    for standby in standbys:
+        eventually(lambda: all(member.is_healthy() for member in standbys))
+        standby.stop()
+        standby.spawn()
+        standby.until_line(f"waiting for {active} to restart")
+    standbys[0].tool("run", "--database", "data/", "--once", "--", *writing_command([2]))
+    active.write([1], name)
+    active.stop()
+    for standby in standbys:
+        standby.until_line(f"waiting for {active} to compare")
+    deployment.start()
+    deployment.check_usable([1], name)
+    deployment.check_usable([1, 2])

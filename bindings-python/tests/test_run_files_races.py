@@ -147,3 +147,16 @@ def test_a_backup_is_copied_back_while_the_wal_has_every_page(single: Member) ->
         shutil.copyfile("backup", "data/app.db")
     """)
     assert single.read() == [1]
+
+
+@slow
+def test_a_machine_that_was_down_learns_of_a_reused_name(deployment: Deployment) -> None:
+    first = deployment.start_with([1])
+    late = deployment.standbys[0]
+    late.stop()
+    (first.data / "app.db").unlink()
+    deployment.until_logged("was dropped")
+    first.replace_file([7])
+    first.stop()
+    late.spawn()
+    late.until_line(f"took its name on {first}")

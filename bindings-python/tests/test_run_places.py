@@ -195,3 +195,17 @@ def test_a_linked_file_gets_no_second_name(site: Site, old: str, new: str, reaso
     site.start().sql(CREATE)
     site.stop()
     assert reason in refusal(site, new)
+
+
+@pytest.mark.slow
+def test_a_link_can_be_renamed_and_can_take_the_old_name_of_a_file(three: list[Site]) -> None:
+    link(three[0])
+    a, b, _ = start(three)
+    a.sql(CREATE)
+    a.sql(CREATE, "old.db")
+    a.run("os.rename('data/app.db', 'data/link.db')")
+    a.run("os.rename('data/old.db', 'data/new.db'); os.symlink('new.db', 'data/old.db')")
+    for opened, name in [("link.db", "link.db"), ("old.db", "new.db")]:
+        a.sql(INSERT, opened)
+        assert b.sql(ROWS, name) == [[1], [2]]
+    assert a.status()["database_warning"] is None

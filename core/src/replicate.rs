@@ -81,7 +81,7 @@ pub fn replicate_with(
     if supervised.is_none() {
         await_existing_files(&mount, options.timeout)?;
         let request =
-            Supervise { runner: Runner::Library.into(), takes_over: true, ..Supervise::default() };
+            Supervise { runner: Runner::Library.into(), is_instance: true, ..Supervise::default() };
         std::mem::forget(mount.supervise(request, options.timeout)?);
     }
     Ok(node)

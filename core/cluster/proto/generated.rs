@@ -239,6 +239,9 @@ pub struct CompareFilesResponse {
     pub standing: i32,
     #[prost(message, repeated, tag = "5")]
     pub files: ::prost::alloc::vec::Vec<OfferedFile>,
+    /// Its application runs on the other machines too.
+    #[prost(bool, tag = "6")]
+    pub runs_everywhere: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OfferedFile {

@@ -287,9 +287,9 @@ pub struct Supervise {
     /// See `Commit.fence`.
     #[prost(sfixed64, optional, tag = "2")]
     pub fence: ::core::option::Option<i64>,
-    /// The application starts here, so the files that an earlier time has left must be set aside.
+    /// It is the application itself, and no command that runs once. Leftover files are set aside first.
     #[prost(bool, tag = "4")]
-    pub takes_over: bool,
+    pub is_instance: bool,
     /// See `--adopt-replaced`.
     #[prost(bool, tag = "5")]
     pub adopts_replaced: bool,

@@ -88,7 +88,6 @@ impl Mount {
                 result => break result?,
             }
         };
-        let request = Supervise { takes_over: false, ..request };
         Ok(Supervision { mount: self.clone(), client, request })
     }
 

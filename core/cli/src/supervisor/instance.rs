@@ -73,8 +73,8 @@ pub async fn run(
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
-    let takes_over = held.instances().is_some() || !held.is_member;
-    let supervision = match held.replication.supervise(writes_as, takes_over).await {
+    let is_instance = held.instances().is_some() || !held.is_member;
+    let supervision = match held.replication.supervise(writes_as, is_instance).await {
         Ok(supervision) => supervision,
         Err(error) => {
             _ = fs::remove_dir_all(folder);

@@ -97,6 +97,7 @@ impl Supervisor<'_> {
     /// create empty databases. Returns false if `run` is told to stop meanwhile.
     async fn wait_for_files(&mut self) -> Result<bool, Failure> {
         let replication = &self.held.replication;
+        let once = self.held.instances().is_none();
         let began = Instant::now();
         let mut said = String::new();
         let mut pause = Duration::ZERO;
@@ -104,7 +105,7 @@ impl Supervisor<'_> {
             let compared = tokio::select! {
             biased;
             () = self.signals.stop_requested() => return Ok(false),
-            compared = sleep(pause).then(|()| replication.compare_files()) => compared,
+            compared = sleep(pause).then(|()| replication.compare_files(once)) => compared,
             };
             let reason = match compared {
                 Ok(None) => break,
@@ -112,10 +113,14 @@ impl Supervisor<'_> {
                 Err(error) if error.kind() == ErrorKind::Config => return Err(error.into()),
                 Err(error) => error.message().to_owned(),
             };
-            if let Some(reason) = self.monitor.condition.borrow().stopped.clone() {
+            let now = self.monitor.condition.borrow().clone();
+            if now.active_node.is_some_and(|active| active != now.node_id) {
+                replication.note_standby().await;
+            }
+            if let Some(reason) = now.stopped {
                 return Err(unavailable(ErrorCode::NodeStopped, reason));
             }
-            if self.held.instances().is_none() && began.elapsed() > replication.timeout() {
+            if once && began.elapsed() > replication.timeout() {
                 return Err(unavailable(ErrorCode::DatabaseUnavailable, reason));
             }
             let is_brief = began.elapsed() < COMPARE_PAUSES[1];

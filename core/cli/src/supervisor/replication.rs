@@ -33,6 +33,8 @@ pub struct Replication {
     mount: Arc<Mount>,
     options: Options,
     adopts_replaced: bool,
+    /// The keys of the places that this `run` has named. The node may have more.
+    keys: Vec<String>,
 }
 
 impl Replication {
@@ -56,6 +58,7 @@ impl Replication {
         named.chain(places.directories_beside()).try_for_each(|dir| refuse_older(&dir))?;
         #[cfg(unix)]
         raise_descriptor_limit();
+        let keys = places.keys();
         let places = set_places(places)?;
         places.search_links(usize::MAX);
         let mount = Mount::open(&create_data_directory(places.dir())?)?;
@@ -65,6 +68,7 @@ impl Replication {
             mount,
             options: variables.of_connections(),
             adopts_replaced: args.adopt_replaced,
+            keys,
         })
     }
 
@@ -86,8 +90,11 @@ impl Replication {
         self.options.timeout
     }
 
-    /// See [`Mount::compare_files`].
-    pub async fn compare_files(&self) -> Result<Option<String>> {
+    /// See [`Mount::compare_files`]. A command that runs `once` does not wait for places that it has not named.
+    pub async fn compare_files(&self, once: bool) -> Result<Option<String>> {
+        if once && !markers::new_places(self.dir())?.iter().any(|key| self.keys.contains(key)) {
+            return Ok(None);
+        }
         let mount = self.mount.clone();
         spawn_blocking(move || mount.compare_files()).await.map_err(|_| Error::closed())?
     }
@@ -98,16 +105,16 @@ impl Replication {
         _ = spawn_blocking(move || markers::set_ran_last(&dir, false)).await;
     }
 
-    /// Tells the node that a command starts here. Unless the application `takes_over`, that runs once.
+    /// Tells the node that a command starts here. Unless it `is_instance`, it runs once.
     pub async fn supervise(
         &self,
         fence: Option<Fence>,
-        takes_over: bool,
+        is_instance: bool,
     ) -> Result<SupervisionTask> {
         let mount = self.mount.clone();
         let runner = Runner::Command.into();
         let request =
-            Supervise { runner, fence, takes_over, adopts_replaced: self.adopts_replaced };
+            Supervise { runner, fence, is_instance, adopts_replaced: self.adopts_replaced };
         let timeout = self.timeout();
         let begun = spawn_blocking(move || mount.supervise(request, timeout)).await;
         let mut supervision = begun.map_err(|_| Error::closed())??;

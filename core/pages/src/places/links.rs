@@ -105,7 +105,7 @@ impl Places {
             }
             if self.follow_link(&path)?.is_none() {
                 let advice = "its owner and this user must be allowed to write its target, which \
-                    must be a database or a folder that is not replicated under another name. \
+                    must be a local database or folder that is not replicated under another name. \
                     Correct the link or remove it";
                 return Err(not_followed(&path, advice));
             }
@@ -217,7 +217,23 @@ fn may_have_databases(target: &Path) -> bool {
     let is_suitable = |found: fs::Metadata| {
         found.is_dir() || found.is_file() && found.len().is_multiple_of(MIN_PAGE_BYTES)
     };
-    target.metadata().map_or(true, is_suitable) && process_may_write(target)
+    target.metadata().map_or(true, is_suitable)
+        && process_may_write(target)
+        && !is_on_network(target)
+}
+
+/// Other machines may reach the same files there, and each needs a replica of its own.
+#[cfg(target_os = "linux")]
+fn is_on_network(target: &Path) -> bool {
+    // NFS, three kinds of SMB, and Ceph (<https://man7.org/linux/man-pages/man2/statfs.2.html>).
+    const TYPES: [u32; 5] = [0x6969, 0x517b, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400];
+    let found = target.ancestors().find_map(|path| rustix::fs::statfs(path).ok());
+    found.is_some_and(|found| TYPES.contains(&(found.f_type as u32)))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_on_network(_target: &Path) -> bool {
+    false
 }
 
 /// The links that resolving the absolute `path` passes, in order, each in its resolved folder.

@@ -91,7 +91,7 @@ impl Store {
             return Err(changed_again());
         }
         let is_recent = file.change.as_ref().is_some_and(|change| change.is_recent)
-            && file.volume == self.places.volume_of(name);
+            && (new_name.is_some() || file.volume == self.places.volume_of(name));
         let difference = if let Some(new_name) = new_name {
             Difference::RenamedTo(new_name)
         } else if self.written.contains(&paths.database) {

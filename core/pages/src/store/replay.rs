@@ -351,6 +351,10 @@ impl Store {
         let first = history.unsynced.first().filter(|_| observed.is_none());
         let synced = first.map_or(history.state.position(), |commit| commit.base);
         let is_known = !history.is_empty();
+        // A link can take the name of a dropped database.
+        if paths.obstacle.is_some() && !history.state.exists() && is_known {
+            return Ok(());
+        }
         drop(history);
         if is_known || paths.checksums.exists() {
             // A file that cannot be reached is not missing.

@@ -157,7 +157,7 @@ impl Writer {
             sealed: None,
             synced: None,
         };
-        if FileId::at(&paths.database).ok() != Some(writer.file_id()?) {
+        if FileId::at(&paths.database).map_err(at(&paths.database))? != writer.file_id()? {
             // Another file has taken the path since this one was opened.
             return Err(Error::Locked);
         }

@@ -46,7 +46,7 @@ impl Databases {
         }
         // `run` watches this folder.
         self.on_store(Store::note_use).await?;
-        if request.takes_over {
+        if request.is_instance {
             self.set_leftovers_aside().await?;
         }
         self.set_runner(current, next);

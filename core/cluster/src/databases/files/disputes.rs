@@ -13,6 +13,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_pages::store::Store;
 
+use crate::consensus::MemberEntry;
 use crate::databases::Databases;
 use crate::proto::{Disputes, Method};
 
@@ -36,13 +37,31 @@ impl Databases {
         let is_member = !self.replica.is_dial_out();
         let others: Vec<_> =
             self.replica.consensus.membership.others().filter(|_| is_member).collect();
-        let ask =
-            |member| self.ask_member(member, Method::ExchangeDisputes, &own, EXCHANGE_INTERVAL);
-        let calls: Vec<_> = others.iter().map(ask).collect();
-        for theirs in join_all(calls).await {
-            self.update_disputes(theirs).await?;
+        let answers = self.send_disputes(&others, &own).await;
+        for (member, theirs) in others.iter().zip(answers) {
+            if theirs.is_some() {
+                self.update_disputes(theirs).await?;
+                continue;
+            }
+            // A member that was down meanwhile must learn the disputes of one that is down now.
+            let remembered = disputes_of(&self.store, member.node_id.clone());
+            if !remembered.names.is_empty() {
+                let rest = others.iter().filter(|other| other.node_id != member.node_id);
+                self.send_disputes(&rest.cloned().collect::<Vec<_>>(), &remembered).await;
+            }
         }
         Ok(())
+    }
+
+    async fn send_disputes(
+        &self,
+        members: &[MemberEntry],
+        disputes: &Disputes,
+    ) -> Vec<Option<Disputes>> {
+        let ask =
+            |member| self.ask_member(member, Method::ExchangeDisputes, disputes, EXCHANGE_INTERVAL);
+        let calls: Vec<_> = members.iter().map(ask).collect();
+        join_all(calls).await
     }
 
     /// Records the disputes of another member, and returns those that this one still has.
@@ -56,8 +75,7 @@ impl Databases {
                 }
                 all.retain(|(name, member)| *member != node_id || store.is_reused(name));
             })?;
-            let own = store.disputes().into_iter().filter(|(_, member)| *member == node_id);
-            Ok(Disputes { names: own.map(|(name, _)| name).collect(), node_id })
+            Ok(disputes_of(store, node_id))
         };
         self.on_store(update).await?
     }
@@ -91,4 +109,9 @@ impl Databases {
             None => "follow the line about it in the logs of the machines".to_owned(),
         }
     }
+}
+
+fn disputes_of(store: &Store, node_id: String) -> Disputes {
+    let theirs = store.disputes().into_iter().filter(|(_, member)| *member == node_id);
+    Disputes { names: theirs.map(|(name, _)| name).collect(), node_id }
 }

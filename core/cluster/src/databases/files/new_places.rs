@@ -18,6 +18,7 @@ use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::markers;
+use quorumlite_pages::proto::Supervise;
 use quorumlite_pages::store::{FILES_TARGET, Store};
 
 use super::sources::{Answers, Choice, choose, highest_standing, sources};
@@ -121,11 +122,15 @@ impl Databases {
             };
             if self.files.new_places.is_chosen.load(Ordering::SeqCst) {
                 answers.retain(|_, answer| has_places(answer));
-            } else if !silent.is_empty() && highest_standing(&answers) == Standing::None {
+            } else if !silent.is_empty() && highest_standing(&answers) != Standing::Runs {
+                // One of those may have run the application since any that has answered.
                 return Ok(self.wait_for(&format!("{} to compare files", silent.join(", "))));
             }
-            let is_outdated =
-                |answer: &CompareFilesResponse| !has_places(answer) && !answer.files.is_empty();
+            let is_outdated = |answer: &CompareFilesResponse| {
+                // The only instance may yet create such a file. Other instances would wait for each other.
+                let may_get_files = answer.standing() != Standing::None && !answer.runs_everywhere;
+                !has_places(answer) && (may_get_files || !answer.files.is_empty())
+            };
             if let Some((member, _)) = sources(&answers).find(|(_, answer)| is_outdated(answer)) {
                 return Ok(self.wait_for(&format!(
                     "{member} to restart with the added --database, because it has the application's files"
@@ -272,8 +277,8 @@ impl Databases {
         request: CompareFilesRequest,
     ) -> Result<CompareFilesResponse> {
         let this = self.clone();
-        let is_running = !self.runners.borrow().is_empty();
-        blocking(move || this.files.new_places.answer(&this.store, &request, is_running)).await
+        let runners = self.runners.borrow().clone();
+        blocking(move || this.files.new_places.answer(&this.store, &request, &runners)).await
     }
 }
 
@@ -282,7 +287,7 @@ impl NewPlaces {
         &self,
         store: &Store,
         request: &CompareFilesRequest,
-        is_running: bool,
+        runners: &[Supervise],
     ) -> Result<CompareFilesResponse> {
         let own = store.places();
         if own.is_empty() {
@@ -301,9 +306,10 @@ impl NewPlaces {
             OfferedFile { name, hash }
         };
         let files = store.find_new(&asked).into_iter().map(offer).collect();
+        let instance = runners.iter().find(|runner| runner.is_instance);
         let standing = if !markers::ran_last(own.dir()) {
             Standing::None
-        } else if is_running {
+        } else if instance.is_some() {
             Standing::Runs
         } else {
             Standing::RanLast
@@ -313,6 +319,7 @@ impl NewPlaces {
             new_places: self.finish(store, &request.finished)?,
             main_file: own.main_file().map(str::to_owned),
             standing: standing.into(),
+            runs_everywhere: instance.is_some_and(|runner| runner.fence.is_none()),
             files,
         })
     }

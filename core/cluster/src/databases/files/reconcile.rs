@@ -160,6 +160,8 @@ impl Databases {
         }
         let finding = match &found {
             Ok(Found::Ready(_)) => return Err(in_progress()),
+            // Whatever is at the old path does not matter then.
+            Err(_) if self.store.new_name_of(&name).is_some() => self.store.examine(&name)?,
             Err(error) if error.kind() != ErrorKind::Corruption => {
                 if !self.store.has_bad_sector(&name) || self.replica.has_only_copy() {
                     return Err(error.clone());
