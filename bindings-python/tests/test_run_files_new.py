@@ -268,7 +268,9 @@ def test_a_write_outside_the_replicated_places_is_reported_once(single: Member) 
 
 
 @slow
-def test_an_added_database_waits_for_the_latest_instance(deployment: Deployment) -> None:
+def test_an_added_database_waits_for_the_latest_instance(
+    deployment: Deployment, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Another machine ran the application before, and the file appears during the rollout."""
     name = "../more/extra.db"
     for member in deployment.members:
@@ -283,11 +285,60 @@ def test_an_added_database_waits_for_the_latest_instance(deployment: Deployment)
         standby.stop()
         standby.spawn()
         standby.until_line(f"waiting for {active} to restart")
-    standbys[0].tool("run", "--database", "data/", "--once", "--", *writing_command([2]))
+    job = writing_command([7], name)
+    with monkeypatch.context() as patch:
+        patch.setenv("QUORUMLITE_TIMEOUT", "3")
+        refused = standbys[0].call("run", "--database", "data/", "--once", "--", *job)
+    assert refused.returncode != 0
+    assert f"waiting for {active} to restart" in refused.stderr
     active.write([1], name)
     active.stop()
     for standby in standbys:
         standby.until_line(f"waiting for {active} to compare")
     deployment.start()
     deployment.check_usable([1], name)
-    deployment.check_usable([1, 2])
+
+
+@slow
+def test_the_user_chooses_if_two_instances_wrote_an_added_database(deployment: Deployment) -> None:
+    """The rolling restart begins with the active machine."""
+    name = "../more/extra.db"
+    for member in deployment.members:
+        (member.folder / "more").mkdir()
+    first = deployment.start_with([1])
+    first.write([1], name)
+    deployment.configure("--database", "data/", "--database", "more/")
+    first.stop()
+    second = deployment.find_active()
+    second.write([7], name)
+    (third,) = deployment.standbys
+    first.spawn()
+    first.until_line(f"waiting for {second} to restart")
+    third.stop()
+    third.spawn()
+    third.until_line(f"waiting for {second} to restart")
+    second.stop()
+    second.spawn()
+    first.until_line("until you choose one")
+    first.tool("adopt", first.node)
+    deployment.find_active()
+    deployment.check_usable([1], name)
+    second.until_kept([7], name)
+
+
+@slow
+def test_a_standby_takes_over_after_an_added_database_is_removed(deployment: Deployment) -> None:
+    active = deployment.start_with([1])
+    standby = deployment.standbys[0]
+    (standby.folder / "more").mkdir()
+    unrelated = write_plain(standby.folder / "more/extra.db", [7])
+    deployment.configure("--database", "data/", "--database", "more/")
+    standby.stop()
+    standby.spawn()
+    standby.until_line(f"waiting for {active} to restart")
+    deployment.configure("--database", "data/")
+    standby.stop()
+    deployment.start()
+    deployment.move_to(standby)
+    deployment.check_usable([1])
+    assert rows_in(unrelated) == [7]

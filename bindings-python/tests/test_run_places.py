@@ -111,6 +111,23 @@ def test_a_missing_folder_drops_nothing_and_is_not_created(three: list[Site]) ->
 
 
 @pytest.mark.slow
+def test_a_drop_waits_for_a_missing_folder(three: list[Site]) -> None:
+    first, second, _ = three
+    target = link(first)
+    start(three)
+    first.sql(CREATE)
+    assert second.sql(ROWS) == [[1]]
+    away = target.parent.rename(first.folder / "away")
+    eventually(lambda: "missing folder" in first.errors())
+    (second.data / "app.db").unlink()
+    eventually(lambda: "was dropped" in second.errors())
+    second.sql(CREATE, "later.db")
+    assert first.sql(ROWS, "later.db") == [[1]]
+    away.rename(target.parent)
+    eventually(lambda: not target.exists())
+
+
+@pytest.mark.slow
 def test_a_connection_stays_replicated_when_its_link_is_removed(three: list[Site]) -> None:
     first, second, _ = three
     link(first)

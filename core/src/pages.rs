@@ -33,7 +33,8 @@ pub fn set_places(places: Places) -> Result<Places> {
     let deadline = env::now() + SAVE_TIME;
     while env::now() < deadline {
         let stored = Places::load(&dir)?;
-        if stored.includes(&places) {
+        let is_included = stored.includes(&places);
+        if is_included && !is_rollback(&stored, &places)? {
             return Ok(stored);
         } else if let Some(_locked) = DataDirectory::try_lock(&dir, false)? {
             note_new_places(&dir, &stored, &places)?;
@@ -41,6 +42,8 @@ pub fn set_places(places: Places) -> Result<Places> {
             _ = private::create_file(&dir.join(".gitignore"), Existing::Truncate)
                 .and_then(|mut file| file.write_all(b"*\n"));
             return places.save().map(|()| places);
+        } else if is_included {
+            return Ok(stored);
         }
         env::block_for(RETRY_INTERVAL);
     }
@@ -50,6 +53,18 @@ pub fn set_places(places: Places) -> Result<Places> {
         dir.display()
     );
     Err(Error::new(ErrorCode::ConfigDatabases, message))
+}
+
+/// Whether `places` only leave out some that were added and never used. If the node kept those, it would
+/// wait for the other machines to add them.
+fn is_rollback(stored: &Places, places: &Places) -> Result<bool> {
+    let unfinished = markers::new_places(stored.dir())?;
+    let kept = places.keys();
+    let mut omitted = stored.keys();
+    omitted.retain(|key| !kept.contains(key));
+    Ok(!omitted.is_empty()
+        && omitted.iter().all(|key| unfinished.contains(key))
+        && !stored.has_databases_outside(places))
 }
 
 /// Records which of the `places` have files that the cluster has yet to adopt.

@@ -259,6 +259,9 @@ pub struct Disputes {
     pub node_id: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "2")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Another member sends what it remembers. That may be out of date, so it ends no dispute.
+    #[prost(bool, tag = "3")]
+    pub is_relayed: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

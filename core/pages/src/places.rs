@@ -20,7 +20,6 @@ use std::path::{Component, Path, PathBuf};
 use glob::{MatchOptions, Pattern};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
-
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::{absolute, system};
 use sha2::{Digest, Sha256};
@@ -208,6 +207,11 @@ impl Places {
             && other.patterns.iter().all(|it| self.patterns.contains(it))
     }
 
+    /// Whether the node keeps a database in these places for which `other` has none.
+    pub fn has_databases_outside(&self, other: &Places) -> bool {
+        self.list().any(|name| !other.has_place(&name) && self.is_in_use(&name))
+    }
+
     /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place, is
     /// behind a [followed link](Places::follow_link), or is [`MAIN`].
     pub fn name_of(&self, path: &Path) -> Option<String> {
@@ -346,7 +350,7 @@ pub fn check_name(name: &str) -> Result<()> {
         let name: String = name.chars().take(100).collect();
         let message = format!(
             "{name:?} is not the name of a database: use {MAIN:?}, or a path relative to the \
-         first --database"
+             first --database"
         );
         Error::new(ErrorCode::ConfigDatabases, message)
     })

@@ -103,9 +103,9 @@ impl Supervisor<'_> {
         let mut pause = Duration::ZERO;
         loop {
             let compared = tokio::select! {
-            biased;
-            () = self.signals.stop_requested() => return Ok(false),
-            compared = sleep(pause).then(|()| replication.compare_files(once)) => compared,
+                biased;
+                () = self.signals.stop_requested() => return Ok(false),
+                compared = sleep(pause).then(|()| replication.compare_files()) => compared,
             };
             let reason = match compared {
                 Ok(None) => break,
@@ -113,11 +113,7 @@ impl Supervisor<'_> {
                 Err(error) if error.kind() == ErrorKind::Config => return Err(error.into()),
                 Err(error) => error.message().to_owned(),
             };
-            let now = self.monitor.condition.borrow().clone();
-            if now.active_node.is_some_and(|active| active != now.node_id) {
-                replication.note_standby().await;
-            }
-            if let Some(reason) = now.stopped {
+            if let Some(reason) = self.monitor.condition.borrow().stopped.clone() {
                 return Err(unavailable(ErrorCode::NodeStopped, reason));
             }
             if once && began.elapsed() > replication.timeout() {

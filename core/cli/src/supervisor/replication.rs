@@ -33,8 +33,6 @@ pub struct Replication {
     mount: Arc<Mount>,
     options: Options,
     adopts_replaced: bool,
-    /// The keys of the places that this `run` has named. The node may have more.
-    keys: Vec<String>,
 }
 
 impl Replication {
@@ -58,7 +56,6 @@ impl Replication {
         named.chain(places.directories_beside()).try_for_each(|dir| refuse_older(&dir))?;
         #[cfg(unix)]
         raise_descriptor_limit();
-        let keys = places.keys();
         let places = set_places(places)?;
         places.search_links(usize::MAX);
         let mount = Mount::open(&create_data_directory(places.dir())?)?;
@@ -68,7 +65,6 @@ impl Replication {
             mount,
             options: variables.of_connections(),
             adopts_replaced: args.adopt_replaced,
-            keys,
         })
     }
 
@@ -90,11 +86,8 @@ impl Replication {
         self.options.timeout
     }
 
-    /// See [`Mount::compare_files`]. A command that runs `once` does not wait for places that it has not named.
-    pub async fn compare_files(&self, once: bool) -> Result<Option<String>> {
-        if once && !markers::new_places(self.dir())?.iter().any(|key| self.keys.contains(key)) {
-            return Ok(None);
-        }
+    /// See [`Mount::compare_files`].
+    pub async fn compare_files(&self) -> Result<Option<String>> {
         let mount = self.mount.clone();
         spawn_blocking(move || mount.compare_files()).await.map_err(|_| Error::closed())?
     }

@@ -9,7 +9,6 @@
 //!
 //! The last two come from inotify, and so cover programs that end at once.
 
-use quorumlite::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs;
@@ -21,6 +20,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use quorumlite::ErrorCode;
 use quorumlite::pages::markers::BUSY_EXTENSION;
 use quorumlite::pages::{FOLDER, Mount, Options, original_path};
 use rustix::fs::OFlags;

@@ -119,6 +119,12 @@ impl Places {
         Ok(Location { file: path, linked_folder })
     }
 
+    /// Whether the path of `name` leads, through a link, to a file that has another name.
+    pub(crate) fn is_alias(&self, name: &str) -> bool {
+        let target = self.file_of(name).map(|file| resolve(&self.join(file)));
+        target.and_then(|target| self.name_of(&target)).is_some_and(|other| other != name)
+    }
+
     pub(super) fn recorded_name_of(&self, real: &Path) -> Result<Option<String>> {
         Ok(self.placed_path(real, false)?.and_then(|placed| self.direct_name_of(&placed)))
     }

@@ -351,11 +351,11 @@ impl Store {
         let first = history.unsynced.first().filter(|_| observed.is_none());
         let synced = first.map_or(history.state.position(), |commit| commit.base);
         let is_known = !history.is_empty();
-        // A link can take the name of a dropped database.
-        if paths.obstacle.is_some() && !history.state.exists() && is_known {
+        let is_dropped = is_known && !history.state.exists();
+        drop(history);
+        if is_dropped && self.places.is_alias(&database.name) {
             return Ok(());
         }
-        drop(history);
         if is_known || paths.checksums.exists() {
             // A file that cannot be reached is not missing.
             paths.check_reachable()?;

@@ -91,7 +91,7 @@ fn unsuitable_targets_are_not_reached() {
 
 #[test]
 fn the_owner_of_each_link_in_a_chain_must_be_able_to_write_the_target() {
-    const STRANGER: Option<u32> = Some(54321);
+    const OTHER_USER: Option<u32> = Some(54321);
     let machine = Machine::new();
     // Only root can give a link away.
     if machine.path("data").metadata().unwrap().uid() != 0 {
@@ -103,10 +103,10 @@ fn the_owner_of_each_link_in_a_chain_must_be_able_to_write_the_target() {
     }
     machine.link("data/x", "step");
     machine.link("step", "volume/x");
-    lchown(machine.path("step"), STRANGER, None).unwrap();
+    lchown(machine.path("step"), OTHER_USER, None).unwrap();
     assert!(machine.is_refused("x"));
     assert_eq!(machine.open("data/x"), None);
 
-    chown(machine.path("volume/x"), STRANGER, None).unwrap();
+    chown(machine.path("volume/x"), OTHER_USER, None).unwrap();
     assert_eq!(machine.open("data/x").as_deref(), Some("x"));
 }

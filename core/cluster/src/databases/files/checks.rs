@@ -148,9 +148,9 @@ impl Databases {
         let is_watched = !self.store.places().is_empty() || self.replica.server.is_some();
         if !is_watched && !self.store.has_work() {
             tokio::select! {
-            biased;
-            _ = applied.changed() => {}
-            _ = activity.changed() => {}
+                biased;
+                _ = applied.changed() => {}
+                _ = activity.changed() => {}
             }
         }
         env::sleep(env::coalesced_delay(interval)).await;

@@ -44,7 +44,8 @@ impl Databases {
                 continue;
             }
             // A member that was down meanwhile must learn the disputes of one that is down now.
-            let remembered = disputes_of(&self.store, member.node_id.clone());
+            let mut remembered = disputes_of(&self.store, member.node_id.clone());
+            remembered.is_relayed = true;
             if !remembered.names.is_empty() {
                 let rest = others.iter().filter(|other| other.node_id != member.node_id);
                 self.send_disputes(&rest.cloned().collect::<Vec<_>>(), &remembered).await;
@@ -70,7 +71,7 @@ impl Databases {
         let update = move |store: &Store| {
             store.change_disputes(|all| {
                 if let Some(theirs) = theirs {
-                    all.retain(|(_, member)| *member != theirs.node_id);
+                    all.retain(|(_, member)| theirs.is_relayed || *member != theirs.node_id);
                     all.extend(theirs.names.into_iter().map(|name| (name, theirs.node_id.clone())));
                 }
                 all.retain(|(name, member)| *member != node_id || store.is_reused(name));
@@ -113,5 +114,5 @@ impl Databases {
 
 fn disputes_of(store: &Store, node_id: String) -> Disputes {
     let theirs = store.disputes().into_iter().filter(|(_, member)| *member == node_id);
-    Disputes { names: theirs.map(|(name, _)| name).collect(), node_id }
+    Disputes { names: theirs.map(|(name, _)| name).collect(), node_id, is_relayed: false }
 }
