@@ -7,7 +7,7 @@ use std::ffi::{CStr, c_int};
 use std::sync::{Mutex, OnceLock};
 
 use quorumlite::{Config, Node};
-use rusqlite::{Connection, ffi};
+use rusqlite::ffi;
 
 type Open = unsafe extern "C" fn(
     *mut ffi::sqlite3_vfs,
@@ -70,7 +70,8 @@ async fn every_sync_by_sqlite_asks_for_a_full_flush() {
     quorumlite_sqlite::initialize().unwrap();
     let dir = tempfile::Builder::new().prefix(FOLDER).tempdir().unwrap();
     let plain_file = dir.path().join("app.db");
-    Connection::open(&plain_file).unwrap().execute_batch("CREATE TABLE t(a)").unwrap();
+    // SQLite writes the first page of an empty file. Our own code switches other files to WAL mode.
+    std::fs::write(&plain_file, "").unwrap();
     observe_syncs();
 
     let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();

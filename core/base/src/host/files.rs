@@ -16,6 +16,12 @@ pub fn create(path: &Path) -> io::Result<File> {
     private::create_file(path, Existing::Truncate)
 }
 
+/// Copies the content of `from` to a file that is [created](create) at `to`, and does not sync it.
+pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let mut source = open_above(|| File::open(from))?;
+    io::copy(&mut source, &mut create(to)?).map(drop)
+}
+
 /// A file's length in bytes, without opening it.
 pub fn len(path: &Path) -> io::Result<u64> {
     Ok(fs::metadata(path)?.len())

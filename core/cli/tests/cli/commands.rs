@@ -204,7 +204,7 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 25 + usize::from(cfg!(feature = "http")));
+    assert_eq!(count, 26 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have pages.

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -95,7 +96,10 @@ impl Copies {
     fn add_named_record(&self, name: &str, version: u64) -> Result<PathBuf> {
         let record = self.add_record(name, version)?;
         let file = record.path.join(NAME_FILE);
-        fs::write(&file, name).and_then(|()| files::sync(&file)).map_err(at(&file))?;
+        files::create(&file)
+            .and_then(|mut new| new.write_all(name.as_bytes()))
+            .and_then(|()| files::sync(&file))
+            .map_err(at(&file))?;
         Ok(record.copy())
     }
 
@@ -135,7 +139,7 @@ impl Copies {
             if let (Ok(folder), Some(_)) = (&folder, stamp_at(&path)) {
                 let target = folder.join(format!("outdated{suffix}"));
                 // A WAL on another volume is small enough to be copied.
-                let copy = || !suffix.is_empty() && fs::copy(&path, &target).is_ok();
+                let copy = || !suffix.is_empty() && files::copy(&path, &target).is_ok();
                 last = (system::rename(&path, &target).is_ok() || copy()).then_some(target);
                 self.measure(folder);
             }

@@ -81,7 +81,7 @@ impl Writer {
     /// Describes the complete database file in a new checksum file, which no snapshot has open.
     fn replace_checksum_file(&self) -> Result<()> {
         let path = with_suffix(&self.paths.checksums, ".new");
-        std::fs::copy(&self.paths.checksums, &path).map_err(at(&path))?;
+        files::copy(&self.paths.checksums, &path).map_err(at(&path))?;
         let file = ChecksumFile(File::open_existing(&path, true)?.into());
         file.set_checksums(1, &self.checksums)?;
         file.truncate(self.state.shape.page_count)?;
