@@ -55,9 +55,14 @@ def test_the_log_replaces_a_wal_that_was_deleted_after_a_kill(
 @slow
 def test_the_log_replaces_the_wals_of_a_whole_cluster(deployment: Deployment) -> None:
     rows = write_steadily(deployment.start(), "wal", seconds=6)
+    standbys = deployment.standbys
     for member in deployment.members:
         member.kill()
         (member.data / "app.db-wal").unlink()
+    # These have never made a checkpoint, and must not depend on the third machine's file.
+    for standby in standbys:
+        standby.spawn()
+    assert deployment.find_active().read() == rows
     deployment.start()
     deployment.check_usable(rows)
 

@@ -14,7 +14,7 @@ use super::{Examined, Loan, Store, damaged};
 use crate::checksum_file::ChecksumFile;
 use crate::file::{File, at};
 use crate::files::{Paths, remove, remove_journals};
-use crate::page::Pages;
+use crate::page::{EmptyDatabase, Pages};
 use crate::proto::{Change, State};
 use crate::writer::Writer;
 
@@ -162,10 +162,9 @@ impl Store {
                 if change.database != name {
                     continue;
                 }
-                if change.result().is_independent() && !change.is_chunk {
-                    break 'entries;
-                }
-                let is_first = change.base_checksum == checksum && change.chunks == 0;
+                let begins_database = change.result().version == state.id;
+                let is_first =
+                    (begins_database || change.base_checksum == checksum) && change.chunks == 0;
                 found.push(((index, slot), Change { delta: Bytes::new(), ..change }));
                 if is_first {
                     break 'entries;
@@ -179,7 +178,14 @@ impl Store {
         let mut commits = history.unsynced;
         // The log may have purged the first chunks of the oldest commit.
         commits.retain(|commit| !commit.parts.is_empty());
-        let continues_file = commits.first().is_some_and(|first| first.base.checksum == checksum);
+        let continues_file = commits.first().is_some_and(|first| {
+            if first.state.is_independent() {
+                // Until its first checkpoint, a new replica has all of its data in the WAL.
+                EmptyDatabase(state.page_size).checksum() == checksum
+            } else {
+                first.base.checksum == checksum
+            }
+        });
         Backlog { commits, continues_file }
     }
 }

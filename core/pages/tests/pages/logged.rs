@@ -87,6 +87,22 @@ fn the_log_completes_a_partly_checkpointed_file_that_has_lost_its_wal() {
     assert!(!store.checkpoint(NAME, false).unwrap());
     assert_eq!(store.sync(), log.state.index);
     drop((snapshot, store));
+    check_restored_without_wal(&log);
+}
+
+#[test]
+fn the_log_completes_a_file_that_has_lost_its_wal_before_the_first_checkpoint() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.commit(&[2, 3]);
+    log.apply(&store);
+    assert_eq!(store.sync(), log.state.index);
+    drop(store);
+    assert_eq!(fs::metadata(log.dir.path().join(NAME)).unwrap().len(), 512);
+    check_restored_without_wal(&log);
+}
+
+fn check_restored_without_wal(log: &Log) {
     fs::remove_file(log.dir.path().join("app.db-wal")).unwrap();
 
     let store = log.open(log.state);
