@@ -16,7 +16,7 @@ PIP := $(DOWNLOAD) $(BIN)/python -m pip install --quiet --disable-pip-version-ch
 # The test build compiles our crates with Clippy's driver. `cargo clippy` would check every dependency once more.
 LINTED := RUSTC_WORKSPACE_WRAPPER=clippy-driver
 BUILD := $(LINTED) cargo build $(CARGO_FLAGS) --workspace --lib --bins --tests --examples
-NEXTEST := $(LINTED) cargo nextest run --config-file tools/nextest.toml $(CARGO_FLAGS) --workspace
+NEXTEST := $(LINTED) cargo nextest run $(CARGO_FLAGS) --workspace
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
@@ -133,7 +133,7 @@ else ifeq ($(NAME),minimal)
 else ifeq ($(NAME),orms)
 	core/tests/other-crates.sh $(TARGET)/other-crates
 else ifeq ($(NAME),dependencies)
-	cargo deny $(CARGO_FLAGS) check --config tools/deny.toml bans licenses sources
+	cargo deny $(CARGO_FLAGS) check bans licenses sources
 else ifeq ($(NAME),proto)
 	$(PROTOGEN) --check
 else ifeq ($(NAME),tools)

@@ -72,7 +72,7 @@
         <directory>src/main/resources</directory>
       </resource>
       <resource>
-        <directory>${project.basedir}/../../docs/licenses</directory>
+        <directory>${project.basedir}/../..</directory>
         <targetPath>META-INF</targetPath>
         <includes>
           <include>LICENSE-MIT</include>

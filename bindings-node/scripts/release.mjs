@@ -26,7 +26,7 @@ function pack(manifest, fill) {
   try {
     writeFileSync(join(dir, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
     for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) {
-      cpSync(join(dirname(PACKAGE), "docs/licenses", name), join(dir, name));
+      cpSync(join(dirname(PACKAGE), name), join(dir, name));
     }
     fill(dir);
     const args = ["pack", "--silent", "--pack-destination", resolve(options.out)];

@@ -109,7 +109,7 @@
         <directory>${project.build.directory}/uniffi/resources</directory>
       </resource>
       <resource>
-        <directory>${project.basedir}/../../docs/licenses</directory>
+        <directory>${project.basedir}/../..</directory>
         <targetPath>META-INF</targetPath>
         <includes>
           <include>LICENSE-MIT</include>

@@ -35,7 +35,7 @@ made=$(mktemp -d)
 trap 'rm -rf "$made"' EXIT
 package=$made/quorumlite-swift
 "$here/generate.sh" "$package/Generated" "${libraries[@]}"
-cp -R "$here/Sources" "$root"/docs/licenses/* "$native/THIRD-PARTY-LICENSES" "$package"
+cp -R "$here/Sources" "$root"/LICENSE-* "$native/THIRD-PARTY-LICENSES" "$package"
 cp "$root/docs/getting-started-swift.md" "$package/README.md"
 # The tests need the repository.
 sed '/Tests begin/,/Tests end/d' "$here/Package.swift" >"$package/Package.swift"

@@ -89,9 +89,9 @@ def standard_text(package):
     """For a crate that names its licence and has no text of it."""
     choices = expression(package).split(" OR ")
     if "Apache-2.0" in choices:
-        return (project.ROOT / "docs/licenses/LICENSE-APACHE").read_text()
+        return (project.ROOT / "LICENSE-APACHE").read_text()
     if "MIT" in choices:
-        ours = (project.ROOT / "docs/licenses/LICENSE-MIT").read_text()
+        ours = (project.ROOT / "LICENSE-MIT").read_text()
         terms = ours[ours.index("Permission is hereby granted") :]
         holders = ", ".join(package["authors"]) or f"the authors of {package['repository']}"
         return f"Copyright (c) {holders}\n\n{terms}"

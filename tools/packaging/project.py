@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 # Intermediate build files.
 WORK = TARGET / "packaging"
-LICENSES = [ROOT / "docs/licenses/LICENSE-MIT", ROOT / "docs/licenses/LICENSE-APACHE"]
+LICENSES = [ROOT / "LICENSE-MIT", ROOT / "LICENSE-APACHE"]
 
 
 class PackagingError(Exception):

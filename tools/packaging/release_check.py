@@ -30,6 +30,7 @@ PLACES = {
     "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
 }
 # In any document: the name of a file of a release, or Gradle's or Maven's coordinates.
+# The change log is left out, because it also describes earlier versions.
 DOCUMENTS = [
     "README.md",
     "docs/**/*.md",
@@ -46,9 +47,7 @@ def mentions(root):
     for files, pattern in PLACES.items():
         yield from ((path, pattern, True) for path in sorted(root.glob(files)))
     for files in DOCUMENTS:
-        # The change log also describes earlier versions.
-        pages = sorted(set(root.glob(files)) - {root / "docs/CHANGELOG.md"})
-        yield from ((path, IN_DOCUMENTS, False) for path in pages)
+        yield from ((path, IN_DOCUMENTS, False) for path in sorted(root.glob(files)))
 
 
 def write(root):
@@ -60,10 +59,10 @@ def write(root):
 
 def newest_section(root):
     """The version, the date and the text of the first section of the change log."""
-    log = (root / "docs/CHANGELOG.md").read_text()
+    log = (root / "CHANGELOG.md").read_text()
     found = re.search(r"^## (\S+) \((.+)\)\n((?:(?!## ).*\n)*)", log, re.M)
     if not found:
-        raise PackagingError("docs/CHANGELOG.md has no section such as `## 1.2.3 (2030-01-31)`")
+        raise PackagingError("CHANGELOG.md has no section such as `## 1.2.3 (2030-01-31)`")
     return found.groups()
 
 
@@ -83,7 +82,7 @@ def inconsistencies(root):
         for other in sorted(set(found) - {version}):
             problems.append(f"{name} says {other}, Cargo.toml {version}: make release-version")
     if (newest := newest_section(root)[0]) != version:
-        problems.append(f"docs/CHANGELOG.md begins with {newest}: write the section of {version}")
+        problems.append(f"CHANGELOG.md begins with {newest}: write the section of {version}")
     oldest = re.search(r'^rust-version = "(.+)"', (root / "Cargo.toml").read_text(), re.M)[1]
     if f"Rust {oldest} or later" not in (root / "docs/getting-started-rust.md").read_text():
         problems.append(f"docs/getting-started-rust.md does not say `Rust {oldest} or later`")
@@ -99,16 +98,14 @@ def unfinished(root, dist):
     try:
         datetime.date.fromisoformat(date)
     except ValueError:
-        problems.append(
-            f"docs/CHANGELOG.md says `{date}` of {version}: put the date of the release"
-        )
+        problems.append(f"CHANGELOG.md says `{date}` of {version}: put the date of the release")
     if not text.strip():
-        problems.append(f"docs/CHANGELOG.md says nothing of {version}")
+        problems.append(f"CHANGELOG.md says nothing of {version}")
     if not (dist / "SHA256SUMS").exists():
         return [*problems, f"{dist} has no SHA256SUMS: make packages"]
     if (dist / "RELEASE-NOTES.md").read_text() != notes(root):
         problems.append(
-            "the packages are a trial, or docs/CHANGELOG.md has changed since: make packages"
+            "the packages are a trial, or CHANGELOG.md has changed since: make packages"
         )
     listed = dict(line.split("  ")[::-1] for line in (dist / "SHA256SUMS").read_text().splitlines())
     there = {str(path.relative_to(dist)) for path in dist.rglob("*") if path.is_file()}

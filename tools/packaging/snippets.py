@@ -37,7 +37,7 @@ FENCE = re.compile(r"^( *)```(\S*) ?(.*)\n((?:.*\n)*?)\1```$", re.M)
 EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
     r"|extension"  # compiles a Go program, so `make docs-test SUITE=extension` runs it
-    r"|applications|performance|platforms|testing|CONTRIBUTING"  # they build this repository
+    r"|applications|performance|platforms|testing"  # they build this repository
 )
 BLOCK_SECONDS = 180
 

@@ -13,7 +13,7 @@ from targets import TARGETS
 @pytest.fixture
 def root(tmp_path):
     read = [path for path, _, _ in release_check.mentions(ROOT)]
-    for path in [*read, ROOT / "docs/CHANGELOG.md"]:
+    for path in [*read, ROOT / "CHANGELOG.md"]:
         copy = tmp_path / path.relative_to(ROOT)
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, copy)
@@ -35,16 +35,14 @@ def test_a_new_version_is_copied_to_every_file(root, version):
 
     release_check.write(root)
     [problem] = release_check.inconsistencies(root)
-    assert problem.startswith("docs/CHANGELOG.md")
+    assert problem.startswith("CHANGELOG.md")
     for page in root.glob("docs/getting-started-*.md"):
         assert old not in page.read_text()
 
 
 def test_a_release_has_a_date_and_the_files_that_were_built(root):
     version, dist = project.version(root), root / "dist"
-    (root / "docs/CHANGELOG.md").write_text(
-        f"## {version} (2030-01-31)\n\nNew.\n\n## 0.0.1 (x)\nOld.\n"
-    )
+    (root / "CHANGELOG.md").write_text(f"## {version} (2030-01-31)\n\nNew.\n\n## 0.0.1 (x)\nOld.\n")
     assert release_check.notes(root) == f"# Quorumlite {version} (2030-01-31)\n\nNew.\n\n"
     (dist / "npm").mkdir(parents=True)
     (dist / "RELEASE-NOTES.md").write_text(release_check.notes(root))
@@ -58,7 +56,7 @@ def test_a_release_has_a_date_and_the_files_that_were_built(root):
 
     files[0].write_text("changed")
     files[1].unlink()
-    (root / "docs/CHANGELOG.md").write_text(f"## {version} (unreleased)\n\nNew.\n")
+    (root / "CHANGELOG.md").write_text(f"## {version} (unreleased)\n\nNew.\n")
     problems = "\n".join(release_check.unfinished(root, dist))
     for expected in [files[0].name, files[1].name, "nothing was built", "the date", "has changed"]:
         assert expected in problems

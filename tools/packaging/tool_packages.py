@@ -94,7 +94,7 @@ def pack(target, program, extensions, runnable, third_party, out):
         texts = [path.read_text() for path in LICENSES]
         either = "Quorumlite is licensed under either of these two, at your option.\n"
         write(documents / "copyright", "\n".join([either, *texts, third_party]).encode())
-        write(documents / "NEWS.gz", gzipped((ROOT / "docs/CHANGELOG.md").read_bytes()))
+        write(documents / "NEWS.gz", gzipped((ROOT / "CHANGELOG.md").read_bytes()))
 
         unpacked = shutil.copytree(usr, Path(temporary) / "archive")
         write(unpacked / "bin/quorumlite.so", for_glibc)

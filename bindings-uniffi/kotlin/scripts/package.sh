@@ -41,7 +41,7 @@ done
 sh "$kotlin/../bindgen/generate.sh" "$read_from" kotlin "$build/uniffi/kotlin"
 
 cp -R "$kotlin/src/main/kotlin/." "$build/uniffi/kotlin/." "$build/sources"
-cp "$root"/docs/licenses/* "$build/sources/META-INF"
+cp "$root"/LICENSE-* "$build/sources/META-INF"
 
 # shellcheck disable=SC2086
 mvn -q -B -Dstyle.color=never -f "$kotlin/../pom.xml" -P release package ${MAVEN_ARGS_EXTRA-} \

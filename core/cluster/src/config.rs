@@ -1,7 +1,7 @@
 //! [`Config`]: the options of `Node::open`.
 //!
 //! Each method in the "Options" block is an option in every language and in the command line tool.
-//! Run `make generate` after changing one (see `docs/CONTRIBUTING.md`).
+//! Run `make generate` after changing one (see `CONTRIBUTING.md`).
 
 mod sharing;
 mod testing;
