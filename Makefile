@@ -27,31 +27,14 @@ PYTHON_FOLDERS := bindings-python docs/site examples/demo examples/mixed example
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
 
-HAVE_NODE := $(shell command -v node >/dev/null && command -v npm)
-HAVE_KOTLIN := $(shell command -v javac >/dev/null && command -v mvn)
-HAVE_GO := $(shell command -v go >/dev/null && command -v sqlite3)
-HAVE_MINGW := $(shell command -v x86_64-w64-mingw32-gcc)
-HAVE_SWIFT = $(shell $(SWIFT)/toolchain.sh have && echo yes)
-# $(call with,NODE,a b) gives the targets a and b, or one that reports that Node.js is missing.
-with = $(if $(HAVE_$(1)),$(2),missing-$(1))
-
-# SUITE chooses among a language's tests, and NAME among checks, examples and benchmarks. Only the command line sets them.
-SUITE :=
-NAME :=
-unexport SUITE NAME
-# $(call when,a b,yes,no) gives yes if a or b was chosen.
-when = $(if $(filter $(1),$(SUITE) $(NAME)),$(2),$(3))
-unknown = $(error make $@ has no choice "$(SUITE)$(NAME)": see make help)
+HAVE_NODE := $(shell .ci/have node && echo yes)
+HAVE_KOTLIN := $(shell .ci/have kotlin && echo yes)
 
 export PATH := $(TOOLS):$(PATH)
 export PYO3_PYTHON := $(BIN)/python
 export PYO3_BUILD_EXTENSION_MODULE := 1
 # Our build backend calls maturin.
 export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
-# sqlite-vec uses these types without the header in which musl defines them.
-MUSL_TYPES := -Du_int8_t=uint8_t -Du_int16_t=uint16_t -Du_int64_t=uint64_t
-export CFLAGS_aarch64_unknown_linux_musl ?= $(MUSL_TYPES)
-export CFLAGS_x86_64_unknown_linux_musl ?= $(MUSL_TYPES)
 # The test tools are installed without bytecode, so each process would compile them again.
 unexport PYTHONDONTWRITEBYTECODE
 # Maven's runs are too short to gain from the optimizing JIT compiler.
@@ -66,7 +49,7 @@ MAKEFLAGS += --no-print-directory
 
 help: ## List the main targets
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { \
-		if (FILENAME != file) print "\n" (file = FILENAME); printf "  %-19s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+		if (FILENAME != file) print "\n" (file = FILENAME); printf "  %-28s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # Only a demo on a terminal offers the console, so only that one compiles the HTTP server.
 demo: ## Run a web application on three nodes, and kill the active one under load
@@ -80,75 +63,31 @@ demo: ## Run a web application on three nodes, and kill the active one under loa
 demo-build: $(STAMPS)/venv
 	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python -p quorumlite-extension --no-default-features $(DEMO_FEATURES)
 
-# The two sides of a + run at the same time. Among tests, each side needs about one core.
-STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
-	python-test,$(CLIENT_STAGE)+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),docs-test
-CLIENT_STAGE := python-test:SUITE=client
-SLOW_STAGES = python-test:SUITE=release $(call with,NODE,node-test:SUITE=release node-test:SUITE=deployment) \
-	rust-test:SUITE=slow \
-	$(if $(filter Linux,$(shell uname)),vfs-memory-test long-test:NAME=sqlite-upgrade $(call with,GO,docs-test:SUITE=extension)) \
-	instructions example-test:NAME=python docs-test:SUITE=guides python-test:SUITE=django \
-	$(call with,NODE,example-test:NAME=node console-test) \
-	$(call with,KOTLIN,kotlin-test:SUITE=slow drivers-test:SUITE=kotlin example-test:NAME=kotlin \
-		$(call with,NODE,example-test:NAME=mixed)) \
-	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,package-check:NAME=mobile:PARTS=classes)) \
-	$(call with,SWIFT,check:NAME=swift-format swift-test example-test:NAME=swift docs-test:SUITE=swift) \
-	$(addprefix check:NAME=,rust-doc minimal tools benchmarks orms)
-# These get only the processor time that the slow stages leave, so they must not have a time limit.
-# They share no build folder and no port with those.
-IDLE_STAGES = $(addprefix check:NAME=,dependencies proto) \
-	$(call with,MINGW,package-check:NAME=targets:TARGETS=x86_64-pc-windows-gnu) sim-bugs
-
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
-	@MAKE=$(MAKE) .ci/stages $(STAGES)
+	@MAKE=$(MAKE) .ci/stages quick
 
 test-full: $(STAMPS)/venv ## Run make test and then the slow stages
-	@MAKE=$(MAKE) .ci/stages $(STAGES) '$(strip $(SLOW_STAGES))+$(addprefix ~,$(IDLE_STAGES))'
+	@MAKE=$(MAKE) .ci/stages full
 
-# With a rule for each language, make -k reports the problems of all. Cargo repeats the warnings of a build that is up to date.
-lint:: rust-build ## Check formatting, lints, types, links and generated files
+lint: lint-rust lint-python $(if $(HAVE_NODE),lint-node) ## Check formatting, lints, types, links and generated files
+
+# Cargo repeats the warnings of a build that is up to date.
+lint-rust: rust-build
 	cargo fmt --all --check
 	cd tests/benchmarks && cargo fmt --check -p quorumlite-benchmarks -p load && cd hiqlite && cargo fmt --check
 	output=$$($(BUILD) --color never 2>&1) && echo "$$output" && ! echo "$$output" | grep -q '^warning'
 	$(BIN)/python tools/lint/import_cycles.py
 
-lint:: $(STAMPS)/python-tools
+lint-python: $(STAMPS)/python-tools
 	$(BIN)/ruff check $(PYTHON_FOLDERS)
 	$(BIN)/ruff format --check $(PYTHON_FOLDERS)
 	$(BIN)/python bindings-python/scripts/generate_sync.py --check
 	$(BIN)/python tools/codegen --check
 	$(PYTHON) docs/site/links.py
 
-lint:: $(call with,NODE,$(STAMPS)/node $(CONSOLE_TOOLS))
-	$(if $(HAVE_NODE),cd bindings-node && npm run --silent lint && npx --no -- typedoc --emit none)
-	$(if $(HAVE_NODE),cd $(CONSOLE) && npm run --silent check)
-
-# These need other tools than `lint`, or a compilation of their own.
-check: $(call when,dependencies,$(TOOLS)/cargo-deny) $(call when,tools,python-build)
-check: ## Run a slow check (NAME=rust-doc, minimal, orms, dependencies, proto, tools, benchmarks, benchmarks-lint, swift-format)
-ifeq ($(NAME),rust-doc)
-	RUSTDOCFLAGS='-D warnings' cargo doc $(CARGO_FLAGS) -p quorumlite --no-deps
-else ifeq ($(NAME),minimal)
-	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
-else ifeq ($(NAME),orms)
-	core/tests/other-crates.sh $(TARGET)/other-crates
-else ifeq ($(NAME),dependencies)
-	cargo deny $(CARGO_FLAGS) check bans licenses sources
-else ifeq ($(NAME),proto)
-	$(PROTOGEN) --check
-else ifeq ($(NAME),tools)
-	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint
-else ifeq ($(NAME),benchmarks)
-	cargo test $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace
-else ifeq ($(NAME),benchmarks-lint)
-	cargo clippy $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace --all-targets -- -D warnings
-	cargo clippy $(BENCH_CARGO) $(BENCHMARKS)/hiqlite/Cargo.toml -- -D warnings
-else ifeq ($(NAME),swift-format)
-	$(SWIFT_RUN) swift format lint --strict --recursive --configuration $(SWIFT)/.swift-format \
-		$(SWIFT)/Package.swift $(SWIFT)/Sources $(SWIFT)/Tests examples/swift
-else
-	$(unknown)
-endif
+lint-node: $(STAMPS)/node $(CONSOLE_TOOLS)
+	cd bindings-node && npm run --silent lint && npx --no -- typedoc --emit none
+	cd $(CONSOLE) && npm run --silent check
 
 generate: $(STAMPS)/python-tools ## Update the files marked @generated
 	$(BIN)/python tools/codegen
@@ -165,16 +104,47 @@ fmt: tools ## Format the sources
 	$(BIN)/ruff format $(PYTHON_FOLDERS)
 	$(if $(HAVE_NODE),cd bindings-node && npm run --silent format)
 
+# ---- Checks that need other tools than `lint`, or a compilation of their own
+
+check-rust-doc: ## Check that the Rust documentation builds without warnings
+	RUSTDOCFLAGS='-D warnings' cargo doc $(CARGO_FLAGS) -p quorumlite --no-deps
+
+check-minimal: ## Lint the core without its optional features
+	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
+
+check-orms: ## Run the examples of Rust's drivers and ORMs
+	core/tests/other-crates.sh $(TARGET)/other-crates
+
+check-dependencies: $(TOOLS)/cargo-deny ## Check the dependencies' licenses and sources
+	cargo deny $(CARGO_FLAGS) check bans licenses sources
+
+check-proto: ## Check that the Rust code for the .proto files is up to date
+	$(PROTOGEN) --check
+
+check-tools: python-build ## Test the generators, the lints and the packaging scripts
+	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint
+
+check-benchmarks: ## Test the benchmarks
+	cargo test $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace
+
+check-benchmarks-lint: ## Lint the benchmarks
+	cargo clippy $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace --all-targets -- -D warnings
+	cargo clippy $(BENCH_CARGO) $(BENCHMARKS)/hiqlite/Cargo.toml -- -D warnings
+
+check-swift-format: ## Check the formatting of the Swift sources
+	$(SWIFT_RUN) swift format lint --strict --recursive --configuration $(SWIFT)/.swift-format \
+		$(SWIFT)/Package.swift $(SWIFT)/Sources $(SWIFT)/Tests examples/swift
+
+check-workflows: $(TOOLS)/actionlint ## Lint the GitHub workflows
+	if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; \
+	else echo "NOT TESTED: the workflows (needs actionlint)" | tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}; fi
+
 # ---- Tools
 
-tools: $(TOOLS)/cargo-nextest $(STAMPS)/python-tools $(call with,NODE,$(STAMPS)/node-tools)
+tools: $(TOOLS)/cargo-nextest $(STAMPS)/python-tools $(if $(HAVE_NODE),$(STAMPS)/node-tools)
 
 $(TOOLS)/%:
 	@.ci/install-tool $* $(TARGET)/tools
-
-missing-%:
-	@echo "NOT TESTED: the $* package, whose tools are missing (see the top of the Makefile)" \
-		| tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}
 
 $(STAMPS)/venv:
 	@command -v cargo >/dev/null || { echo "Rust is missing: see https://rustup.rs"; exit 1; }
@@ -210,89 +180,77 @@ rust-build: $(STAMPS)/venv
 
 $(foreach name,quorumlite _quorumlite quorumlite_uniffi,$(call library,$(name))): rust-build ;
 
-rust-test: rust-build $(TOOLS)/cargo-nextest $(call when,slow,$(TOOLS)/rclone $(TOOLS)/weed) ## Run the Rust tests (SUITE=slow, NEXTEST_FLAGS=snapshot)
-ifeq ($(SUITE),)
+rust-test: rust-build $(TOOLS)/cargo-nextest ## Run the quick Rust tests (NEXTEST_FLAGS=snapshot)
 	$(NEXTEST) $(NEXTEST_FLAGS)
-else ifeq ($(SUITE),slow)
+
+rust-test-slow: rust-build $(TOOLS)/cargo-nextest $(TOOLS)/rclone $(TOOLS)/weed ## Run the slow and the timed Rust tests
 	$(NEXTEST) --ignore-default-filter -E 'not default()' $(NEXTEST_FLAGS)
-else
-	$(unknown)
-endif
 
 upgrade-fixtures: rust-build $(TOOLS)/cargo-nextest ## Write this version's compatibility fixtures
 	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
 
 # ---- All bindings
 
-DOCS_NEED := $(call when,swift,swift-build,python-build) $(if $(SUITE),,$(call with,NODE,node-build)) \
-	$(call when,guides,$(call with,KOTLIN,kotlin-build))
-
 # One page at a time: they all use ports 7001 to 7003.
-docs-test: $(DOCS_NEED) ## Run the doctests, the tutorials and the other pages' examples (SUITE=guides, extension, swift)
-ifeq ($(SUITE),)
+docs-test: python-build $(if $(HAVE_NODE),node-build) ## Run the doctests, the tutorials and the other pages' examples
 	$(LINTED) cargo test $(CARGO_FLAGS) --workspace --doc
 	$(BIN)/python tools/packaging/pages.py python --wheels .venv/wheels
 	$(BIN)/python tools/packaging/snippets.py --quick
 	$(if $(HAVE_NODE),$(BIN)/python tools/packaging/pages.py node)
-else ifeq ($(SUITE),guides)
+
+docs-test-guides: python-build $(if $(HAVE_KOTLIN),kotlin-build) ## Run docs/guides and the tutorials for Rust and Kotlin
 	$(LINTED) $(BIN)/python tools/packaging/pages.py rust
 	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
 	$(BIN)/python tools/packaging/snippets.py docs/guides/*.md
-else ifeq ($(SUITE),extension)
+
 # Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
+docs-test-extension: python-build ## Run the examples of the extension's page
 	export CGO_CFLAGS=-O0; cd examples/go && go vet && go build -buildvcs=false -o /dev/null
 	export CGO_CFLAGS=-O0; $(BIN)/python tools/packaging/snippets.py docs/extension.md
-else ifeq ($(SUITE),swift)
+
+docs-test-swift: swift-build ## Run the Swift tutorial
 	$(SWIFT)/Tests/fresh.sh $(TARGET)/swift/fresh
-else
-	$(unknown)
-endif
 
-EXAMPLES_NEED := $(call when,python node kotlin swift,$(NAME)-build) $(call when,python,$(STAMPS)/demo-data) \
-	$(call when,mixed,python-build node-build kotlin-build)
-
-# The mixed example is one cluster of a Python, a Node.js and a JVM process.
-example-test: $(EXAMPLES_NEED) ## Run the examples (NAME=python, node, kotlin, swift, mixed)
-ifeq ($(NAME),python)
+example-test-python: python-build $(STAMPS)/demo-data ## Run the Python and Rust examples, and the demo
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected
 	$(BIN)/python examples/python/hello.py | diff - examples/hello.expected
 	$(BIN)/python examples/demo/demo.py </dev/null
 	$(PYTEST) tests/test_examples.py::test_todo_list
 	NOTES_DATA=:memory: $(BIN)/python examples/python/django_notes/manage.py makemigrations --check
 	$(BIN)/python examples/python/django_notes/manage.py test notes
-else ifeq ($(NAME),node)
+
+example-test-node: node-build ## Run the Node.js examples
 	cd examples/node && npm install --silent --ignore-scripts --no-package-lock
 	cd examples/node && node hello.mjs | diff - ../hello.expected && npm test --silent
-else ifeq ($(NAME),kotlin)
+
+example-test-kotlin: kotlin-build ## Run the Kotlin example
 	$(COMPILE_KOTLIN_EXAMPLES)
 	java -cp $(KOTLIN_CLASS_PATH) HelloKt | diff - examples/hello.expected
-else ifeq ($(NAME),swift)
+
+example-test-swift: swift-build ## Run the Swift examples
 	$(SWIFT_RUN) swift run --package-path examples/swift/hello --scratch-path $(TARGET)/swift/examples \
 		| diff - examples/hello.expected
 	$(SWIFT_RUN) swift test --package-path examples/swift/todo --scratch-path $(TARGET)/swift/todo --disable-swift-testing
-else ifeq ($(NAME),mixed)
+
+example-test-mixed: python-build node-build kotlin-build ## Run one cluster of a Python, a Node.js and a JVM process (KILLS)
 	$(COMPILE_KOTLIN_EXAMPLES)
 	cd examples/mixed && npm install --silent --ignore-scripts --no-package-lock
 	$(BIN)/python examples/mixed/mixed.py --kills $(or $(KILLS),1) --class-path $(KOTLIN_CLASS_PATH)
-else
-	$(unknown)
-endif
 
-# One malloc arena: glibc's per-thread arenas fill slowly, which looks like a leak.
-leak-test: $(call when,python node,$(NAME)-release) ## Check that memory and descriptors stay flat (NAME=python, node, kotlin, swift)
-ifeq ($(NAME),python)
+leak-test-python: python-release ## Check that memory and descriptors stay flat in Python
 	$(BIN)/python bindings-python/tests/leaks.py 10000 100000
-else ifeq ($(NAME),node)
+
+leak-test-node: node-release ## Check that memory and descriptors stay flat in Node.js
 	cd bindings-node && node --expose-gc test/leaks.mjs 10000 100000
-else ifeq ($(NAME),kotlin)
-	MALLOC_ARENA_MAX=1 $(MAKE) kotlin-test SUITE=slow \
+
+# One malloc arena, here and for Swift: glibc's per-thread arenas fill slowly, which looks like a leak.
+leak-test-kotlin: ## Check that memory and descriptors stay flat in Kotlin
+	MALLOC_ARENA_MAX=1 $(MAKE) kotlin-test-slow \
 		KOTLIN_TEST_FLAGS='-Dtest=LeakTest -Dquorumlite.opens=10000 -Dquorumlite.calls=100000'
-else ifeq ($(NAME),swift)
+
+leak-test-swift: ## Check that memory and descriptors stay flat in Swift
 	$(MAKE) swift-test SWIFT_TEST_FLAGS='--filter LeakTests' \
 		SWIFT_TEST_ENV='MALLOC_ARENA_MAX=1 QUORUMLITE_LEAK_OPENS=10000 QUORUMLITE_LEAK_CALLS=100000'
-else
-	$(unknown)
-endif
 
 # ---- Python
 
@@ -300,7 +258,7 @@ INSTALL_WHEEL = $(BIN)/python tools/packaging/dev_wheel.py pack $(call library,_
 	$(PIP) --force-reinstall .venv/wheels/*.whl
 PYTEST = cd bindings-python && $(BIN)/python -m pytest $(PYTEST_FLAGS)
 
-python-build: $(STAMPS)/python
+python-build: $(STAMPS)/python ## Install a debug build and the test tools into .venv, for pytest
 
 $(STAMPS)/python: $(call library,_quorumlite) $(call library,quorumlite) $(STAMPS)/python-tools $(call sources,bindings-python/python)
 	$(INSTALL_WHEEL)
@@ -316,31 +274,30 @@ DJANGO_PYTHON ?= $(shell for python in $(PYTHON) python3.12 python3.13 python3.1
 	$$python -c 'import sys; assert sys.version_info >= (3, 12); print(sys.executable)' 2>/dev/null && break; done)
 FREE_THREADED_PYTHON ?= python3.14t
 FREE_THREADED := $(CURDIR)/.venv-free-threaded/bin/python
-PYTHON_TESTS_NEED := $(call when,release,python-release,$(call when,free-threaded,,python-build))
 
-python-test: $(PYTHON_TESTS_NEED) ## Test the Python package (SUITE=client, release, django, free-threaded; PYTEST_FLAGS='-k fork')
-ifeq ($(SUITE),)
+python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 	$(PYTEST) -m 'not release and not slow'
 	$(BIN)/python -m pytest --quiet tests/conformance/test_api_*.py
 	$(BIN)/python tests/conformance/check_with_sqlite3.py
-else ifeq ($(SUITE),client)
+
 # A client's SQL runs locally. What differs is that writes, locks and feeds go through the socket, which is all in the core.
+python-test-client: python-build ## Run Python's conformance cases in a client process
 	export QUORUMLITE_TEST_CLIENT=1; $(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
-else ifeq ($(SUITE),release)
+
+python-test-release: python-release ## Run all Python tests on an optimized build
 	export QUORUMLITE_DIFFERENTIAL_SEEDS=30; $(PYTEST)
-else ifeq ($(SUITE),django)
+
+python-test-django: python-build ## Test the Django backend with Django 6
 	$(or $(DJANGO_PYTHON),$(error Django 6 needs Python 3.12+: set DJANGO_PYTHON)) -m venv --clear $(TARGET)/django
 	for version in 6.0 6.1; do \
 		$(TARGET)/django/bin/python -m pip install --quiet .venv/wheels/*.whl 'pytest>=8' "django==$$version.*" && \
 		$(TARGET)/django/bin/python -m pytest bindings-python/tests/test_django*.py -m 'not release' $(PYTEST_FLAGS) || exit; done
-else ifeq ($(SUITE),free-threaded)
+
+python-test-free-threaded: ## Test the Python package without a GIL (FREE_THREADED_PYTHON)
 	$(FREE_THREADED_PYTHON) -c 'import sys; sys._is_gil_enabled() and sys.exit("this interpreter has a GIL")'
 	$(FREE_THREADED_PYTHON) -m venv .venv-free-threaded
 	PYO3_PYTHON=$(FREE_THREADED) $(FREE_THREADED) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=8'
 	cd bindings-python && $(FREE_THREADED) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
-else
-	$(unknown)
-endif
 
 files-test: python-build ## Mix commits, file operations and faults under `run` (QUORUMLITE_FILE_STEPS=2000, QUORUMLITE_FILE_SEED=1)
 	export QUORUMLITE_FILE_STEPS=$(or $(QUORUMLITE_FILE_STEPS),2000); $(PYTEST) --capture=no tests/test_run_model.py
@@ -360,7 +317,7 @@ NEWER_NODE = $(shell node -e 'require("node:sqlite")' 2>/dev/null || echo npx --
 DRIVER_TESTS = $(if $(NEWER_NODE),cd bindings-node && $(NEWER_NODE) node --test --test-concurrency=1 --test-reporter=spec \
 	$$(grep -l REAL_DRIVERS test/*.test.mjs))
 
-node-build: $(STAMPS)/node rust-build
+node-build: $(STAMPS)/node rust-build ## Put a debug build and the test tools into bindings-node, for npm test
 	node bindings-node/scripts/native.mjs --library $(call library,quorumlite_node)
 
 $(STAMPS)/node: $(STAMPS)/node-tools bindings-node/tsconfig.json $(call sources,bindings-node/ts)
@@ -372,18 +329,16 @@ node-release: $(STAMPS)/node
 
 NODE_SUITES = $(if $(SUITES_NODE),npx --yes --package node@$(SUITES_NODE) --) node bindings-node/suites/run.mjs
 
-node-test: $(if $(SUITE),node-release,node-build) ## Test the Node.js package (SUITE=release, deployment)
-ifeq ($(SUITE),)
+node-test: node-build ## Test the Node.js package
 	cd bindings-node && QUORUMLITE_SKIP_SLOW=1 npm test --silent
 	export QUORUMLITE_SKIP_SLOW=1; $(DRIVER_TESTS)
-else ifeq ($(SUITE),release)
+
+node-test-release: node-release ## Run all Node.js tests on an optimized build
 	cd bindings-node && npm test --silent && node --test test/source-install.mjs
 	$(DRIVER_TESTS)
-else ifeq ($(SUITE),deployment)
+
+node-test-deployment: node-release ## Test the package under pm2, Vitest, drizzle-kit and Next.js
 	$(NODE_SUITES) pm2 vitest-forks drizzle-kit next
-else
-	$(unknown)
-endif
 
 node-suites: node-release ## Run the test suites of Node.js drivers and ORMs (SUITES)
 	$(NODE_SUITES) $(SUITES)
@@ -406,18 +361,22 @@ $(KOTLIN)/target/stamp: $(call library,quorumlite_uniffi) $(KOTLIN)/pom.xml $(ca
 	@touch $@
 
 MVN_TEST := $(filter-out -q,$(MVN)) --no-transfer-progress
-KOTLIN_GROUPS = $(if $(SUITE),$(if $(call when,slow,yes),-Dgroups=slow,$(unknown)),-DexcludedGroups=slow)
+KOTLIN_TEST = cd $(KOTLIN) && $(MVN_TEST) surefire:test -DfailIfNoTests $(KOTLIN_TEST_FLAGS)
 
-kotlin-test: kotlin-build ## Test the Kotlin package (SUITE=slow, KOTLIN_TEST_FLAGS=-Dtest=LockTest)
-	cd $(KOTLIN) && $(MVN_TEST) surefire:test -DfailIfNoTests $(KOTLIN_TEST_FLAGS) $(KOTLIN_GROUPS)
+kotlin-test: kotlin-build ## Test the Kotlin package (KOTLIN_TEST_FLAGS=-Dtest=LockTest)
+	$(KOTLIN_TEST) -DexcludedGroups=slow
+
+kotlin-test-slow: kotlin-build ## Run the slow Kotlin tests
+	$(KOTLIN_TEST) -Dgroups=slow
 
 # The drivers for the JVM (docs/jvm.md) are the modules of this file.
 DRIVERS_POM := -f bindings-uniffi/pom.xml
-DRIVERS = $(if $(SUITE),$(if $(call when,kotlin,yes),$(KOTLIN_DRIVERS),$(unknown)),jdbc)
-KOTLIN_DRIVERS := room,sqldelight
 
-drivers-test: kotlin-build ## Test the JDBC driver, or with SUITE=kotlin Room and SQLDelight (DRIVERS_TEST_FLAGS=-Dtest=ClusterTest)
-	$(MVN_TEST) $(DRIVERS_POM) -pl $(DRIVERS) test $(DRIVERS_TEST_FLAGS)
+drivers-test: kotlin-build ## Test the JDBC driver (DRIVERS_TEST_FLAGS=-Dtest=ClusterTest)
+	$(MVN_TEST) $(DRIVERS_POM) -pl jdbc test $(DRIVERS_TEST_FLAGS)
+
+drivers-test-kotlin: kotlin-build ## Test the drivers for Room and SQLDelight
+	$(MVN_TEST) $(DRIVERS_POM) -pl room,sqldelight test $(DRIVERS_TEST_FLAGS)
 
 # ---- Swift
 

@@ -17,7 +17,7 @@ sim-bugs: ## Check that 200 seeds pass and reach rare events, and that the simul
 	$(SIM) bugs --seeds $(SEEDS) $(BUG)
 
 LONG_RUN = $(NEXTEST) --profile long --ignore-default-filter --no-capture
-LONG_RUNS_NEED := $(call when,failover slow-member connection-flood upgrade sqlite-upgrade,rust-build $(TOOLS)/cargo-nextest)
+LONG_RUN_NEEDS := rust-build $(TOOLS)/cargo-nextest
 
 REV ?= HEAD~1
 OLD := $(TARGET)/upgrade
@@ -31,37 +31,40 @@ MIRI_TESTS ?= recovery::a_frame recovery::a_newer durability::a_failed durabilit
 # Under Wine, the standalone SQL logic tests would take over half an hour.
 TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
 
-long-test: $(LONG_RUNS_NEED) ## Run a long test (NAME=failover, slow-member, connection-flood, upgrade, sqlite-upgrade, fuzz-sql, memory, windows)
-ifeq ($(NAME),failover)
+long-test-failover: $(LONG_RUN_NEEDS) ## Kill, close and suspend the leader, and time the calls (FAILOVERS)
 	QUORUMLITE_FAILOVERS=$(or $(FAILOVERS),20) $(LONG_RUN) --test availability failover::
-else ifeq ($(NAME),slow-member)
+
+long-test-slow-member: $(LONG_RUN_NEEDS) ## Measure the rate of writes while a member is slow or hangs (SECONDS)
 	QUORUMLITE_SLOW_MEMBER_SECONDS=$(or $(SECONDS),10) $(LONG_RUN) --test availability slow_members::
-else ifeq ($(NAME),connection-flood)
+
+long-test-connection-flood: $(LONG_RUN_NEEDS) ## Write during a flood of unauthenticated connections (SECONDS)
 	QUORUMLITE_FLOOD_SECONDS=$(or $(SECONDS),60) $(LONG_RUN) --test availability unauthenticated::
-else ifeq ($(NAME),upgrade)
-# Rolling upgrades from revision REV and back, in every order. REV is built with this revision's test.
+
+# REV is built with this revision's test, which tries every order.
+long-test-upgrade: $(LONG_RUN_NEEDS) ## Upgrade a running cluster from revision REV and back
 	rm -rf $(OLD)/tree && mkdir -p $(OLD)/tree
 	git archive '$(REV)' | tar -xm -C $(OLD)/tree
 	cp core/tests/upgrade.rs $(OLD)/tree/core/tests/
 	cd $(OLD)/tree && cargo test $(CARGO_FLAGS) --target-dir $(OLD)/target -p quorumlite --test upgrade \
 		--no-run --message-format json-render-diagnostics >$(OLD)/built
 	QUORUMLITE_OTHER_BUILD=$$(sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' $(OLD)/built) $(LONG_RUN) --test upgrade
-else ifeq ($(NAME),sqlite-upgrade)
+
+long-test-sqlite-upgrade: $(LONG_RUN_NEEDS) ## Run a cluster whose members have different versions of SQLite
 	core/tests/link-older-sqlite.sh $(TARGET)/older-sqlite env $(BUILD)
 	QUORUMLITE_OTHER_SQLITE=1 QUORUMLITE_OTHER_BUILD=$(TARGET)/older-sqlite/upgrade $(LONG_RUN) --test upgrade
-else ifeq ($(NAME),fuzz-sql)
+
+long-test-fuzz-sql: ## Run generated statements (SECONDS)
 	QUORUMLITE_FUZZ_SQL_SECONDS=$(or $(SECONDS),600) \
 		cargo test $(CARGO_FLAGS) --profile fuzz -p quorumlite --test hostile_sql -- --nocapture
-else ifeq ($(NAME),memory)
+
+long-test-memory: ## Run the log's and the system database's tests under Valgrind and Miri
 	PROPTEST_CASES=20 $(VALGRIND_TEST) -p quorumlite-log -- --test-threads=2
 	PROPTEST_CASES=2 $(VALGRIND_TEST) -p quorumlite-system -- --test-threads=2
 	if cargo +nightly miri --version >/dev/null 2>&1; then \
 		MIRIFLAGS='-Zmiri-disable-isolation -Zmiri-permissive-provenance' \
 		cargo +nightly miri test $(CARGO_FLAGS) -p quorumlite-log --lib -- $(MIRI_TESTS); \
 	else echo "NOT TESTED: Miri (rustup toolchain install nightly --component miri,rust-src)"; fi
-else ifeq ($(NAME),windows)
+
+long-test-windows: ## Run the core's tests under Wine (TESTS)
 	$(PYTHON) tools/packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
 		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport pages vfs changes sqlite system cluster,-p quorumlite-$(c)) $(TESTS)
-else
-	$(unknown)
-endif

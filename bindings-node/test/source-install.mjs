@@ -1,5 +1,5 @@
 // Installs the package from source in another project: from a release tarball, and from this folder. This compiles
-// the core, so only `make node-test SUITE=release` runs it. tools/packaging/pages.py tests the prebuilt packages.
+// the core, so only `make node-test-release` runs it. tools/packaging/pages.py tests the prebuilt packages.
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";

@@ -92,7 +92,7 @@ export function run(command, args, { cwd = PACKAGE, timeout = 60_000, env = proc
   });
 }
 
-/** Options for a test that `make node-test` leaves to `make node-test SUITE=release`. */
+/** Options for a test that `make node-test` leaves to `make node-test-release`. */
 export const SLOW = { skip: Boolean(process.env.QUORUMLITE_SKIP_SLOW) && "slow" };
 
 const [major, minor] = process.versions.node.split(".").map(Number);

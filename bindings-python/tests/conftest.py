@@ -28,7 +28,7 @@ RunPython = Callable[..., "subprocess.CompletedProcess[str]"]
 
 
 def pytest_configure() -> None:
-    """The package leaves the GIL off (make python-test SUITE=free-threaded)."""
+    """The package leaves the GIL off (make python-test-free-threaded)."""
     if sysconfig.get_config_var("Py_GIL_DISABLED") and sys._is_gil_enabled():
         raise pytest.UsageError("importing quorumlite has turned the GIL on")
 

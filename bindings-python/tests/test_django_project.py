@@ -1,4 +1,4 @@
-"""A project from `startproject`. `make python-test SUITE=django` repeats this on Django 6."""
+"""A project from `startproject`. `make python-test-django` repeats this on Django 6."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
 //! A rolling upgrade: three processes of one cluster, each replaced by one of another build and back again, while
 //! all of them write.
 //!
-//! `make long-test NAME=upgrade` builds this very file in another revision too, and names the executable in
+//! `make long-test-upgrade` builds this very file in another revision too, and names the executable in
 //! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable this only tests a rolling
 //! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with a feature version is tested in `cluster/versions.rs`.
 //!
-//! `make long-test NAME=sqlite-upgrade` names this executable linked with an older SQLite instead. Both builds then write
+//! `make long-test-sqlite-upgrade` names this executable linked with an older SQLite instead. Both builds then write
 //! pages for each other, with no step besides the restart.
 
 #![cfg(unix)]

@@ -1,6 +1,6 @@
 """One cluster whose three members are a Python, a Node.js and a Kotlin (JVM) process.
 
-    make example-test NAME=mixed        (KILLS=20 for a long one)
+    make example-test-mixed        (KILLS=20 for a long one)
 
 Each member writes, and each reads the writes of the others at `linearizable`. Then, repeatedly,
 whoever leads is killed with SIGKILL while all write; the other two go on; it is started again and

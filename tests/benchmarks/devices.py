@@ -1,6 +1,6 @@
 """Measures what dial-out replicas and absent learners cost, and checks the targets.
 
-Run by `make bench NAME=devices`, on Linux. Each part starts three voters, in a process each.
+Run by `make bench-devices`, on Linux. Each part starts three voters, in a process each.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Compares the HTTP API with rqlite's under wrk, on Linux (make bench NAME=http).
+"""Compares the HTTP API with rqlite's under wrk, on Linux (make bench-http).
 
 docs/performance.md describes the method. A wrong response or a missing row fails the run; a missed
 target is only reported.

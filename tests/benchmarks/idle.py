@@ -1,4 +1,4 @@
-"""Reports the memory and threads of an idle node, on Linux (`make bench NAME=idle`).
+"""Reports the memory and threads of an idle node, on Linux (`make bench-idle`).
 
 Each launch is a new process that opens one node, writes and reads a row, and waits. The figures are
 medians of what the package adds to the interpreter. "Resident" includes the library's code, which

@@ -1,6 +1,6 @@
 """Measures a large load into a cluster: time, memory, disk use and write latency.
 
-Run it with `make bench NAME=load`, which installs the package. Three processes on this machine,
+Run it with `make bench-load`, which installs the package. Three processes on this machine,
 so it needs disk for the file about twelve times. A follower loads, while the leader writes.
 """
 

@@ -1,4 +1,4 @@
-"""Compares CPU time with that of `sqlite3`, on one node: `make bench NAME=orm`.
+"""Compares CPU time with that of `sqlite3`, on one node: `make bench-orm`.
 
 The times include all threads. Each driver has its own process, and the two take turns, so that
 both see the same machine load. `sqlite3` runs in WAL mode with `synchronous=FULL`.

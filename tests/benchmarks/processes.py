@@ -1,4 +1,4 @@
-"""Measures several processes that share one node (`make bench NAME=processes`, Linux).
+"""Measures several processes that share one node (`make bench-processes`, Linux).
 
 Each figure is printed with PASS or FAIL. The exit status is 1 if any of them fails.
 """

@@ -1,6 +1,6 @@
 """Compares Python calls with sqlite3 and aiosqlite.
 
-Run it with `make bench NAME=python`, which installs the package. All read the same 50,000 rows
+Run it with `make bench-python`, which installs the package. All read the same 50,000 rows
 of 200 bytes, picked at random, one caller; the rounds alternate, and the medians count. At the end
 comes what it takes to open a node in memory, and to import the package.
 """

@@ -1,4 +1,4 @@
-"""Prints the README's chart as SVG: readme_chart.py NETWORK_JSON (`make bench NAME=network`)."""
+"""Prints the README's chart as SVG: readme_chart.py NETWORK_JSON (`make bench-network`)."""
 
 import json
 import sys

@@ -43,9 +43,9 @@ jobs:
         env:
           MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
       - run: make packages
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make package-check NAME=install
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make package-check-install
       - if: github.ref_type == 'tag'
-        run: make package-check NAME=release
+        run: make package-check-release
       - uses: actions/upload-artifact@v4
         with: { name: dist, path: dist }
 
@@ -111,7 +111,7 @@ jobs:
       - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
         env:
           MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
-      - run: make package-check NAME=mobile
+      - run: make package-check-mobile
       - run: make android-package
       - uses: actions/upload-artifact@v4
         with: { name: android, path: target/android }

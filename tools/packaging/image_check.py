@@ -1,4 +1,4 @@
-"""Runs the image's root file system without a container engine (make package-check NAME=image).
+"""Runs the image's root file system without a container engine (make package-check-image).
 
 Three nodes run with the environment of the Compose file, and then with that of the StatefulSet.
 Each has its own network, mount and PID namespaces, a read-only root, and the image's user and
@@ -242,7 +242,7 @@ def check_cluster(nodes):
 
 def main():
     if os.getpid() != 1:
-        raise PackagingError("this needs its own namespaces: run make package-check NAME=image")
+        raise PackagingError("this needs its own namespaces: run make package-check-image")
     archive = Path(sys.argv[1])
     os.umask(0o022)
     create_network()

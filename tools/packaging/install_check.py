@@ -1,7 +1,7 @@
 """Installs what is in dist/ as a new user would, and follows the getting-started pages.
 
 Most of it happens in bare roots without a compiler, so it needs root
-(make package-check NAME=install; docs/platforms.md). An install that takes more than ten seconds
+(make package-check-install; docs/platforms.md). An install that takes more than ten seconds
 is a failure, but under emulation.
 """
 
@@ -458,7 +458,7 @@ def main():
     parser.add_argument("--dist", type=Path, default=ROOT / "dist")
     args = parser.parse_args()
     if os.geteuid() != 0:
-        raise PackagingError("chroot requires root: sudo make package-check NAME=install")
+        raise PackagingError("chroot requires root: sudo make package-check-install")
     failed = []
     for name in args.cases:
         begun = time.monotonic()

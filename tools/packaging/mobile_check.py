@@ -1,4 +1,4 @@
-"""Checks the mobile packages as far as Linux on x86-64 can (make package-check NAME=mobile)."""
+"""Checks the mobile packages as far as Linux on x86-64 can (make package-check-mobile)."""
 
 import argparse
 import plistlib

@@ -2,7 +2,7 @@
  *
  * On a page fault, Linux also maps the cached pages nearby, so unused functions become resident if
  * they lie between used ones. The patterns match Rust's legacy mangling, and change only the order
- * of functions. `make bench NAME=idle-features` measures the effect.
+ * of functions. `make bench-idle-features` measures the effect.
  */
 OVERWRITE_SECTIONS {
   .text : {

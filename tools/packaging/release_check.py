@@ -1,6 +1,6 @@
 """Refuses a release whose documents, packages and versions disagree.
 
-`make package-check NAME=release` runs it.
+`make package-check-release` runs it.
 The version is that of the workspace in Cargo.toml. --write puts it wherever it is repeated.
 """
 

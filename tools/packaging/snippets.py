@@ -36,7 +36,7 @@ from project import ROOT, PackagingError
 FENCE = re.compile(r"^( *)```(\S*) ?(.*)\n((?:.*\n)*?)\1```$", re.M)
 EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
-    r"|extension"  # compiles a Go program, so `make docs-test SUITE=extension` runs it
+    r"|extension"  # compiles a Go program, so `make docs-test-extension` runs it
     r"|applications|performance|platforms|testing"  # they build this repository
 )
 BLOCK_SECONDS = 180

@@ -59,33 +59,27 @@ image: $(PACKAGING)/stamp ## Build the container image
 
 # ---- Checks
 
-PACKAGE_CHECKS_NEED := $(call when,targets reproducible install mobile,$(PACKAGING)/stamp) $(call when,mobile,kotlin-build) \
-	$(call when,image,image $(IMAGE_TOOLS)/stamp)
-
-package-check: $(PACKAGE_CHECKS_NEED) ## Check the packages (NAME=targets, reproducible, install, release, mobile, image)
-ifeq ($(NAME),targets)
-# Type-checks the code for other platforms, much sooner than `make packages` would.
+package-check-targets: $(PACKAGING)/stamp ## Type-check the code for other platforms, much sooner than make packages would (TARGETS)
 	for target in $(or $(TARGETS),x86_64-pc-windows-gnu aarch64-apple-darwin aarch64-unknown-linux-musl); do \
 		env -u PYO3_PYTHON PYO3_NO_PYTHON=1 PATH="$(PACKAGING)/bin:$$PATH" tools/packaging/cargo_for_targets.py check --locked \
 			--workspace --exclude quorumlite-sim --target-dir $(TARGET)/targets --target $$target || exit; done
-else ifeq ($(NAME),reproducible)
-# Builds the packages again in another folder and compares the bytes.
+
+package-check-reproducible: $(PACKAGING)/stamp ## Build the packages again in another folder and compare the bytes
 	tools/packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
-else ifeq ($(NAME),install)
-# Installs the packages as a new user would and follows the tutorials.
+
+package-check-install: $(PACKAGING)/stamp ## Install the packages as a new user would and follow the tutorials (CASES)
 	$(PACKAGING)/bin/python tools/packaging/install_check.py $(if $(CASES),--cases $(CASES))
-else ifeq ($(NAME),release)
-# The documents, packages and versions must agree.
+
+package-check-release: ## Check that the documents, packages and versions agree
 	$(PYTHON) tools/packaging/release_check.py --dist dist
-else ifeq ($(NAME),mobile)
+
 # Needs neither the NDK nor Xcode. PARTS chooses among arm64-v8a, x86_64, ios and classes.
+package-check-mobile: $(PACKAGING)/stamp kotlin-build ## Check the mobile packages (PARTS)
 	$(PACKAGING)/bin/python tools/packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
-else ifeq ($(NAME),image)
+
 # Needs root, iproute2 and procps.
+package-check-image: image $(IMAGE_TOOLS)/stamp ## Run the container image and validate its manifests
 	$(IMAGE_TOOLS)/bin/check-jsonschema --builtin-schema compose-spec tools/packaging/container/compose.yaml
 	$(IMAGE_TOOLS)/bin/kubernetes-validate --strict tools/packaging/container/kubernetes.yaml
 	PYTHONPATH=tests/conformance unshare --net --pid --kill-child --mount-proc \
 		$(IMAGE_TOOLS)/bin/python tools/packaging/image_check.py $(IMAGE)
-else
-	$(unknown)
-endif

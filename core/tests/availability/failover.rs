@@ -2,7 +2,7 @@
 //! and write continuously.
 //!
 //! Each of them runs [`child_node`]. The bounds here are generous, since other machines are slow and loaded;
-//! `make long-test NAME=failover` repeats everything often, and prints what was measured.
+//! `make long-test-failover` repeats everything often, and prints what was measured.
 
 #![cfg(unix)]
 

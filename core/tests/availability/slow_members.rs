@@ -1,6 +1,6 @@
 //! Three processes commit transactions continuously, while one of them is slow or hangs.
 //!
-//! The bounds here are generous, since other machines are slow and loaded. `make long-test NAME=slow-member`
+//! The bounds here are generous, since other machines are slow and loaded. `make long-test-slow-member`
 //! measures for longer, prints the results and applies the documented bounds.
 
 use std::sync::Arc;

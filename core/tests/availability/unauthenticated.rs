@@ -1,5 +1,5 @@
 //! Clients without the secret hold hundreds of connections to each node and reconnect when dropped.
-//! No call may fail, even while members restart. `make long-test NAME=connection-flood` runs 2,000
+//! No call may fail, even while members restart. `make long-test-connection-flood` runs 2,000
 //! connections for a minute and compares throughput.
 
 #![cfg(unix)]

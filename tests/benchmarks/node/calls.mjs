@@ -1,4 +1,4 @@
-// Compares Node.js calls on a standalone node with better-sqlite3: `make bench NAME=node`.
+// Compares Node.js calls on a standalone node with better-sqlite3: `make bench-node`.
 //
 //   node calls.mjs [SHARE]      0.01 makes a hundredth of the calls, to see that it runs
 //

@@ -1,4 +1,4 @@
-"""Compares transactions with sqlite3 and PostgreSQL (`make bench NAME=transactions`, Linux).
+"""Compares transactions with sqlite3 and PostgreSQL (`make bench-transactions`, Linux).
 
 It fails if any data is wrong or a Quorumlite transaction fails. Missed targets are only reported.
 """

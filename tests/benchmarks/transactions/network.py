@@ -1,4 +1,4 @@
-"""Measures web requests with a delay between the machines (`make bench NAME=network`, Linux).
+"""Measures web requests with a delay between the machines (`make bench-network`, Linux).
 
 Quorumlite runs three nodes in their own processes. PostgreSQL is one round trip away from its
 client, and one from its synchronous standby. Missed targets are only reported.

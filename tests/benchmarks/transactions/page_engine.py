@@ -1,4 +1,4 @@
-"""Compares `quorumlite run` with sqlite3 and PostgreSQL (`make bench NAME=pages`).
+"""Compares `quorumlite run` with sqlite3 and PostgreSQL (`make bench-pages`).
 
 Each figure is printed with PASS or FAIL. The exit status is 1 if any of them fails. Linux only.
 """

@@ -1,4 +1,4 @@
-/* Adapts musl's headers to bionic, as far as our C dependencies need it. For `make package-check NAME=mobile` only. */
+/* Adapts musl's headers to bionic, as far as our C dependencies need it. For `make package-check-mobile` only. */
 #ifndef __ASSEMBLER__
 #define _GNU_SOURCE
 #define __errno_location __errno

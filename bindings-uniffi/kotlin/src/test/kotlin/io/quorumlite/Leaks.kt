@@ -1,5 +1,5 @@
 // Checks that repeated opens and calls leak no memory or file descriptors, and prints the
-// measurements. LeakTest runs this program; `make leak-test NAME=kotlin` runs it for longer.
+// measurements. LeakTest runs this program; `make leak-test-kotlin` runs it for longer.
 
 package io.quorumlite
 
