@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 import quorumlite
 from conftest import RunPython, check
+from skips import import_or_skip
 
-sqlalchemy = pytest.importorskip("sqlalchemy", reason="install the dev extra")
-pytest.importorskip("alembic", "1.18", reason="install the dev extra")
+sqlalchemy = import_or_skip("sqlalchemy")
+import_or_skip("alembic", "1.18")
 
 from alembic.migration import MigrationContext  # noqa: E402
 from alembic.operations import Operations  # noqa: E402

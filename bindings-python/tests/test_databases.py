@@ -15,6 +15,7 @@ import pytest
 import quorumlite
 from conftest import RunPython, check, until
 from quorumlite import Node, dbapi2
+from skips import import_or_skip
 from test_tokens import dial, open_member, refusal
 
 MARKER = "of-bob"
@@ -224,7 +225,7 @@ def test_a_device_that_is_killed_ends_with_equal_copies(
 def test_sqlalchemy_and_django_choose_a_database(
     tmp_path: Path, folder: Path, run_python: RunPython
 ) -> None:
-    sqlalchemy = pytest.importorskip("sqlalchemy")
+    sqlalchemy = import_or_skip("sqlalchemy")
     with quorumlite.open(tmp_path / "alone") as node:
         node.create_database("ann", folder)
         engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/alone?database=ann")

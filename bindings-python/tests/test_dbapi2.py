@@ -16,6 +16,7 @@ import pytest
 import quorumlite
 from conftest import RunPython, check
 from quorumlite import aio, dbapi2
+from skips import import_or_skip
 
 
 def test_the_module_has_the_names_of_sqlite3() -> None:
@@ -131,7 +132,7 @@ def test_threads_share_a_connection_or_have_their_own(tmp_path: Path) -> None:
 
 
 def test_aio_connect_returns_a_connection_of_aiosqlite(tmp_path: Path) -> None:
-    aiosqlite = pytest.importorskip("aiosqlite", reason="install the dev extra")
+    aiosqlite = import_or_skip("aiosqlite")
 
     async def main() -> None:
         async with aio.open(tmp_path) as node:

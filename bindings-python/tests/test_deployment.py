@@ -18,8 +18,9 @@ from typing import Any
 
 import pytest
 from conftest import HANG, RunPython, check, until
+from skips import import_or_skip
 
-pytest.importorskip("gunicorn", reason="needs gunicorn; install the dev extra")
+import_or_skip("gunicorn")
 pytestmark = pytest.mark.slow
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "python"

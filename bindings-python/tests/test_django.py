@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 import quorumlite
 from conftest import HANG, RunPython, check
+from skips import import_or_skip
 
-pytest.importorskip("django", reason="install the dev extra")
+import_or_skip("django")
 
 SETTINGS = """
 import django

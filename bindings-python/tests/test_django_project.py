@@ -7,8 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from skips import import_or_skip
 
-pytest.importorskip("django", reason="install the dev extra")
+import_or_skip("django")
 
 MODELS = """
 import django

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import http.client
-import importlib.util
 import json
 import os
 import signal
@@ -19,6 +18,7 @@ from typing import Any
 
 import pytest
 from conftest import HANG
+from skips import needs
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "python"
 
@@ -69,9 +69,7 @@ def ask(method: str, url: str, body: bytes | None = None) -> object:
             time.sleep(0.05)
 
 
-@pytest.mark.skipif(
-    importlib.util.find_spec("fastapi") is None, reason="needs fastapi; install the dev extra"
-)
+@needs("fastapi")
 @pytest.mark.slow
 def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
     http, raft = first_of(3, free_port), first_of(3, free_port)
@@ -102,9 +100,7 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
             assert "Traceback" not in printed, printed
 
 
-@pytest.mark.skipif(
-    importlib.util.find_spec("fastapi") is None, reason="needs fastapi; install the dev extra"
-)
+@needs("fastapi")
 @pytest.mark.slow
 def test_several_workers_of_a_server(tmp_path: Path, free_port: Callable[[], int]) -> None:
     port = free_port()

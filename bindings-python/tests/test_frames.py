@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import nanoarrow
 import pytest
 import quorumlite
+from skips import import_or_skip
 
 
 @pytest.fixture
@@ -62,21 +63,21 @@ def test_an_unread_stream_is_freed(node: quorumlite.Node) -> None:
 
 
 def test_pandas(node: quorumlite.Node) -> None:
-    pandas = pytest.importorskip("pandas")
+    pandas = import_or_skip("pandas")
     frame = pandas.DataFrame(node.query("SELECT id, r FROM t ORDER BY id"))
     assert list(frame.columns) == ["id", "r"]
     assert frame["id"].tolist() == [1, 2]
 
 
 def test_polars(node: quorumlite.Node) -> None:
-    polars = pytest.importorskip("polars")
+    polars = import_or_skip("polars")
     frame = polars.DataFrame(node.query("SELECT id, s FROM t ORDER BY id"))
     assert frame.columns == ["id", "s"]
     assert frame.rows() == [(1, "é"), (2, None)]
 
 
 def test_duckdb(node: quorumlite.Node) -> None:
-    duckdb = pytest.importorskip("duckdb")
+    duckdb = import_or_skip("duckdb")
     rows = node.query("SELECT id, r FROM t")
     assert rows
     assert duckdb.sql("SELECT sum(id) FROM rows").fetchall() == [(3,)]

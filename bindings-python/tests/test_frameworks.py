@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import subprocess
 import sys
 import textwrap
@@ -11,13 +10,8 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 from conftest import HANG, RunPython, check, until
-
-
-def needs(module: str) -> pytest.MarkDecorator:
-    found = importlib.util.find_spec(module)
-    return pytest.mark.skipif(found is None, reason=f"needs {module}; install the dev extra")
+from skips import needs
 
 
 @needs("uvloop")

@@ -17,6 +17,7 @@ import pytest
 import quorumlite
 from conftest import RunPython, check
 from quorumlite import dbapi2
+from skips import import_or_skip
 
 needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 needs_sigstop = pytest.mark.skipif(sys.platform == "win32", reason="this system has no SIGSTOP")
@@ -185,7 +186,7 @@ def test_an_inherited_connection_continues(run_python: RunPython) -> None:
 
 @needs_fork
 def test_forked_workers_use_an_inherited_engine(run_python: RunPython) -> None:
-    pytest.importorskip("sqlalchemy", reason="install the dev extra")
+    import_or_skip("sqlalchemy")
     script = """
         import multiprocessing, sqlalchemy
         engine = sqlalchemy.create_engine("sqlite+quorumlite:///n")

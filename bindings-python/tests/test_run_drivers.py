@@ -19,6 +19,7 @@ import pytest
 import quorumlite
 from conftest import HANG
 from machines import TOOL
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="uses Debian's packages")
 slow = pytest.mark.slow
@@ -58,17 +59,10 @@ def in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "a cache"))
 
 
-def skip(missing: str) -> None:
-    """`make test` lists these at its end, and fails in CI."""
-    with open(os.environ.get("QUORUMLITE_SKIP_LOG", os.devnull), "a") as log:
-        log.write(f"NOT TESTED: `quorumlite run` with {missing}, which is not installed\n")
-    pytest.skip(f"{missing} is not installed")
-
-
 def require(*programs: str) -> None:
     for program in programs:
         if not shutil.which(program):
-            skip(program)
+            skip_without(program)
 
 
 def call(*command: object, status: int = 0) -> str:
@@ -96,7 +90,7 @@ def check_replicated(*command: object, rows: int = 1) -> None:
 
 def compile_program(*flags: object) -> str:
     if not Path("/usr/include/sqlite3.h").exists():
-        skip("SQLite's header")
+        skip_without("SQLite's header")
     call("cc", "-o", "execute", Path(__file__).with_name("execute.c"), *flags)
     return "./execute"
 

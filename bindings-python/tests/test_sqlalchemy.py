@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 import quorumlite
+from skips import import_or_skip
 
-sqlalchemy = pytest.importorskip("sqlalchemy", reason="install the dev extra")
+sqlalchemy = import_or_skip("sqlalchemy")
 
 
 def test_an_engine_is_made_of_a_url_with_options(tmp_path: Path) -> None:
@@ -50,7 +51,7 @@ def test_a_failed_commit_leaves_no_transaction_in_the_pool(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("threads", [2, 8])
 def test_threads_add_and_commit(tmp_path: Path, threads: int) -> None:
-    orm = pytest.importorskip("sqlalchemy.orm")
+    orm = import_or_skip("sqlalchemy.orm")
 
     class Note(orm.declarative_base()):
         __tablename__ = "note"
@@ -84,7 +85,7 @@ def test_the_secret_is_the_password_of_the_url(tmp_path: Path) -> None:
 
 
 def test_an_asynchronous_engine(tmp_path: Path) -> None:
-    asyncio_ = pytest.importorskip("sqlalchemy.ext.asyncio")
+    asyncio_ = import_or_skip("sqlalchemy.ext.asyncio")
 
     async def main(url: str) -> None:
         engine = asyncio_.create_async_engine(url)

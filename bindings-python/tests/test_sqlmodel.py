@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from skips import import_or_skip
 
-sqlmodel = pytest.importorskip("sqlmodel", reason="install the dev extra")
+sqlmodel = import_or_skip("sqlmodel")
 
 
 @pytest.fixture(scope="module")

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import quorumlite
 from quorumlite import aio
+from skips import import_or_skip
 
 ENDLESS = "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s) SELECT count(*) FROM s"
 
@@ -67,7 +68,7 @@ def test_asyncio_where_trio_is_not_imported_or_not_yet(
 
 
 def test_async_api_in_trio(tmp_path: Path) -> None:
-    trio = pytest.importorskip("trio", reason="install the dev extra")
+    trio = import_or_skip("trio")
 
     async def write(node: aio.AsyncNode, i: int) -> None:
         await node.execute("INSERT INTO t VALUES (?)", [i])
@@ -97,7 +98,7 @@ async def main_again(where: Path) -> None:
 
 
 def test_cancelled_in_trio(tmp_path: Path) -> None:
-    trio = pytest.importorskip("trio", reason="install the dev extra")
+    trio = import_or_skip("trio")
 
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
@@ -135,7 +136,7 @@ def test_cancelled_in_trio(tmp_path: Path) -> None:
 
 def test_trio_on_top_of_asyncio(tmp_path: Path) -> None:
     """Each task gets its outcome by the loop that runs it."""
-    trio = pytest.importorskip("trio", reason="install the dev extra")
+    trio = import_or_skip("trio")
 
     async def guest(node: aio.AsyncNode) -> int:
         with trio.fail_after(60):

@@ -8,8 +8,9 @@ import textwrap
 from pathlib import Path
 
 import pytest
+from skips import import_or_skip
 
-pytest.importorskip("mypy", reason="type checks need mypy; install the dev extra")
+import_or_skip("mypy")
 
 
 def run(*args: str, cwd: Path) -> subprocess.CompletedProcess[str]:

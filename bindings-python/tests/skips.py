@@ -1,0 +1,35 @@
+"""Skips for a missing package or program. `make test` lists them at its end, and fails in CI."""
+
+from __future__ import annotations
+
+import importlib.util
+import os
+from typing import Any, NoReturn
+
+import pytest
+
+
+def _report(missing: str) -> str:
+    with open(os.environ.get("QUORUMLITE_SKIP_LOG", os.devnull), "a") as log:
+        log.write(f"NOT TESTED: the Python tests that need {missing}\n")
+    return f"needs {missing}"
+
+
+def skip_without(missing: str) -> NoReturn:
+    """Skip the test or the module, because something is not installed."""
+    pytest.skip(_report(missing), allow_module_level=True)
+
+
+def import_or_skip(module: str, oldest_version: str | None = None) -> Any:
+    """Import a module of the extra `dev`."""
+    try:
+        return pytest.importorskip(module, oldest_version)  # noqa: TID251
+    except pytest.skip.Exception:
+        _report(module)
+        raise
+
+
+def needs(module: str) -> pytest.MarkDecorator:
+    """Mark a test whose child process imports a module of the extra `dev`."""
+    is_missing = importlib.util.find_spec(module) is None
+    return pytest.mark.skipif(is_missing, reason=_report(module) if is_missing else "")
