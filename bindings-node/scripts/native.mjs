@@ -8,13 +8,6 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { IS_CHECKOUT, PACKAGE, extensionOf, nativePath } from "./platform.mjs";
 
-// sqlite-vec uses these types without the header in which musl defines them.
-const MUSL_TYPES = "-Du_int8_t=uint8_t -Du_int16_t=uint16_t -Du_int64_t=uint64_t";
-const MUSL_FLAGS = {
-  CFLAGS_aarch64_unknown_linux_musl: MUSL_TYPES,
-  CFLAGS_x86_64_unknown_linux_musl: MUSL_TYPES,
-};
-
 function copy(library, to) {
   mkdirSync(dirname(to), { recursive: true });
   // Not in place: a process may have the old one loaded.
@@ -37,7 +30,6 @@ function build(workspace, crate, debug) {
   if (IS_CHECKOUT) args.push("--locked");
   const cargo = spawnSync("cargo", args, {
     cwd: workspace,
-    env: { ...MUSL_FLAGS, ...process.env },
     stdio: ["ignore", "pipe", "inherit"],
     maxBuffer: 1 << 28,
     encoding: "utf8",

@@ -18,7 +18,9 @@ export function stageRust(stage) {
   writeFileSync(join(stage, "Cargo.toml"), staged);
   // Cargo prunes the lock file and keeps the versions.
   cpSync(join(ROOT, "Cargo.lock"), join(stage, "Cargo.lock"));
-  for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) cpSync(join(ROOT, name), join(stage, name));
+  for (const name of [".cargo/config.toml", "LICENSE-MIT", "LICENSE-APACHE"]) {
+    cpSync(join(ROOT, name), join(stage, name));
+  }
   for (const name of ["Cargo.toml", "build.rs", "src"]) {
     cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }

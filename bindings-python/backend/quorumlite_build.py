@@ -29,6 +29,7 @@ from maturin import (  # noqa: F401
 )
 
 CRATE = "core/extension"
+CARGO_CONFIG = ".cargo/config.toml"
 LIBRARY_SUFFIXES = (".so", ".dylib", ".dll")
 
 os.environ["MATURIN_NO_MISSING_BUILD_BACKEND_WARNING"] = "1"
@@ -105,10 +106,8 @@ def build_sdist(sdist_directory, config_settings=None):
     model, manifest = files[f"{top}/Cargo.toml"]
     # In a source distribution, pyproject.toml is in the root of the workspace.
     root = Path.cwd() if Path(CRATE).exists() else Path.cwd().parent
-    added = {
-        source.relative_to(root).as_posix(): source.read_bytes()
-        for source in [root / CRATE / "Cargo.toml", *(root / CRATE).rglob("*.rs")]
-    }
+    sources = [root / CARGO_CONFIG, root / CRATE / "Cargo.toml", *(root / CRATE).rglob("*.rs")]
+    added = {source.relative_to(root).as_posix(): source.read_bytes() for source in sources}
     member = f'members = ["{CRATE}", '.encode()
     added["Cargo.toml"] = re.sub(rb"(?m)^members = \[", member, manifest)
     added["backend/quorumlite_build.py"] = Path(__file__).read_bytes()

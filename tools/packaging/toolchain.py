@@ -55,11 +55,8 @@ def settings(target):
         env["LIBNODE_PATH"] = str(libraries)
         env["CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER"] = str(ROOT / "tools/packaging/wine.sh")
     env["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(rustflags)
-    cflags = [f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
-    if target.is_musl:
-        # sqlite-vec uses these types without the header in which musl defines them.
-        cflags += [f"-Du_int{bits}_t=uint{bits}_t" for bits in (8, 16, 64)]
-    env[f"CFLAGS_{target.triple.replace('-', '_')}"] = " ".join(cflags)
+    # The crate cc adds these to the flags for one target, which .cargo/config.toml sets.
+    env["CFLAGS"] = f"-ffile-prefix-map={CARGO_HOME}=/cargo"
     return flags, env
 
 

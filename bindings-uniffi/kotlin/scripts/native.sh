@@ -17,8 +17,6 @@ triple=$(rustc -vV | sed -n 's/^host: //p')
 case $triple in *-musl)
     # For musl, Rust makes no shared library otherwise.
     export RUSTFLAGS="${RUSTFLAGS-} -C target-feature=-crt-static"
-    # sqlite-vec uses these types without the header in which musl defines them.
-    export CFLAGS="${CFLAGS-} -Du_int8_t=uint8_t -Du_int16_t=uint16_t -Du_int64_t=uint64_t"
 esac
 
 case $profile in
