@@ -137,7 +137,7 @@ check-swift-format: ## Check the formatting of the Swift sources
 
 check-workflows: $(TOOLS)/actionlint ## Lint the GitHub workflows
 	if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; \
-	else echo "NOT TESTED: the workflows (needs actionlint)" | tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}; fi
+	else echo "NOT TESTED: the workflows (needs actionlint)" | tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}; test -z "$$CI"; fi
 
 # ---- Tools
 

@@ -1,9 +1,9 @@
-# To use GitHub's runners, copy this to .github/workflows/packages.yml. It runs the builds of `make
-# packages`, and builds and tests natively on macOS, Windows, ARM and Alpine. It builds the mobile
-# packages with the NDK and Xcode, and tests them on emulators and a simulator. It passes actionlint
-# but has never run. It publishes nothing. Set the variable MAVEN_SETTINGS to a settings.xml that
-# provides AndroidX (docs/testing.md).
-name: packages
+# Builds the packages of a release (docs/platforms.md), and leaves them as artifacts. It publishes nothing.
+#
+# It also builds and tests natively on macOS, Windows, ARM and Alpine, builds the mobile packages with
+# the NDK and Xcode, and tests those on emulators and a simulator. Set the variable MAVEN_SETTINGS to a
+# settings.xml that provides AndroidX (docs/testing.md).
+name: release
 
 on:
   push:
@@ -67,7 +67,7 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 22 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
-      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,cluster} --lib --test sql --test cluster --test storage
+      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,cluster} --lib --test sql --test cluster --test storage -- --include-ignored
       - run: python -m pip wheel ./bindings-python --wheel-dir out
         env:
           MATURIN_PEP517_ARGS: --locked --profile dist --target ${{ matrix.target }}
