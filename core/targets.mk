@@ -67,4 +67,4 @@ long-test-memory: ## Run the log's and the system database's tests under Valgrin
 
 long-test-windows: ## Run the core's tests under Wine (TESTS)
 	$(PYTHON) tools/packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
-		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport pages vfs changes sqlite system cluster,-p quorumlite-$(c)) $(TESTS)
+		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport pages vfs changes sqlite system archive consensus cluster,-p quorumlite-$(c)) $(TESTS)

@@ -72,6 +72,8 @@ function project(t) {
     "extension",
     "changes",
     "system",
+    "archive",
+    "consensus",
     "cluster",
     "http",
     "cli",

@@ -537,7 +537,7 @@ pub struct IssueToken {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepVoters {
     #[prost(message, optional, tag = "1")]
-    pub policy: ::core::option::Option<::quorumlite_cluster::proto::VoterPolicy>,
+    pub policy: ::core::option::Option<::quorumlite_consensus::proto::VoterPolicy>,
 }
 /// Encoded messages of a type that tools/codegen defines.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

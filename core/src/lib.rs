@@ -52,54 +52,46 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
+mod api;
 mod backend;
-mod backup;
-mod bulk;
 mod connection;
-pub mod driver;
-mod feed;
 pub mod host;
-pub mod http;
+mod ipc;
 mod local;
-mod lock;
-mod migration;
-mod node;
-mod offline;
 mod open;
 mod options;
-#[doc(hidden)]
-pub mod pages;
-mod protocol;
-mod remote;
-mod replicate;
-mod row_stream;
-mod script;
 mod server;
-mod session;
-mod sql_text;
 #[doc(hidden)]
 pub mod supervision;
 #[cfg(test)]
 mod tests;
-mod transaction;
-mod watch;
-mod write_queue;
 
-pub use backup::{
+pub use api::backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
     Upload,
 };
-pub use connection::{TransactionMode, TransactionOptions, TransactionResult};
-pub use feed::Feed;
-pub use http::console::Console;
-pub use lock::{Lock, LockHolder, LockOptions};
-pub use migration::{
+pub use api::feed::Feed;
+pub use api::http::console::Console;
+pub use api::lock::{Lock, LockHolder, LockOptions};
+pub use api::migration::{
     DatabasesMigrator, MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations,
     Migrator,
 };
-pub use node::{Node, Outbox, OutboxWrite, TemporaryFeed};
-pub use offline::{check, recover_lost_quorum};
+pub use api::node::{Node, Outbox, OutboxWrite, TemporaryFeed};
+pub use api::offline::{check, recover_lost_quorum};
+#[doc(hidden)]
+pub use api::pages;
+pub use api::replicate::{replicate, replicate_with};
+pub use api::script::ScriptSummary;
+pub use api::session::{Session, SessionOptions};
+pub use api::transaction::{Attempts, Transaction};
+pub use api::watch::Watch;
+pub use api::{driver, http};
+pub use connection::row_stream::RowStream;
+pub use connection::{TransactionMode, TransactionOptions, TransactionResult};
+pub use local::write_queue::QueuedWrite;
 pub use options::{ReadOptions, WriteOptions};
+pub use quorumlite_archive::{Backups, Restore, Restored, StoredBackup};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};
 pub use quorumlite_base::consistency::Consistency;
@@ -115,7 +107,6 @@ pub use quorumlite_base::token::{Rights, TokenInfo};
 pub use quorumlite_base::value::Value;
 pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use quorumlite_base::{named_params, params};
-pub use quorumlite_cluster::archive::{Backups, Restore, Restored, StoredBackup};
 pub use quorumlite_cluster::check::{CheckReport, Finding, Severity};
 pub use quorumlite_cluster::config::Config;
 pub use quorumlite_cluster::recover::Recovery;
@@ -123,13 +114,6 @@ pub use quorumlite_sqlite::{
     Aggregate, ColumnInfo, StatementInfo, complete_statements, version as sqlite_version,
 };
 pub use quorumlite_transport::Security;
-pub use replicate::{replicate, replicate_with};
-pub use row_stream::RowStream;
-pub use script::ScriptSummary;
-pub use session::{Session, SessionOptions};
-pub use transaction::{Attempts, Transaction};
-pub use watch::Watch;
-pub use write_queue::QueuedWrite;
 
 /// Compiles the programs of the guide.
 #[cfg(doctest)]

@@ -11,15 +11,15 @@ use quorumlite_base::error::Result;
 pub use quorumlite_cluster::Activity;
 pub use quorumlite_system::leases::{ACTIVE_LOCK, BEFORE_LOCK, Fence};
 
+use crate::api::lock::{Lock, LockOptions, MAX_TTL, release_abandoned};
+use crate::api::node::Node;
 use crate::backend::Route;
-use crate::local::MOVE_PREFIX;
-use crate::lock::{Lock, LockOptions, MAX_TTL, release_abandoned};
-use crate::node::Node;
+pub use crate::ipc::protocol::SupervisorView as View;
+use crate::ipc::protocol::subscription_call::Call;
+use crate::ipc::protocol::{SupervisorReport, body_of};
 pub use crate::open::instance::Instance;
 use crate::options::ReadOptions;
-pub use crate::protocol::SupervisorView as View;
-use crate::protocol::subscription_call::Call;
-use crate::protocol::{SupervisorReport, body_of};
+use crate::server::supervisor::MOVE_PREFIX;
 
 /// How long a request to move outlives a command that is killed.
 const MOVE_TTL: Duration = Duration::from_secs(10);

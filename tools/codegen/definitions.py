@@ -17,23 +17,23 @@ ENUM_FILES = {
     "Consistency": "base/src/consistency.rs",
     "Rights": "base/src/token.rs",
     "TransactionMode": "src/connection/options.rs",
-    "BackupFormat": "src/backup/make.rs",
+    "BackupFormat": "src/api/backup/make.rs",
 }
 # Enums that may gain variants, and are therefore strings outside Rust.
 LABEL_FILES = {"EventKind": "base/src/events.rs", "Severity": "cluster/src/check.rs"}
 # Structs that an application passes to `open`. The first field is required.
 INPUT_FILES = {
-    "Config": "cluster/src/config.rs",
-    "Backups": "cluster/src/archive/options.rs",
-    "Restore": "cluster/src/archive/options.rs",
+    "Config": "cluster/src/config/mod.rs",
+    "Backups": "archive/src/options.rs",
+    "Restore": "archive/src/options.rs",
 }
 # The options of single calls, each with the fields that only Rust has.
 CALL_FILES = {
     "ReadOptions": ("src/options.rs", {"cancel", "max_bytes"}),
     "WriteOptions": ("src/options.rs", set()),
     "TransactionOptions": ("src/connection/options.rs", {"long_running"}),
-    "SessionOptions": ("src/session/options.rs", {"settings"}),
-    "BackupOptions": ("src/backup/make.rs", {"cancel", "tables"}),
+    "SessionOptions": ("src/api/session/options.rs", {"settings"}),
+    "BackupOptions": ("src/api/backup/make.rs", {"cancel", "tables"}),
 }
 # Structs that the core returns.
 OUTPUT_FILES = {
@@ -48,10 +48,10 @@ OUTPUT_FILES = {
     "CheckReport": "cluster/src/check.rs",
     "Finding": "cluster/src/check.rs",
     "Recovery": "cluster/src/recover.rs",
-    "ScriptSummary": "src/script.rs",
-    "BackupSummary": "src/backup/make.rs",
-    "BackupProgress": "src/backup/make.rs",
-    "LockHolder": "src/lock/watch.rs",
+    "ScriptSummary": "src/api/script.rs",
+    "BackupSummary": "src/api/backup/make.rs",
+    "BackupProgress": "src/api/backup/make.rs",
+    "LockHolder": "src/api/lock/watch.rs",
 }
 
 # Any other asynchronous method of `Node` is generated for every language, if its types allow that.
@@ -208,7 +208,7 @@ def read_input(name: str, file: str) -> Type:
 
 
 def read_verbs():
-    source = "".join(p.read_text("utf-8") for p in sorted(ROOT.glob("core/src/node/*.rs")))
+    source = "".join(p.read_text("utf-8") for p in sorted(ROOT.glob("core/src/api/node/*.rs")))
     source = "".join(re.findall(r"(?ms)^impl Node {.*?^}", source))
     head = r"(?<!hidden\)\]\n    )pub (?:async )?fn (\w+)[^(]*\(([^)]*)\)"
     for comment, name, text, result in re.findall(rf"(?m){DOC}{head} -> (.*) {{", source):

@@ -256,7 +256,7 @@ def protocol():
 
     core = "quorumlite_base::status"
     yield "use quorumlite_base::role::Role;\nuse quorumlite_base::token::Rights;"
-    yield "\nuse super::intern;\nuse crate::protocol::{from_micros, to_micros};"
+    yield "\nuse super::intern;\nuse crate::ipc::protocol::{from_micros, to_micros};"
     derive = "#[derive(Clone, PartialEq, prost::Message)] pub(crate)"
     yield from outputs(STATUS, derive, PLAIN, core, attribute)
     for name in STATUS:
@@ -321,11 +321,11 @@ def codes():
 
 FILES = {
     "core/base/src/error_code.rs": codes,
-    "core/src/driver/generated.rs": url,
+    "core/src/api/driver/generated.rs": url,
     "bindings-uniffi/src/generated.rs": uniffi,
     "bindings-node/src/generated.rs": node,
     "bindings-python/src/generated.rs": python,
     "core/cli/src/generated.rs": cli,
     "core/http/src/cluster/generated.rs": http,
-    "core/src/protocol/status/generated.rs": protocol,
+    "core/src/ipc/protocol/status/generated.rs": protocol,
 }

@@ -9,7 +9,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 STATUS = "core/base/src/status.rs", "pub struct Status {\n"
-CONFIG = "core/cluster/src/config.rs", "/// # Options\nimpl Config {\n"
+CONFIG = "core/cluster/src/config/mod.rs", "/// # Options\nimpl Config {\n"
 
 
 @pytest.fixture
@@ -81,7 +81,7 @@ def test_a_new_call_option_reaches_every_language(copy):
 def test_a_new_verb_reaches_every_language(copy):
     method = "pub async fn nap(&self, timeout: Option<Duration>) -> Result<Vec<Member>> {\n    }"
     doc = "/// Naps.\n    ///\n    /// # Errors\n    /// `Busy` if it cannot."
-    insert(copy, ("core/src/node/repair.rs", "impl Node {\n"), f"{doc}\n    {method}")
+    insert(copy, ("core/src/api/node/repair.rs", "impl Node {\n"), f"{doc}\n    {method}")
     written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
     text = "".join((copy / name).read_text("utf-8") for name in written)
     assert text.count("node.nap(") == 4  # three native modules and Java

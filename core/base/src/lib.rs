@@ -36,6 +36,7 @@ pub mod events;
 pub mod host;
 pub mod logging;
 pub mod metrics;
+pub mod random;
 pub mod read_lease;
 pub mod role;
 pub mod settings;

@@ -42,7 +42,7 @@ pub struct LogRecord {
     pub level: &'static str,
     /// The message, followed by its fields.
     pub message: String,
-    /// The part of the crate that logs, such as `quorumlite_cluster::consensus::compaction`.
+    /// The part of the crate that logs, such as `quorumlite_consensus::compaction`.
     pub target: &'static str,
     /// The node that logged the message, if known.
     pub node_id: Option<String>,

@@ -9,10 +9,10 @@ use quorumlite_pages::Places;
 use quorumlite_pages::store::{check_file, stored_synced_index};
 use quorumlite_system::{Applied, Catalog, check_database};
 
-use crate::consensus::integrity::repair::{self, LogSummary};
-use crate::consensus::integrity::{history, startup_check};
 use crate::directory::REJOIN_MARKER;
 use crate::{DataDirectory, StoredIdentity};
+use quorumlite_consensus::integrity::repair::{self, LogSummary};
+use quorumlite_consensus::integrity::{history, startup_check};
 
 /// The severity of a [`Finding`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -19,32 +19,31 @@ use quorumlite_vfs::Mount;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::archive::Restored;
+use crate::backup;
+use crate::backup::service::BackupService;
 use crate::bootstrap::boot::{accept_import, boot, import};
 use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
-use crate::consensus::{Consensus, Options};
+use crate::config::http_options::HttpOptions;
 use crate::databases::Databases;
+use crate::devices::dial_out::follower;
+use crate::devices::dial_out::source::Source;
+use crate::devices::outbox::Outbox;
 use crate::devices::{DeviceAccess, Tokens};
-use crate::dial_out::follower;
-use crate::dial_out::source::Source;
 use crate::directory::DataDirectory;
 use crate::dispatch::{Dispatcher, Services};
-use crate::http_options::HttpOptions;
+use crate::feeds::webhooks::Webhooks;
+use crate::health::observer::{self, Observer};
+use crate::health::repair::Repair;
+use crate::health::status::{self, Reporter};
+use crate::health::{fenced_locks, network_check, slow_leader};
 use crate::identity::load_identity;
 use crate::import_file::ImportFile;
-use crate::maintenance::backups::{self, BackupService};
-use crate::maintenance::observer::{self, Observer};
-use crate::maintenance::repair::Repair;
-use crate::maintenance::status::{self, Reporter};
-use crate::maintenance::webhooks::Webhooks;
-use crate::maintenance::{backup_watch, fenced_locks, network_check, shipper, slow_leader};
 use crate::membership::feature_versions::{self, VersionUpgrade};
 use crate::membership::service::MembershipService;
 use crate::membership::{removal, voter_manager};
-use crate::outbox::Outbox;
 use crate::peers::Peers;
 use crate::proto::LeaderOptions;
 use crate::replica::Replica;
@@ -55,6 +54,8 @@ use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::writes::Writes;
+use quorumlite_archive::Restored;
+use quorumlite_consensus::{Consensus, Options};
 
 /// How long suspending waits until this node has applied its own writes.
 const SUSPEND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -123,7 +124,7 @@ impl ClusterCore {
         // Time spent reading or loading a file does not count towards the deadline.
         let is_filled = config.boot.is_some() || config.has_initial_data();
         let extended = || if is_filled { deadline + env::since(begun) } else { deadline };
-        let archive = backups::prepare(config.backups.as_ref()).await?;
+        let archive = backup::service::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
         let directory = blocking(move || boot(&directory, &given).map(|()| directory)).await?;
         let directory = Arc::new(directory);
@@ -155,7 +156,7 @@ impl ClusterCore {
         config: &Config,
         directory: Arc<DataDirectory>,
         http_url: Option<String>,
-        archive: Option<backups::Destination>,
+        archive: Option<backup::service::Destination>,
         restored: Option<Restored>,
         deadline: Instant,
         mut abandoned: Pin<&mut impl Future<Output = ()>>,
@@ -301,9 +302,8 @@ impl ClusterCore {
             lifecycle: tokio::sync::Mutex::default(),
         });
 
-        tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
-            crate::maintenance::space::start(&core.observer, core.stop_clients.clone())
-        });
+        tracing::info_span!("cluster", node = core.replica.node_id())
+            .in_scope(|| crate::health::space::start(&core.observer, core.stop_clients.clone()));
         let (tasks, stop) = (&core.client_tasks, &core.stop_clients);
         let enter = async {
             if let Some(uplink) = &core.replica.uplink {
@@ -338,9 +338,9 @@ impl ClusterCore {
                 }
                 tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
                     core.bootstrap.publish_address_later(config);
-                    shipper::start(&core.backups, archive);
+                    backup::shipper::start(&core.backups, archive);
                     if core.replica.server.is_some() {
-                        backup_watch::start(&core.backups);
+                        backup::watch::start(&core.backups);
                         observer::start_polling(&core.observer);
                         slow_leader::start(&core.peers, &core.writes);
                         network_check::start(

@@ -10,14 +10,14 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compatible};
 
-use crate::consensus::{Consensus, codec};
+use crate::backup::service::BackupService;
+use crate::codec;
 use crate::databases::Databases;
+use crate::devices::dial_out::source::Source;
 use crate::devices::{DeviceAccess, hide_paths, lower_indexes, without_paths};
-use crate::dial_out::source::Source;
-use crate::maintenance::backups::BackupService;
 use crate::membership::service::MembershipService;
-use crate::network_paths::answer_probe;
 use crate::peers::Peers;
+use crate::peers::network_paths::answer_probe;
 use crate::proto::{self, Method};
 use crate::replica::Replica;
 use crate::routing::acknowledge::Acknowledger;
@@ -27,6 +27,7 @@ use crate::routing::leader::Router;
 use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::writes::Writes;
+use quorumlite_consensus::Consensus;
 
 /// Hands requests to the node, once it has started.
 #[derive(Default)]

@@ -16,11 +16,11 @@ use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traff
 use sha2::{Digest, Sha256};
 
 use crate::config::Config;
-use crate::consensus::{Addresses, DirectoryId};
 use crate::directory::{
     DIAL_OUT_MARKER, DataDirectory, REJOIN_MARKER, STAGING_DIR, StoredIdentity, hex,
 };
-use crate::random::{random_id, random_node_id};
+use quorumlite_base::random::{random_id, random_node_id};
+use quorumlite_consensus::{Addresses, DirectoryId};
 
 /// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
 const REFUSAL_TTL: Duration = Duration::from_secs(15);

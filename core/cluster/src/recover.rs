@@ -14,12 +14,12 @@ use quorumlite_pages::store::{
 };
 use quorumlite_system::{Catalog, Database};
 
-use crate::archive::TimelineFile;
-use crate::consensus::MemberInfo;
-use crate::consensus::integrity::repair::{self, LogSummary};
-use crate::consensus::integrity::{history, startup_check};
+use crate::backup::timeline_file::TimelineFile;
 use crate::directory::{DataDirectory, StoredIdentity, hex};
-use crate::random::random_id;
+use quorumlite_base::random::random_id;
+use quorumlite_consensus::MemberInfo;
+use quorumlite_consensus::integrity::repair::{self, LogSummary};
+use quorumlite_consensus::integrity::{history, startup_check};
 
 /// The result of recovering a lost quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,9 +19,9 @@ use quorumlite_system::Fence;
 use quorumlite_vfs::Options;
 use tokio_util::task::TaskTracker;
 
+use crate::ipc::client::RemoteNode;
 use crate::local::LocalNode;
-use crate::remote::RemoteNode;
-use crate::write_queue::WriteQueues;
+use crate::local::write_queue::WriteQueues;
 
 /// A handle on one database.
 #[derive(Clone)]

@@ -15,9 +15,9 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Connection, Limits, Read, timed_out};
 
 use super::{Backend, Route};
+use crate::ipc::protocol::subscription_call::Call;
+use crate::ipc::protocol::{Names, body_of};
 use crate::options::ReadOptions;
-use crate::protocol::subscription_call::Call;
-use crate::protocol::{Names, body_of};
 
 /// How long after its deadline a query may take to stop. One instruction of SQLite can take longer.
 const INTERRUPT_GRACE: Duration = Duration::from_millis(200);

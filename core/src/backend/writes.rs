@@ -11,10 +11,10 @@ use quorumlite_sqlite::{Step, first_keyword};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::{Backend, Opened, Route};
+use crate::ipc::protocol::CheckKey;
+use crate::ipc::protocol::subscription_call::Call;
+use crate::local::write_queue::{GroupSender, PendingAdmission};
 use crate::options::WriteOptions;
-use crate::protocol::CheckKey;
-use crate::protocol::subscription_call::Call;
-use crate::write_queue::{GroupSender, PendingAdmission};
 
 impl Backend {
     /// Applies `statements` atomically and exactly once, even across a takeover.

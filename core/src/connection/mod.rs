@@ -8,6 +8,7 @@ mod commit;
 mod options;
 mod record;
 mod result;
+pub(crate) mod row_stream;
 mod spool;
 mod state;
 mod stream;

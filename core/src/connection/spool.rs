@@ -12,9 +12,9 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::check_free_space;
 use quorumlite_base::statement::Rows;
-use quorumlite_cluster::consensus::codec::{rows_from_proto, rows_to_proto};
+use quorumlite_cluster::codec::{rows_from_proto, rows_to_proto};
 
-use crate::row_stream::RowStream;
+use crate::connection::row_stream::RowStream;
 
 /// Batches stay in memory up to this number.
 const KEPT_BATCHES: usize = 4;

@@ -23,8 +23,8 @@ use super::record::{Record, Sink};
 use super::result::TransactionResult;
 use super::spool::Spool;
 use crate::backend::Backend;
+use crate::connection::row_stream::RowStream;
 use crate::options::ReadOptions;
-use crate::row_stream::RowStream;
 
 pub(super) const SET_ROWID: &str = "SELECT quorumlite_set_rowid(?)";
 

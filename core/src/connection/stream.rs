@@ -11,8 +11,8 @@ use quorumlite_base::statement::Statement;
 
 use super::{Purpose, SharedConnection, TransactionOptions};
 use crate::backend::Backend;
+use crate::connection::row_stream::RowStream;
 use crate::options::ReadOptions;
-use crate::row_stream::RowStream;
 
 /// See [`ReadOptions::idle_timeout`].
 pub(crate) const STREAM_IDLE: Duration = Duration::from_secs(300);

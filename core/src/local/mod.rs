@@ -3,7 +3,7 @@
 
 mod open;
 mod read;
-mod supervisor;
+pub(crate) mod write_queue;
 mod writes;
 
 use std::sync::Arc;
@@ -25,11 +25,10 @@ use quorumlite_cluster::{ClusterCore, Slot};
 use quorumlite_pages::MemoryGuard;
 use quorumlite_sqlite::Pool;
 
-pub(crate) use supervisor::MOVE_PREFIX;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::write_queue::WriteQueues;
+use crate::local::write_queue::WriteQueues;
 
 /// A handle to a node in this process. Clones close together.
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use quorumlite_cluster::{Caller, ClusterCore, Write, log_index};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::LocalNode;
-use crate::write_queue::GroupSender;
+use crate::local::write_queue::GroupSender;
 
 impl LocalNode {
     /// Changes a lock or a feed, which the metrics omit. This works while the handle closes.

@@ -8,11 +8,11 @@ use quorumlite_cluster::{check_import_file, check_same_cluster, wrong_node_id};
 
 use super::instance::Instance;
 use super::takeover::{self, Succession};
+use crate::api::node::Node;
 use crate::backend::Backend;
+use crate::ipc::client::{Attachment, Dialer, Link, RemoteNode};
+use crate::ipc::protocol::Owner;
 use crate::local::LocalNode;
-use crate::node::Node;
-use crate::protocol::Owner;
-use crate::remote::{Attachment, Dialer, Link, RemoteNode};
 
 /// `host` is the owner's handle for `Config::through_socket`, which closes with the client.
 pub(super) async fn open(
@@ -82,7 +82,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::protocol::OptionDigest;
+    use crate::ipc::protocol::OptionDigest;
 
     #[test]
     fn only_options_of_the_node_are_compared() {

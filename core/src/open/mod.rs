@@ -22,10 +22,10 @@ use quorumlite_system::Fence;
 use takeover::{POLL_INTERVAL, RELEASE_WAIT, Succession, is_still_held};
 use tokio_util::sync::CancellationToken;
 
-use crate::driver::close_obstructing;
+use crate::api::driver::close_obstructing;
+use crate::api::node::Node;
+use crate::ipc::client::Dialer;
 use crate::local::LocalNode;
-use crate::node::Node;
-use crate::remote::Dialer;
 
 /// How often in a row the lock file must say that its holder accepts no clients. A new holder needs
 /// a moment to replace the text of the previous one.

@@ -9,11 +9,11 @@ use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, DataDirectory, Slot};
 use tokio_util::sync::CancellationToken;
 
+use crate::api::backup::{Scratch, log_load_warnings};
+use crate::api::http::BoundServer;
 use crate::backend::Backend;
-use crate::backup::{Scratch, log_load_warnings};
-use crate::http::BoundServer;
+use crate::ipc::protocol::{OptionDigest, Owner};
 use crate::local::LocalNode;
-use crate::protocol::{OptionDigest, Owner};
 use crate::server;
 
 /// Starts the node and its listeners, unless `abandoned` is cancelled first.

@@ -15,9 +15,9 @@ use quorumlite_cluster::{StoredIdentity, hex};
 
 use super::instance::Instance;
 use super::start::start;
+use crate::ipc::client::{Attachment, Link};
+use crate::ipc::protocol::Owner;
 use crate::local::LocalNode;
-use crate::protocol::Owner;
-use crate::remote::{Attachment, Link};
 
 /// The pause between attempts to lock and to connect.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);

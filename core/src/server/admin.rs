@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::events::EventStream;
-use quorumlite_cluster::consensus::codec::malformed;
+use quorumlite_cluster::codec::malformed;
 
 use super::client::Client;
+use crate::api::node::Node;
+use crate::ipc::protocol::admin_call::Call;
+use crate::ipc::protocol::reply::Body;
+use crate::ipc::protocol::{AdminCall, Records, Reply, unsupported};
 use crate::local::LocalNode;
-use crate::node::Node;
-use crate::protocol::admin_call::Call;
-use crate::protocol::reply::Body;
-use crate::protocol::{AdminCall, Records, Reply, unsupported};
 
 pub(super) async fn handle(
     client: &Arc<Client>,
@@ -62,7 +62,7 @@ impl Drop for FeedGuard {
         }
         let (node, feed) = (Node::new(self.node.clone()), std::mem::take(&mut self.name));
         self.node.runtime().spawn(async move {
-            let dropped = crate::feed::catalog::remove(&node.backend, &feed).await;
+            let dropped = crate::api::feed::catalog::remove(&node.backend, &feed).await;
             if let Some(error) = dropped.err().filter(|e| e.code() != ErrorCode::ConfigFeedUnknown)
             {
                 tracing::warn!(%feed, %error, "cannot drop a temporary feed");

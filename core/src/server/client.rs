@@ -15,10 +15,10 @@ use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use super::drain::Drain;
+use crate::api::node::Node;
 use crate::backend::Backend;
+use crate::ipc::protocol::{ClaimSet, Hello, SendQueue};
 use crate::local::LocalNode;
-use crate::node::Node;
-use crate::protocol::{ClaimSet, Hello, SendQueue};
 
 /// The limit on a client's objects, on its long polls, and on its other calls in flight.
 const MAX_OPEN: usize = 100_000;

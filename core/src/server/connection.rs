@@ -20,11 +20,11 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::client::{Client, too_many};
 use super::dispatch;
 use super::drain::Drain;
-use crate::local::LocalNode;
-use crate::protocol::{
+use crate::ipc::protocol::{
     FrameReader, Hello, MAX_REQUEST_BYTES, Owner, PREAMBLE, Request, SendQueue, VERSIONS, Welcome,
     frame, from_micros, unsupported, write_all,
 };
+use crate::local::LocalNode;
 
 /// Clients count towards the application's file descriptor limit, twice in a unit test.
 pub(super) const MAX_CLIENTS: usize = if cfg!(test) { 32 } else { 512 };

@@ -13,8 +13,8 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 
 use super::client::Client;
 use super::{admin, reads, subscriptions, writes};
-use crate::protocol::request::Body;
-use crate::protocol::{
+use crate::ipc::protocol::request::Body;
+use crate::ipc::protocol::{
     Empty, MAX_REPLY_BYTES, Reply, Request, admin_call, frame, from_micros, outbox_call, reply,
     unsupported,
 };

@@ -8,8 +8,8 @@ use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::config::Config;
 
 use super::connection::Server;
+use crate::ipc::protocol::{Owner, SOCKET};
 use crate::local::LocalNode;
-use crate::protocol::{Owner, SOCKET};
 
 /// Serves clients, if enabled, until `core` shuts down. Their handles derive from `node`, which must
 /// not keep the node open. Failures are only logged.

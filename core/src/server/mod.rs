@@ -11,6 +11,7 @@ mod drain;
 mod listener;
 mod reads;
 mod subscriptions;
+pub(crate) mod supervisor;
 #[cfg(test)]
 mod tests;
 mod writes;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorumlite_base::error::Result;
-use quorumlite_cluster::consensus::codec::{rows_to_proto, statement_from_proto};
+use quorumlite_cluster::codec::{rows_to_proto, statement_from_proto};
 
 use super::client::Client;
+use crate::ipc::protocol::{Read, Reply, reply};
 use crate::options::ReadOptions;
-use crate::protocol::{Read, Reply, reply};
 
 pub(super) async fn handle(
     client: &Client,

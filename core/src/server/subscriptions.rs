@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::Result;
-use quorumlite_cluster::consensus::codec::malformed;
+use quorumlite_cluster::codec::malformed;
 use quorumlite_system::Key;
 
 use super::client::Client;
-use crate::feed::reader::FeedReader;
-use crate::feed::{catalog, reader};
-use crate::lock::{LockHolder, release_abandoned, wait_until_free};
-use crate::protocol::reply::Body;
-use crate::protocol::subscription_call::Call;
-use crate::protocol::{
+use crate::api::feed::reader::FeedReader;
+use crate::api::feed::{catalog, reader};
+use crate::api::lock::{LockHolder, release_abandoned, wait_until_free};
+use crate::api::watch::find_written;
+use crate::ipc::protocol::reply::Body;
+use crate::ipc::protocol::subscription_call::Call;
+use crate::ipc::protocol::{
     Commits, FetchFeed, Holder, MAX_POLL_MARGIN, Names, ReadFeed, Records, Reply, SubscriptionCall,
     from_micros, unsupported,
 };
-use crate::watch::find_written;
 
 pub(super) async fn handle(
     client: &Arc<Client>,

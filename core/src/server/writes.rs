@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
-use quorumlite_cluster::consensus::codec::{malformed, statements_from_proto, step_from_proto};
+use quorumlite_cluster::codec::{malformed, statements_from_proto, step_from_proto};
 use quorumlite_cluster::{Caller, ExternalId, MAX_GROUP_WRITES, Write, group_to_proto, proto};
 use quorumlite_system::proto::RequestId;
 use quorumlite_system::{CommandResult, Key};
 
 use super::client::Client;
-use crate::protocol::write_call::Call;
-use crate::protocol::{Reply, WriteCall, claim_of, reply, unsupported};
-use crate::write_queue::GroupSender;
+use crate::ipc::protocol::write_call::Call;
+use crate::ipc::protocol::{Reply, WriteCall, claim_of, reply, unsupported};
+use crate::local::write_queue::GroupSender;
 
 pub(super) async fn handle(
     client: &Client,

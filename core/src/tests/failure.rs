@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorumlite_cluster::consensus::{MemberChange, codec};
 use quorumlite_cluster::proto;
+use quorumlite_consensus::{MemberChange, codec};
 use quorumlite_log::Log;
 use tokio::sync::mpsc;
 

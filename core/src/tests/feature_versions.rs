@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
+use quorumlite_consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_system::FIRST_FEATURE_VERSION as OLD;
 
 use super::{SECRET, TEST_TIMEOUT};

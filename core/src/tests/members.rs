@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::{MemberChange, MemberEntry, MemberInfo, codec};
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
+use quorumlite_consensus::{MemberChange, MemberEntry, MemberInfo, codec};
 #[cfg(feature = "dns-srv")]
 use quorumlite_transport::srv::test_server as srv;
 use quorumlite_transport::{Build, ClusterId, Handler, Local, Peer, Security, Server, Tls};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::MemberChange;
+use quorumlite_consensus::MemberChange;
 
 use super::{TEST_TIMEOUT, at, close, cluster, member};
 use crate::{

@@ -346,6 +346,31 @@ pub struct RecordPart {
     #[prost(bytes = "vec", tag = "8")]
     pub changes: ::prost::alloc::vec::Vec<u8>,
 }
+/// An applied entry, which can be replayed without the entries after it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchivedEntry {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// The body as stored in the log.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub payload: ::prost::bytes::Bytes,
+}
+/// The body of an entry that sets the log time back.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClockEntry {
+    /// The leader's clock, microseconds since 1970.
+    #[prost(sint64, tag = "1")]
+    pub timestamp_us: i64,
+}
+/// The body of an entry that raises the feature version of the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeatureVersionEntry {
+    /// The feature version of the following entries.
+    #[prost(uint32, tag = "1")]
+    pub feature_version: u32,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredApplied {
     #[prost(uint32, tag = "1")]

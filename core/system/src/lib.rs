@@ -21,6 +21,7 @@
 
 mod check;
 mod database;
+pub mod entry_body;
 mod feature_versions;
 pub mod feeds;
 mod health;

@@ -19,6 +19,8 @@ mod client;
 mod connection;
 mod device_tls;
 mod handshake;
+#[cfg(feature = "http-client")]
+pub mod http_client;
 mod limits;
 mod link;
 mod listener;

@@ -10,11 +10,13 @@ use std::fs;
 use prost_build::{Config, Module};
 
 /// Each folder, with the package of its messages and the module that other crates find them in.
-const FOLDERS: [(&str, &str, &str); 6] = [
+const FOLDERS: [(&str, &str, &str); 8] = [
     ("core/base/proto", ".quorumlite.base", "::quorumlite_base::error"),
     ("core/transport/proto", ".quorumlite.transport", "::quorumlite_transport"),
     ("core/pages/proto", ".quorumlite.pages", "::quorumlite_pages::proto"),
     ("core/system/proto", ".quorumlite.system", "::quorumlite_system::proto"),
+    ("core/archive/proto", ".quorumlite.archive", "::quorumlite_archive::proto"),
+    ("core/consensus/proto", ".quorumlite.consensus", "::quorumlite_consensus::proto"),
     ("core/cluster/proto", ".quorumlite.cluster", "::quorumlite_cluster::proto"),
     ("core/proto", ".quorumlite.ipc", "::quorumlite"),
 ];

@@ -14,15 +14,15 @@ use quorumlite_log::{Log, LogOptions};
 use quorumlite_system::Database;
 use quorumlite_transport::ClusterId;
 
-use crate::backup_file::gzip::with_decompressed;
+use crate::backup::file::gzip::with_decompressed;
 use crate::config::Config;
-use crate::consensus::MemberInfo;
-use crate::consensus::integrity::repair;
 use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, directory_error};
 use crate::import_file::{ACCEPTED, ImportFile, differs};
 use crate::plain_file;
-use crate::random::{random_id, random_node_id};
 use crate::replica::Replica;
+use quorumlite_base::random::{random_id, random_node_id};
+use quorumlite_consensus::MemberInfo;
+use quorumlite_consensus::integrity::repair;
 
 /// The subfolder in which the database is prepared.
 pub(super) const FOLDER: &str = "quorumlite.boot";

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
-use crate::consensus::Consensus;
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::reads::Reads;
+use quorumlite_consensus::Consensus;
 
 /// Brings a node that was just opened into its cluster.
 pub(crate) struct Bootstrap {

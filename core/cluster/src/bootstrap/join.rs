@@ -11,11 +11,12 @@ use quorumlite_base::role::Role;
 use quorumlite_transport::{CallError, Lane, Local, Peer};
 
 use super::context::{Bootstrap, JoinOptions};
-use crate::consensus::{MemberEntry, codec};
-use crate::discovery::HELLO_TIMEOUT;
+use crate::bootstrap::discovery::HELLO_TIMEOUT;
+use crate::codec;
 use crate::membership::service::belongs_to;
 use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
+use quorumlite_consensus::MemberEntry;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);

@@ -2,6 +2,7 @@
 
 pub(super) mod boot;
 pub(super) mod context;
+mod discovery;
 pub(super) mod initial_peers;
 pub(super) mod join;
 pub(super) mod probe;

@@ -11,7 +11,7 @@ use quorumlite_transport::{Client, Tls};
 use crate::config::Config;
 use crate::directory::{StoredIdentity, unhex};
 use crate::identity::Identity;
-use crate::random::random_node_id;
+use quorumlite_base::random::random_node_id;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -18,12 +18,13 @@ use quorumlite_base::role::Role;
 use quorumlite_system::Database;
 use quorumlite_transport::{Client, Lane, Local, machines, resolve_service};
 
+use crate::codec;
 use crate::config::Config;
-use crate::consensus::{Consensus, DirectoryId, MemberEntry, codec};
 use crate::directory::{DIAL_OUT_MARKER, REJOIN_MARKER, directory_error, hex, unhex};
 use crate::identity::Identity;
 use crate::proto::{self, Method};
-use crate::random::random_id;
+use quorumlite_base::random::random_id;
+use quorumlite_consensus::{Consensus, DirectoryId, MemberEntry};
 
 /// The other members' addresses, one per line. It is only a hint, and so is not synced.
 const MEMBERS_FILE: &str = "quorumlite.members";

@@ -14,9 +14,10 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 
 use super::boot::{self, FOLDER};
-use crate::archive::{Archive, Restored, Source, TimelineFile, fetch};
+use crate::backup::timeline_file::TimelineFile;
 use crate::config::Config;
 use crate::directory::{DataDirectory, StoredIdentity, hex, unhex};
+use quorumlite_archive::{Archive, Restored, Source, fetch};
 
 /// Initializes an empty `directory` from the `restore` option, if set. All background work has
 /// ended on return.

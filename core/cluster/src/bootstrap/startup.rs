@@ -14,12 +14,12 @@ use tracing::Instrument;
 use super::context::{Bootstrap, JoinOptions};
 use super::initial_peers;
 use crate::config::Config;
-use crate::consensus::MemberInfo;
-use crate::consensus::integrity::startup_check::older_identity;
 use crate::membership::feature_versions::no_feature_version_yet;
 use crate::proto::JoinRequest;
-use crate::random::random_id;
 use crate::replica::{POLL_INTERVAL, not_a_member};
+use quorumlite_base::random::random_id;
+use quorumlite_consensus::MemberInfo;
+use quorumlite_consensus::integrity::startup_check::older_identity;
 
 /// How long a restarting member waits for a leader before `open` returns anyway. When a whole
 /// cluster restarts, one node has to be first. Later calls do their own waiting.

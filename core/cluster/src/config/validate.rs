@@ -11,8 +11,8 @@ use quorumlite_transport::{Security, Token};
 use sha2::{Digest, Sha256};
 
 use super::Config;
-use crate::archive::Restore;
 use crate::webhook;
+use quorumlite_archive::Restore;
 
 /// The longest accepted `timeout`, in seconds (a day).
 const MAX_TIMEOUT_SECONDS: f64 = 86_400.0;

@@ -10,9 +10,10 @@ use quorumlite_system::{Action, CommandResult, stored_error};
 
 use super::decider::Decider;
 use super::gates::{Entered, Subject};
-use crate::consensus::{Commit, codec, not_ready};
+use crate::codec;
 use crate::proto::CommandRequest;
 use crate::routing::deadline::within;
+use quorumlite_consensus::{Commit, not_ready};
 
 impl Decider {
     /// Appends a command, and waits until its result may be sent.

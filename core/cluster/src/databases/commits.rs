@@ -25,11 +25,11 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::Databases;
 use super::decider::conflict;
 use super::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
-use crate::consensus::codec;
+use crate::codec;
 use crate::proto::{CommitRequest, CommitResponse, LeaseId, Method};
-use crate::random::random_u64;
 use crate::routing::deadline::{deadline_exceeded, remaining_ms};
 use crate::routing::leader::{Request, is_transient, maybe_applied};
+use quorumlite_base::random::random_u64;
 
 /// The timeout of a large commit grows by this much for each of its chunks, which it must apply.
 const CHUNK_TIME: Duration = Duration::from_secs(1);

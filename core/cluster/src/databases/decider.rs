@@ -21,11 +21,12 @@ use quorumlite_system::{Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds};
 use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
 use super::locks::MAX_PENDING_BYTES;
-use crate::consensus::{Commit, codec, not_ready};
+use crate::codec;
 use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
 use crate::routing::deadline::within;
 use crate::routing::leader::replaced;
+use quorumlite_consensus::{Commit, not_ready};
 
 /// A commit is refused if its last chunk is older. The replicas keep chunks for twice as long.
 pub(super) const UPLOAD_TIME: Duration = Duration::from_secs(60);

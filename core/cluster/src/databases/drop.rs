@@ -12,7 +12,7 @@ use quorumlite_system::proto::Receipts;
 
 use super::Databases;
 use super::commits::result_of;
-use crate::consensus::codec;
+use crate::codec;
 
 impl Databases {
     /// Drops the database `name` with its feeds and keys, and removes it from the tokens that name it. This

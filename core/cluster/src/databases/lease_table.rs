@@ -14,12 +14,12 @@ use tokio::sync::watch;
 
 use super::deferrals::Deferrals;
 use super::locks::LEASE_TIME;
-use crate::consensus::MemberEntry;
-use crate::network_paths::NetworkPaths;
+use crate::peers::network_paths::NetworkPaths;
 use crate::proto::{
     AppendedCommits, DatabaseLease, LeaseId, LeaseStatus, LeasesRequest, LeasesResponse,
 };
 use crate::replica::Replica;
+use quorumlite_consensus::MemberEntry;
 
 /// The longest time for which the answer to a request is delayed.
 const RENEW_INTERVAL: Duration = Duration::from_millis(400);

@@ -14,7 +14,7 @@ use quorumlite_base::error::{ErrorKind, Result};
 
 use super::Databases;
 use super::locks::{LEASE_TIME, STALL_TIME};
-use crate::consensus::codec;
+use crate::codec;
 use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse, Method};
 
 /// A lease is released after this long without a transaction, or at once beyond [`MAX_IDLE_LEASES`].

@@ -19,8 +19,9 @@ use quorumlite_system::proto::{
 };
 
 use super::decider::{Decider, UPLOAD_TIME};
-use crate::consensus::{codec, not_ready, with_callback};
-use crate::random::random_u64;
+use crate::codec;
+use quorumlite_base::random::random_u64;
+use quorumlite_consensus::{not_ready, with_callback};
 
 /// A larger record is stored in several parts.
 const PART_BYTES: usize = 256 << 10;

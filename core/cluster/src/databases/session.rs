@@ -24,7 +24,7 @@ use super::decider::conflict;
 use super::instance::INSTANCE_TIMEOUT;
 use super::lock_delays::LockDelays;
 use super::locks::{Outcome, Patience, Ticket};
-use crate::consensus::codec;
+use crate::codec;
 use crate::routing::deadline::deadline;
 
 /// How often a holder that is catching up looks whether another node waits.

@@ -24,7 +24,7 @@ use super::commits::result_of;
 use super::decider::conflict;
 use super::grace_period::Arrival;
 use super::locks::Ticket;
-use crate::consensus::codec;
+use crate::codec;
 
 struct Chain {
     database: String,

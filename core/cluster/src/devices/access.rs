@@ -15,9 +15,9 @@ use quorumlite_transport::{Credential, Local};
 use tokio::sync::oneshot;
 
 use super::authorize::authorize;
-use crate::consensus::not_ready;
 use crate::proto::Method;
 use crate::replica::Replica;
+use quorumlite_consensus::not_ready;
 
 /// A further connection with the same token closes the oldest, which a network change may have left.
 const MAX_CONNECTIONS: usize = 8;

@@ -12,7 +12,7 @@ use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
 use quorumlite_system::tokens::StoredToken;
 use quorumlite_system::{Action, Key};
 
-use crate::consensus::codec::{decode, encode, malformed};
+use crate::codec::{decode, encode, malformed};
 use crate::identity::scoped_id;
 use crate::proto::{self, Method};
 use crate::writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};

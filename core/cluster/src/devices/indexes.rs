@@ -10,9 +10,10 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Result};
 use quorumlite_base::token::Device;
 
-use crate::consensus::{codec, not_ready};
+use crate::codec;
 use crate::proto::{self, Method};
 use crate::replica::Replica;
+use quorumlite_consensus::not_ready;
 
 /// How long this member may take to apply what the leader has answered.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result, WireError};
 
-use crate::consensus::codec;
+use crate::codec;
 use crate::proto::{self, Method};
 
 /// Applies [`without_paths`] to each error in the `answer` to a request of `method`.

@@ -12,11 +12,11 @@ use quorumlite_system::Action;
 use quorumlite_system::proto::IssueToken;
 use quorumlite_transport::{Credential, Local, Tls, Token};
 
-use crate::consensus::codec::malformed;
-use crate::random::random_id;
+use crate::codec::malformed;
 use crate::replica::Replica;
 use crate::routing::Caller;
 use crate::writes::Writes;
+use quorumlite_base::random::random_id;
 
 const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 86_400);
 

@@ -13,9 +13,9 @@ use quorumlite_transport::Local;
 
 use super::feature_versions::no_feature_version_yet;
 use super::service::{MembershipService, belongs_to, has_voter_slot};
-use crate::consensus::codec::{self, directory_from_proto, directory_to_proto};
-use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
+use crate::codec::{self, directory_from_proto, directory_to_proto};
 use crate::proto::{self, Method};
+use quorumlite_consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
 
 /// The timeout for reaching a joining node, including connection setup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);

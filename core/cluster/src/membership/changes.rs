@@ -11,10 +11,10 @@ use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
 use super::service::{MembershipService, has_voter_slot, unknown_member};
-use crate::consensus::codec::{self, directory_to_proto, policy_from_proto, policy_to_proto};
-use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
+use crate::codec::{self, directory_to_proto, policy_from_proto, policy_to_proto};
 use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
+use quorumlite_consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
 
 impl MembershipService {
     /// Asks the leader to execute `method` (`Promote`, `Demote` or `RemoveMember`) for a member; returns the log

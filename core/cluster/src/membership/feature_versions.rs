@@ -13,9 +13,9 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
-use crate::consensus::{Consensus, CurrentMembership, MemberEntry};
 use crate::peers::Peers;
 use crate::replica::Replica;
+use quorumlite_consensus::{Consensus, CurrentMembership, MemberEntry};
 
 /// How often the leader checks the members' versions.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

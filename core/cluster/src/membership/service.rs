@@ -5,10 +5,10 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 
-use crate::consensus::{Consensus, CurrentMembership, MemberEntry};
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::leader::Router;
+use quorumlite_consensus::{Consensus, CurrentMembership, MemberEntry};
 
 /// Requests membership changes and leadership transfers, and executes them on the leader.
 pub struct MembershipService {

@@ -7,7 +7,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 
 use super::service::{MembershipService, unknown_member};
-use crate::consensus::codec;
+use crate::codec;
 use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
 

@@ -14,7 +14,9 @@ use quorumlite_base::voter_policy::VoterPolicy;
 use super::service::MembershipService;
 use super::voter_choice::{Candidate, Choice, choose};
 use super::waiting;
-use crate::consensus::{Consensus, CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo};
+use quorumlite_consensus::{
+    Consensus, CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo,
+};
 
 /// How often the leader evaluates the voters.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,7 +71,7 @@ fn candidates_for_votes(
         consensus.leadership.followers().into_iter().map(|f| (f.node_id.clone(), f)).collect();
     let members = seen.members();
     watch.0.retain(|id, _| members.iter().any(|m| m.node_id == *id));
-    let candidate = |m: crate::consensus::MemberEntry| {
+    let candidate = |m: quorumlite_consensus::MemberEntry| {
         let leads = m.node_id == consensus.node_id();
         let follower = followers.get(&m.node_id);
         let since_contact = follower.and_then(|f| f.since_contact);

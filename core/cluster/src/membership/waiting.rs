@@ -13,7 +13,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 
 use super::service::{MembershipService, has_voter_slot};
-use crate::consensus::{CurrentMembership, MemberChange, MemberEntry};
+use quorumlite_consensus::{CurrentMembership, MemberChange, MemberEntry};
 
 /// How long one attempt waits for reachable members to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,8 +16,9 @@ use quorumlite_system::CommandResult;
 use super::deadline::{deadline, remaining_ms};
 use super::leader::{MAX_ATTEMPT, Router, replaced};
 use super::read_lease::ReadLeaseKeeper;
-use crate::consensus::{Commit, codec};
+use crate::codec;
 use crate::proto::{self, Method};
+use quorumlite_consensus::Commit;
 
 pub(crate) struct Acknowledger {
     pub(crate) router: Arc<Router>,

@@ -13,8 +13,8 @@ use quorumlite_base::env;
 use quorumlite_base::error::Error;
 use quorumlite_transport::{CallError, Peer};
 
-use crate::consensus::Consensus;
 use crate::replica::Replica;
+use quorumlite_consensus::Consensus;
 
 /// The timeout and retry interval for probing the leader's address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -13,11 +13,12 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
 use super::deadline::remaining_ms;
-use crate::consensus::{Consensus, codec, stopped_maybe_applied};
+use crate::codec;
 use crate::peers::Peers;
 use crate::proto;
 use crate::proto::Method;
 use crate::replica::Replica;
+use quorumlite_consensus::{Consensus, stopped_maybe_applied};
 
 /// The first pause between two tries; it doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(5);

@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use crate::consensus::codec::{self, directory_from_proto, directory_to_proto};
-use crate::consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT};
-use crate::problem::has_fast_disk;
+use crate::codec::{self, directory_from_proto, directory_to_proto};
+use crate::peers::problem::has_fast_disk;
 use crate::proto::{Method, ReadLeaseAction, ReadLeaseRequest, ReadLeaseResponse};
-use crate::random::random_u64;
 use crate::replica::Replica;
+use quorumlite_base::random::random_u64;
+use quorumlite_consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT};
 
 const RENEW_INTERVAL: Duration = Duration::from_millis(100);
 /// The lease is released after this long without a read.

@@ -15,10 +15,10 @@ use super::deadline::{deadline, remaining_ms, within};
 use super::forwarded_reads::ForwardedReads;
 use super::leader::{Request, Router};
 use super::read_lease::ReadLeaseKeeper;
-use crate::consensus::codec::{self, directory_from_proto, directory_to_proto};
-use crate::consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes};
+use crate::codec::{self, directory_from_proto, directory_to_proto};
 use crate::proto::{self, Method};
 use crate::replica::Replica;
+use quorumlite_consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes};
 
 /// How long one round of the read barrier may take before its readers try again.
 const BARRIER_ROUND: Duration = Duration::from_secs(4);

@@ -11,9 +11,10 @@ use quorumlite_transport::CallError;
 use super::leader::{
     AbandonedRead, Attempt, Request, Router, is_write, no_answer, outcome, replaced,
 };
-use crate::consensus::{codec, not_ready};
+use crate::codec;
 use crate::proto::{self, Method};
-use crate::uplink::Uplink;
+use crate::replica::uplink::Uplink;
+use quorumlite_consensus::not_ready;
 
 impl Router {
     /// On a replica, makes one attempt. `began` is the start of a call that may fail early, because

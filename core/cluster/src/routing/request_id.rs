@@ -8,7 +8,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use quorumlite_system::{Fence, proto};
 
-use crate::random::random_id;
+use quorumlite_base::random::random_id;
 
 /// Assigns request IDs and tracks which have completed (the client side of RIFL, Lee et al., SOSP
 /// 2015).

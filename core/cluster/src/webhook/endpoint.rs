@@ -16,7 +16,7 @@ use rustls::{ClientConfig, RootCertStore};
 use super::body;
 use super::options::WebhookOptions;
 use super::signature::Signer;
-use crate::http::{self, Failure};
+use quorumlite_transport::http_client::{self, Failure};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -121,7 +121,7 @@ fn tls(
     options: &WebhookOptions,
     default_roots: Option<RootCertStore>,
 ) -> Result<ClientConfig, Failure> {
-    let tls = http::tls(options.ca.as_deref().map(roots).transpose()?.or(default_roots))?;
+    let tls = http_client::tls(options.ca.as_deref().map(roots).transpose()?.or(default_roots))?;
     Ok(match (&options.cert, &options.key) {
         (None, None) => tls.with_no_client_auth(),
         (Some(cert), Some(file)) => {
@@ -135,7 +135,7 @@ fn tls(
 }
 
 fn client(options: &WebhookOptions) -> Result<Client, Failure> {
-    let client = http::client(tls(options, None)?)
+    let client = http_client::client(tls(options, None)?)
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(REQUEST_TIMEOUT)
         // A redirect can turn the POST into a GET, whose success would lose the batch.

@@ -21,11 +21,11 @@ use super::messages::Identified;
 use super::queue::{Answer, Job, Queue};
 use super::refusals::Refusals;
 use super::worker::Worker;
-use crate::consensus::Commit;
 use crate::databases::Databases;
 use crate::replica::Replica;
 use crate::routing::acknowledge::log_index;
 use crate::routing::leader::is_transient;
+use quorumlite_consensus::Commit;
 
 /// The capacity of one database's queue, in units of [`UNIT`] bytes. A write takes at least one.
 const CAPACITY: usize = 64 << 10;

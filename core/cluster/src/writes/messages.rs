@@ -9,7 +9,7 @@ use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::Receipt;
 use quorumlite_system::{CommandResult, Key, result_dropped};
 
-use crate::consensus::codec;
+use crate::codec;
 use crate::proto;
 
 /// The largest write, in bytes of SQL and parameters.

@@ -30,7 +30,7 @@ pub use self::messages::{
     MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, check_size,
     group_from_proto, group_to_proto,
 };
-use crate::consensus::{codec, transfer_time};
+use crate::codec;
 use crate::databases::Databases;
 use crate::proto::{self, Method};
 use crate::replica::Replica;
@@ -38,6 +38,7 @@ use crate::routing::acknowledge::{Acknowledger, log_index};
 use crate::routing::deadline::{deadline, deadline_exceeded, remaining_ms};
 use crate::routing::leader::{MAX_ATTEMPT, Request, is_transient, maybe_applied, replaced};
 use crate::routing::request_id::{Caller, ExternalId, RequestId, RequestIds};
+use quorumlite_consensus::transfer_time;
 
 /// The statements get all but a tenth of the time, or all but this, so that the caller learns of their
 /// timeout.

@@ -13,12 +13,12 @@ use tokio::sync::oneshot;
 
 use super::messages::MAX_GROUP_WRITES;
 use super::queue::Answer;
-use crate::consensus::Consensus;
 use crate::databases::Decider;
 use crate::proto::CommitRequest;
-use crate::random::random_u64;
 use crate::replica::Replica;
 use crate::routing::leader::MAX_ATTEMPT;
+use quorumlite_base::random::random_u64;
+use quorumlite_consensus::Consensus;
 
 /// No further refusal joins a commit of this many writes.
 const MAX_WRITES: usize = 8 * MAX_GROUP_WRITES;

@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 
 use super::*;
-use crate::remote::CallError;
+use crate::ipc::client::CallError;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_a_call_cancels_it() {
@@ -24,7 +24,7 @@ async fn a_call_that_is_too_large_or_too_late_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path()).await;
     let link = link_to(dir.path()).await;
-    let huge = read(" ".repeat(crate::protocol::MAX_REQUEST_BYTES));
+    let huge = read(" ".repeat(crate::ipc::protocol::MAX_REQUEST_BYTES));
     assert!(matches!(link.call(&huge, None).await, Err(CallError::Rejected(_))));
     assert_works(&link).await;
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::backend::Route;
-use crate::protocol::Empty;
-use crate::remote::CallError;
+use crate::ipc::client::CallError;
+use crate::ipc::protocol::Empty;
 use crate::{LockOptions, Session};
 
 async fn begin_insert(client: &Node) -> Session {

@@ -7,10 +7,10 @@ mod socket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
+use quorumlite_cluster::codec::{rows_from_proto, statement_to_proto};
 
-use crate::protocol::{Hello, Read, Reply, VERSIONS, reply, request, to_micros};
-use crate::remote::Link;
+use crate::ipc::client::Link;
+use crate::ipc::protocol::{Hello, Read, Reply, VERSIONS, reply, request, to_micros};
 use crate::{Config, Node, Result, Statement, Value};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
 
 use super::*;
 use crate::backend::Route;
-use crate::protocol::{
+use crate::ipc::protocol::{
     FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, PREAMBLE, Request, SOCKET, Welcome, frame,
     write_all,
 };

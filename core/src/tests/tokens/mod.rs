@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use quorumlite_base::error::Result;
-use quorumlite_cluster::consensus::codec;
+use quorumlite_cluster::codec;
 use quorumlite_cluster::proto::Method;
 use quorumlite_cluster::{group_from_proto, proto};
 use quorumlite_system::proto::{Receipt, RequestId};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::codec;
+use quorumlite_cluster::codec;
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_pages::proto::FetchRequest;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::codec;
+use quorumlite_cluster::codec;
 use quorumlite_cluster::proto::{self, Method};
 use quorumlite_pages::proto::FetchRequest;
 use quorumlite_system::proto::View;

@@ -16,10 +16,10 @@ use quorumlite_pages::{ChangeEncoder, check_name};
 use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
 
-use crate::consensus::with_callback;
 use crate::databases::commits::result_of;
 use crate::databases::locks::Ticket;
 use crate::databases::{Databases, load_receipt};
+use quorumlite_consensus::with_callback;
 
 /// Commits one change, and waits for that.
 type SendChange<'a> = &'a dyn Fn(Change) -> Result<()>;

@@ -13,9 +13,9 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_pages::store::Store;
 
-use crate::consensus::MemberEntry;
 use crate::databases::Databases;
 use crate::proto::{Disputes, Method};
+use quorumlite_consensus::MemberEntry;
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -31,9 +31,10 @@ use tokio::sync::RwLock;
 use self::new_places::NewPlaces;
 use super::Databases;
 use super::gates::Gates;
+use crate::codec;
 use crate::config::Config;
-use crate::consensus::{MemberEntry, codec};
 use crate::proto::Method;
+use quorumlite_consensus::MemberEntry;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the only copy of a database is tried again after the file system has reported an error.

@@ -8,8 +8,9 @@ use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::FetchRequest;
 use quorumlite_pages::store::{Examined, FILES_TARGET, Store};
 
-use crate::consensus::{codec, fetch_database};
+use crate::codec;
 use crate::databases::Databases;
+use quorumlite_consensus::fetch_database;
 
 /// This node may take this long to catch up with one that asks for pages.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,0 +1,361 @@
+//! [`Store`]: wraps `object_store` and translates its errors.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{
+    ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, ObjectStoreScheme, RetryConfig,
+};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use url::Url;
+
+use crate::folder;
+use crate::http::{self, Connector};
+use crate::io::run_blocking;
+use crate::name::{EXTENSION, is_cluster};
+use crate::options::is_path;
+use crate::secrets::Secrets;
+
+/// Immediate retries of a request. The caller handles longer outages.
+const RETRIES: usize = 4;
+const RETRY_TIME: Duration = Duration::from_secs(45);
+/// The delays of a restore after consecutive failures. Giving up would lose its progress.
+const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
+/// The HTTP client's message for a timeout.
+const TOO_SLOW: &str = "timed out";
+/// Its message for an `http://` URL when only HTTPS is allowed.
+const PLAIN_HTTP: &str = "URL scheme is not allowed";
+
+/// The objects below one prefix.
+pub(crate) struct Store {
+    objects: Box<dyn ObjectStore>,
+    prefix: Path,
+    /// The prefix as a path, for a local store.
+    folder: Option<PathBuf>,
+    url: String,
+    secrets: Secrets,
+}
+
+/// An object being read with a plain GET, because some stores answer ranges incorrectly.
+pub(crate) struct Download<'a> {
+    store: &'a Store,
+    key: String,
+    retries: bool,
+    /// The bytes received so far, and those of them that the current response has yet to repeat.
+    received: u64,
+    repeated: u64,
+    body: Option<BoxStream<'static, object_store::Result<Bytes>>>,
+}
+
+/// A multipart upload.
+pub(crate) struct Parts<'a> {
+    store: &'a Store,
+    upload: Box<dyn MultipartUpload>,
+}
+
+impl Store {
+    /// Sends no request, but blocks to read certificates and credentials.
+    ///
+    /// # Errors
+    /// `CONFIG_INVALID`.
+    pub(crate) fn open(url: &str, options: &BTreeMap<String, String>) -> Result<Store> {
+        let secrets = Secrets::of(options);
+        let unusable = |reason: &dyn std::fmt::Display| {
+            Error::invalid(format!("{url} cannot be used: {}", secrets.hide(&reason.to_string())))
+        };
+        let unknown = || unusable(&"use s3://, gs://, az://, file:// or the path of a folder");
+        let parsed = match is_path(url) {
+            true => std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok()),
+            false => Url::parse(url).ok(),
+        };
+        // Parsing again removes `..` from the path.
+        let parsed = parsed.and_then(|url| Url::parse(url.as_str()).ok()).ok_or_else(unknown)?;
+        let (scheme, prefix) = ObjectStoreScheme::parse(&parsed).map_err(|_| unknown())?;
+        let retry =
+            RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIME, ..Default::default() };
+        // An explicit `http://` endpoint permits plain HTTP.
+        let is_plain =
+            options.iter().any(|(k, v)| k.contains("endpoint") && v.starts_with("http://"));
+        macro_rules! build {
+            ($builder:ident, $key:ident) => {{
+                let mut builder = $builder::from_env().with_url(url).with_retry(retry);
+                if is_plain {
+                    builder = builder.with_config($key::Client(ClientConfigKey::AllowHttp), "true");
+                }
+                for (name, value) in options {
+                    match $key::from_str(&name.to_ascii_lowercase()) {
+                        Ok($key::Client(key)) if !http::KNOWN.contains(&key) => {
+                            return Err(unusable(&format_args!("it has no option {name}")));
+                        }
+                        Ok(key) => builder = builder.with_config(key, value),
+                        Err(_) => return Err(unusable(&format_args!("it has no option {name}"))),
+                    }
+                }
+                Box::new(builder.with_http_connector(Connector).build().map_err(|e| unusable(&e))?)
+            }};
+        }
+        let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        // Reject values that are invalid in a header or a URL.
+        for (name, value) in options {
+            let is_json = name.to_ascii_lowercase().contains("service_account");
+            if !is_json && value.contains(char::is_control) {
+                return Err(unusable(&format_args!(
+                    "its option {name} contains an invalid character"
+                )));
+            }
+            let is_url =
+                || Url::parse(value).is_ok_and(|url| url.has_host()) && !value.contains(' ');
+            if name.contains("region") && !value.chars().all(is_of_host) {
+                return Err(unusable(&format_args!("its option {name} must look like eu-west-1")));
+            }
+            if name.contains("endpoint") && !name.contains("use_") && !is_url() {
+                return Err(unusable(&format_args!(
+                    "its option {name} must look like https://host:9000"
+                )));
+            }
+        }
+        let objects: Box<dyn ObjectStore> = match scheme {
+            ObjectStoreScheme::AmazonS3 => build!(AmazonS3Builder, AmazonS3ConfigKey),
+            ObjectStoreScheme::GoogleCloudStorage => {
+                build!(GoogleCloudStorageBuilder, GoogleConfigKey)
+            }
+            ObjectStoreScheme::MicrosoftAzure => build!(MicrosoftAzureBuilder, AzureConfigKey),
+            ObjectStoreScheme::Local if options.is_empty() => {
+                Box::new(LocalFileSystem::new().with_fsync(true))
+            }
+            ObjectStoreScheme::Local => return Err(unusable(&"a folder has no options")),
+            _ => return Err(unknown()),
+        };
+        let folder = parsed.to_file_path().ok().filter(|_| scheme == ObjectStoreScheme::Local);
+        Ok(Store { objects, prefix, folder, url: url.to_owned(), secrets })
+    }
+
+    /// If the prefix ends with a cluster ID, removes that ID and returns it.
+    pub(crate) fn strip_cluster_suffix(&mut self) -> Option<String> {
+        let cluster = self.prefix.filename().filter(|name| is_cluster(name))?.to_owned();
+        self.prefix = self.prefix.parts().take(self.prefix.parts().count() - 1).collect();
+        if let Some(folder) = &mut self.folder {
+            folder.pop();
+        }
+        Some(cluster)
+    }
+
+    fn path(&self, key: &str) -> Path {
+        self.prefix.parts().chain(Path::from(key).parts()).collect()
+    }
+
+    /// The IDs of the clusters that have a folder in the store.
+    pub(crate) async fn clusters(&self) -> Result<Vec<String>> {
+        if let Some(folder) = self.folder.clone() {
+            let found = self.in_folder("listed", move || folder::entries(&folder, is_cluster));
+            let folders = found.await?.into_iter().filter(|(_, found)| found.is_dir());
+            return Ok(folders.map(|(name, _)| name).collect());
+        }
+        let found = self.listed(self.objects.list_with_delimiter(Some(&self.prefix))).await?;
+        let names = found.common_prefixes.iter().filter_map(Path::filename);
+        Ok(names.filter(|name| is_cluster(name)).map(str::to_owned).collect())
+    }
+
+    /// The keys and sizes of the objects of `cluster`.
+    pub(crate) async fn list(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
+        if let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) {
+            let entries = move || folder::entries(&folder, |name| name.ends_with(EXTENSION));
+            let found = self.in_folder("listed", entries).await?.into_iter();
+            let files = found.filter(|(_, found)| found.is_file());
+            return Ok(files
+                .map(|(name, file)| (format!("{cluster}/{name}"), file.len()))
+                .collect());
+        }
+        let path = self.path(cluster);
+        let found = self.listed(self.objects.list_with_delimiter(Some(&path))).await?.objects;
+        let keys = found.iter().filter_map(|object| {
+            Some((format!("{cluster}/{}", object.location.filename()?), object.size))
+        });
+        Ok(keys.collect())
+    }
+
+    async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
+        // This is the first request, and settings from the environment are not validated.
+        let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
+            let reason = "check for spaces and line breaks in its credentials, region and endpoint";
+            Error::invalid(format!("cannot send a request to {}: {reason}", self.url))
+        })?;
+        found.map_err(|e| self.failed("listed", &e))
+    }
+
+    async fn in_folder<T: Send + 'static>(
+        &self,
+        done: &str,
+        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        run_blocking(move || Ok(work())).await?.map_err(|e| self.failed(done, &e))
+    }
+
+    /// Verifies that an empty listing came from an object store. The library also parses an
+    /// ordinary web page as an empty listing.
+    pub(crate) async fn verify_endpoint(&self) -> Result<()> {
+        use object_store::Error::{NotFound, PermissionDenied};
+        match self.objects.head(&self.path("nothing-is-called-so")).await {
+            Err(NotFound { .. } | PermissionDenied { .. }) => Ok(()),
+            _ => {
+                let text =
+                    format!("the server at {} does not behave like an object store", self.url);
+                let error = Error::new(ErrorCode::BackupFailed, text);
+                Err(error.with_advice("check the endpoint and its port, and any proxy"))
+            }
+        }
+    }
+
+    /// Sends no request yet. With `retries`, the download outlasts an outage of about a minute.
+    pub(crate) fn read(&self, key: &str, retries: bool) -> Download<'_> {
+        Download { store: self, key: key.to_owned(), retries, received: 0, repeated: 0, body: None }
+    }
+
+    /// Whether a failed write is known to leave the previous object intact.
+    pub(crate) fn overwrites_atomically(&self) -> bool {
+        self.folder.is_some()
+    }
+
+    pub(crate) async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<()> {
+        let written = self.objects.put(&self.path(key), bytes.into()).await;
+        written.map(drop).map_err(|e| self.failed("written", &e))
+    }
+
+    pub(crate) async fn begin(&self, key: &str) -> Result<Parts<'_>> {
+        let upload = self.objects.put_multipart(&self.path(key)).await;
+        Ok(Parts { store: self, upload: upload.map_err(|e| self.failed("written", &e))? })
+    }
+
+    /// Deletes objects, ignoring missing ones.
+    pub(crate) async fn remove(&self, keys: &[String]) -> Result<()> {
+        let paths: Vec<_> = keys.iter().map(|key| Ok(self.path(key))).collect();
+        let mut removed = self.objects.delete_stream(stream::iter(paths).boxed());
+        while let Some(result) = removed.next().await {
+            match result {
+                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(e) => return Err(self.failed("cleared of old backups", &e)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Translates an error. The source is dropped because it may contain secrets.
+    fn failed(&self, done: &str, error: &dyn std::error::Error) -> Error {
+        let mut detail = error.to_string();
+        if let Some(cause) = std::iter::successors(error.source(), |e| (*e).source()).last()
+            && !detail.contains(&cause.to_string())
+        {
+            detail = format!("{detail}: {cause}");
+        }
+        let text = format!("{} cannot be {done}: {}", self.url, self.secrets.hide(&detail));
+        // Listing errors expose the status only in their text.
+        if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| detail.contains(status)) {
+            let advice =
+                "check the credentials, and that they may list, read, write and delete there";
+            return Error::new(ErrorCode::ForbiddenCredentials, text).with_advice(advice);
+        }
+        let advice = if detail.contains(PLAIN_HTTP) {
+            "to use an http:// endpoint, set AWS_ALLOW_HTTP=true for S3, or the store option \
+             allow_http=true"
+        } else if detail.contains(TOO_SLOW) {
+            "check that the store is reachable; on a slow network, raise the store option timeout"
+        } else {
+            "check that the bucket or folder exists, has free space and is reachable"
+        };
+        Error::new(ErrorCode::BackupFailed, text).with_advice(advice)
+    }
+}
+
+impl Download<'_> {
+    /// Returns at least `size` further bytes, or all that are left. Empty at the end.
+    pub(crate) async fn next(&mut self, size: usize) -> Result<Bytes> {
+        let store = self.store;
+        if let Some(folder) = &store.folder {
+            let (file, range) =
+                (folder.join(&self.key), self.received..self.received + size as u64);
+            let part = store.in_folder("read", move || folder::read(&file, range)).await?;
+            self.received += part.len() as u64;
+            return Ok(part.into());
+        }
+        let (mut part, mut pauses) = (Vec::new(), BACKOFF_SECONDS.iter());
+        while let Err(cause) = self.fill(&mut part, size).await {
+            let error = store.failed("read", &cause);
+            // Missing objects and denied access are permanent errors.
+            let retries = self.retries && matches!(cause, object_store::Error::Generic { .. });
+            let Some(&again) = pauses.next().filter(|_| retries) else { return Err(error) };
+            tracing::warn!(error = error.message(), again, "cannot download a part of a backup");
+            env::sleep(Duration::from_secs(again)).await;
+        }
+        Ok(part.into())
+    }
+
+    async fn fill(&mut self, part: &mut Vec<u8>, size: usize) -> object_store::Result<()> {
+        let mut body = match self.body.take() {
+            Some(body) => body,
+            None => {
+                self.repeated = self.received;
+                let path = self.store.path(&self.key);
+                self.store.objects.get(&path).await?.into_stream().fuse().boxed()
+            }
+        };
+        while part.len() < size
+            && let Some(bytes) = body.try_next().await?
+        {
+            let skipped = self.repeated.min(bytes.len() as u64);
+            self.repeated -= skipped;
+            self.received += bytes.len() as u64 - skipped;
+            part.extend_from_slice(&bytes[skipped as usize..]);
+        }
+        self.body = Some(body);
+        Ok(())
+    }
+}
+
+impl Parts<'_> {
+    pub(crate) async fn add(&mut self, bytes: Vec<u8>) -> Result<()> {
+        self.upload.put_part(bytes.into()).await.map_err(|e| self.store.failed("written", &e))
+    }
+
+    pub(crate) async fn complete(&mut self) -> Result<()> {
+        self.upload.complete().await.map(drop).map_err(|e| self.store.failed("written", &e))
+    }
+
+    pub(crate) async fn abort(&mut self) -> Result<()> {
+        self.upload
+            .abort()
+            .await
+            .map_err(|e| self.store.failed("cleared of an incomplete upload", &e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refused_http_endpoint_names_the_setting_that_allows_it() {
+        // This equals `AWS_ENDPOINT=http://…`, without changing the environment of other tests.
+        let options = [
+            ("endpoint", "http://127.0.0.1:1"),
+            ("allow_http", "false"),
+            ("access_key_id", "example-id"),
+            ("secret_access_key", "example-secret"),
+        ];
+        let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let store = Store::open("s3://bucket/backups", &options).unwrap();
+        let error = store.clusters().await.unwrap_err();
+        assert!(error.message().contains("set AWS_ALLOW_HTTP=true"), "{error}");
+    }
+}

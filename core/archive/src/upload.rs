@@ -1,0 +1,299 @@
+//! [`Archive`]: lists, uploads and verifies backups.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::sync::Mutex;
+
+use crate::catalog::{Catalog, Object};
+use crate::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER};
+use crate::io::{PART, run_blocking};
+use crate::marker::{Marker, are_related};
+use crate::name::{LATEST, Name, is_cluster};
+use crate::options::Backups;
+use crate::proto::{ArchivedEntry, Segment};
+use crate::store::Store;
+
+/// S3 allows 10,000 parts; leave a margin for framing.
+const MAX_PARTS: usize = 9000;
+/// The timeout for aborting a multipart upload.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A store and its encryption key.
+pub struct Archive {
+    pub(crate) store: Store,
+    pub(crate) secret: Option<String>,
+    /// The sizes of the objects that this process has written or verified.
+    sizes: Mutex<HashMap<Name, u64>>,
+}
+
+impl Archive {
+    /// Sends no request.
+    ///
+    /// # Errors
+    /// `CONFIG_INVALID`.
+    pub async fn open(
+        url: &str,
+        options: &BTreeMap<String, String>,
+        secret: Option<&str>,
+    ) -> Result<Archive> {
+        let (url, options) = (url.to_owned(), options.clone());
+        let store = run_blocking(move || Store::open(&url, &options)).await?;
+        Ok(Archive { store, secret: secret.map(str::to_owned), sizes: Mutex::default() })
+    }
+
+    /// The objects of one timeline.
+    pub async fn catalog(&self, timeline: &str) -> Result<Catalog> {
+        self.list(vec![timeline.to_owned()]).await
+    }
+
+    /// The objects of `timeline` and of all timelines related to it.
+    pub async fn family(&self, timeline: &str) -> Result<Catalog> {
+        let mut ids = self.store.clusters().await?;
+        ids.retain(|id| id != timeline && are_related(id, timeline));
+        ids.push(timeline.to_owned());
+        self.list(ids).await
+    }
+
+    /// The objects of the family of `named`, or of all timelines if it has none.
+    pub(crate) async fn search(&mut self, named: Option<&str>) -> Result<Catalog> {
+        let mut ids = self.store.clusters().await?;
+        if let Some(named) = named.filter(|named| ids.iter().any(|id| id == named)) {
+            ids.retain(|id| are_related(id, named));
+        }
+        let catalog = self.list(ids).await?;
+        if catalog.is_empty() {
+            self.store.verify_endpoint().await?;
+            // The URL may point to a timeline's folder instead of its parent.
+            if let Some(timeline) = self.store.strip_cluster_suffix() {
+                return self.catalog(&timeline).await;
+            }
+        }
+        Ok(catalog)
+    }
+
+    async fn list(&self, timelines: Vec<String>) -> Result<Catalog> {
+        let (mut objects, mut markers) = (Vec::new(), Vec::new());
+        for timeline in timelines {
+            for (key, bytes) in self.store.list(&timeline).await? {
+                let name = match key.split_once('/') {
+                    Some((folder, LATEST)) if is_cluster(folder) => {
+                        let head = self.head(&key).await?;
+                        let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
+                        name.filter(|name| name.cluster == folder)
+                    }
+                    _ => Name::parse(&key),
+                };
+                markers.extend(Marker::parse(&key));
+                objects.extend(name.map(|name| Object { name, key, bytes }));
+            }
+        }
+        Ok(Catalog::new(objects, markers))
+    }
+
+    async fn head(&self, key: &str) -> Result<Bytes> {
+        self.store.read(key, false).next(MAX_HEADER as usize).await
+    }
+
+    /// Whether `object` has this node's key and format, so that new segments can follow it.
+    pub async fn is_compatible(&self, object: &Object) -> Result<bool> {
+        let head = self.head(&object.key).await?;
+        Ok(Header::parse(&head, &object.key)
+            .is_ok_and(|header| header.frames(self.secret.as_deref(), &object.key).is_ok()))
+    }
+
+    /// Whether the newest base of `catalog` has this node's key, or both have none. `None` if no
+    /// base has a header that this version can read.
+    pub async fn has_key_of(&self, catalog: &Catalog) -> Result<Option<bool>> {
+        for base in catalog.bases().rev() {
+            let head = self.head(&base.key).await?;
+            let header = Header::parse(&head, &base.key);
+            match header.and_then(|header| header.frames(self.secret.as_deref(), &base.key)) {
+                Ok(_) => return Ok(Some(true)),
+                Err(error) if error.code() == ErrorCode::ConfigInvalid => return Ok(Some(false)),
+                Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the objects of `chain` whose size is unknown or has changed.
+    ///
+    /// # Errors
+    /// `CORRUPTION_BACKUP` if one is damaged ; store errors.
+    pub async fn verify(&self, chain: Vec<&Object>) -> Result<()> {
+        let first = chain.first().map_or(0, |base| base.name.to.index);
+        let made = chain.first().and_then(|base| base.name.made());
+        self.sizes.lock().retain(|name, _| (name.to.index, name.made()) >= (first, made));
+        for Object { name, key, bytes } in chain {
+            if self.sizes.lock().get(name) == Some(bytes) {
+                continue;
+            }
+            self.read_back(name, key).await?;
+            self.sizes.lock().insert(name.clone(), *bytes);
+        }
+        Ok(())
+    }
+
+    /// Checks every frame of an object.
+    async fn read_back(&self, name: &Name, key: &str) -> Result<()> {
+        let mut download = self.store.read(key, false);
+        let mut part = download.next(PART).await?;
+        let mut decoder =
+            Decoder::new(&Header::parse(&part, key)?, name, key, self.secret.as_deref())?;
+        while !part.is_empty() {
+            decoder =
+                run_blocking(move || decoder.take(&part, |_| Ok(())).map(|()| decoder)).await?;
+            part = download.next(PART).await?;
+        }
+        decoder.finish()
+    }
+
+    pub async fn write_marker(&self, marker: &Marker) -> Result<()> {
+        let key = marker.to_string();
+        // Some stores treat empty objects as folders.
+        self.store.write(&key, key.clone().into_bytes()).await
+    }
+
+    pub async fn write_segment(
+        &self,
+        name: &Name,
+        entries: Vec<ArchivedEntry>,
+        options: &Backups,
+    ) -> Result<()> {
+        let mut encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
+        let sealed = run_blocking(move || {
+            let plain = Segment { entries }.encode_to_vec();
+            let mut frames = plain.chunks(FRAME).peekable();
+            while let Some(frame) = frames.next() {
+                encoder.frame(frame, frames.peek().is_none())?;
+            }
+            Ok(encoder.made)
+        });
+        let sealed = sealed.await?;
+        let bytes = sealed.len() as u64;
+        self.store.write(&name.to_string(), sealed).await?;
+        self.sizes.lock().insert(name.clone(), bytes);
+        Ok(())
+    }
+
+    /// Uploads the database `file`. The object appears only after `may_appear` succeeds.
+    pub async fn write_base(
+        &self,
+        name: &Name,
+        file: &Path,
+        options: &Backups,
+        cancel: &Cancel,
+        may_appear: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let key = match options.timestamped {
+            true => name.to_string(),
+            false => format!("{}/{LATEST}", name.cluster),
+        };
+        // An interrupted overwrite could destroy the only backup.
+        let needs_spare = !options.timestamped && !self.store.overwrites_atomically();
+        let spare = name.to_string();
+        if needs_spare {
+            self.write_file(&spare, name, file, options, cancel, async { Ok(()) }).await?;
+        }
+        let bytes = self.write_file(&key, name, file, options, cancel, may_appear).await?;
+        // Reading the first base proves that a restore can use this store.
+        let is_first = self.sizes.lock().keys().all(|known| known.made().is_none());
+        if is_first {
+            cancel.unless(self.read_back(name, &key)).await?;
+        }
+        self.sizes.lock().insert(name.clone(), bytes);
+        if needs_spare {
+            cancel.unless(self.store.remove(&[spare])).await?;
+        }
+        Ok(())
+    }
+
+    /// Uploads part by part, and returns the stored size.
+    async fn write_file(
+        &self,
+        key: &str,
+        name: &Name,
+        file: &Path,
+        options: &Backups,
+        cancel: &Cancel,
+        may_appear: impl Future<Output = Result<()>>,
+    ) -> Result<u64> {
+        let encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
+        let (mut reader, mut part) = PartReader::open(file, encoder)?.next().await?;
+        let mut bytes = part.len() as u64;
+        if reader.is_done() {
+            cancel.unless(may_appear).await?;
+            return cancel.unless(self.store.write(key, part)).await.map(|()| bytes);
+        }
+        let mut parts = cancel.unless(self.store.begin(key)).await?;
+        let written = cancel.unless(async {
+            while !reader.is_done() {
+                let (next, added) = tokio::join!(reader.next(), parts.add(part));
+                added?;
+                (reader, part) = next?;
+                bytes += part.len() as u64;
+            }
+            parts.add(part).await?;
+            may_appear.await?;
+            parts.complete().await
+        });
+        let written = written.await;
+        if written.is_err()
+            && !matches!(env::timeout(ABORT_TIMEOUT, parts.abort()).await, Ok(Ok(())))
+        {
+            tracing::warn!(key, "an incomplete backup upload may remain in the store");
+        }
+        written.map(|()| bytes)
+    }
+
+    pub async fn remove(&self, keys: &[String]) -> Result<()> {
+        self.store.remove(keys).await
+    }
+}
+
+/// Encodes a file into the parts of an upload.
+struct PartReader {
+    file: File,
+    left: usize,
+    part: usize,
+    encoder: Encoder,
+}
+
+impl PartReader {
+    fn open(path: &Path, encoder: Encoder) -> Result<PartReader> {
+        let failed = |e| backup_failed("read", path, e);
+        let file = File::open(path).map_err(failed)?;
+        let left = file.metadata().map_err(failed)?.len() as usize;
+        Ok(PartReader { file, left, part: PART.max(left / MAX_PARTS), encoder })
+    }
+
+    fn is_done(&self) -> bool {
+        self.left == 0 && self.encoder.made.is_empty()
+    }
+
+    async fn next(mut self) -> Result<(PartReader, Vec<u8>)> {
+        run_blocking(move || {
+            while self.left > 0 && self.encoder.made.len() < self.part {
+                let mut frame = vec![0; self.left.min(FRAME)];
+                let read = self.file.read_exact(&mut frame);
+                read.map_err(|e| backup_failed("read", Path::new("the copy"), e))?;
+                self.left -= frame.len();
+                self.encoder.frame(&frame, self.left == 0)?;
+            }
+            let rest = self.encoder.made.split_off(self.part.min(self.encoder.made.len()));
+            let part = std::mem::replace(&mut self.encoder.made, rest);
+            Ok((self, part))
+        })
+        .await
+    }
+}

@@ -1,0 +1,90 @@
+//! [`Check`]: verifies that the store can restore what the leader has uploaded. It runs in its own
+//! task, so a long listing or download does not delay the log.
+
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::{Cancel, CancelOnDrop};
+use quorumlite_base::env;
+use quorumlite_base::error::{ErrorKind, Result};
+use tokio::task::JoinHandle;
+use tracing::Instrument;
+
+use super::service::{Work, task_failed};
+use super::writer::{BackupWriter, clash};
+use quorumlite_archive::{Backups, Name, Point};
+
+/// The time between checks is this many segment intervals, up to the maximum.
+const SEGMENTS_PER_CHECK: u32 = 60;
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The checks between two resyncs. The first one starts at once.
+#[derive(Default)]
+pub(super) struct Check {
+    running: Option<(JoinHandle<Result<bool>>, CancelOnDrop)>,
+    /// The last base when the running check began.
+    base: Option<Name>,
+    ended: Option<Instant>,
+}
+
+impl Check {
+    pub(super) fn interval(options: &Backups) -> Duration {
+        match options.is_continuous() {
+            true => MAX_INTERVAL.min(options.continuous * SEGMENTS_PER_CHECK),
+            false => MAX_INTERVAL,
+        }
+    }
+
+    /// Starts a check of the backups up to `end` if one is due, without waiting for it. Returns
+    /// false if a finished check calls for a resync.
+    ///
+    /// # Errors
+    /// A finished check found a damaged object.
+    pub(super) async fn poll(
+        &mut self,
+        writer: &BackupWriter,
+        base: Option<&Name>,
+        end: Option<Point>,
+    ) -> Result<bool> {
+        let backups = &writer.backups;
+        if let Some((task, _cancel)) = self.running.take_if(|(task, _)| task.is_finished()) {
+            self.ended = Some(env::now());
+            match task.await.unwrap_or_else(|_| Err(task_failed())) {
+                // A newer base has replaced the objects that were checked.
+                _ if self.base.as_ref() != base => {}
+                Err(e) if e.kind() != ErrorKind::Corruption => backups.report(Work::Check, Some(e)),
+                outcome => return outcome,
+            }
+        }
+        let interval = Check::interval(&writer.options);
+        if self.running.is_none() && self.ended.is_none_or(|at| env::since(at) >= interval) {
+            let (writer, cancel) = (writer.clone(), Cancel::child([&backups.cancel]));
+            let on_drop = cancel.on_drop();
+            let task = async move { cancel.unless(check(&writer, end)).await };
+            self.running =
+                Some((env::spawn_tracked(&backups.tasks, task.in_current_span()), on_drop));
+            self.base = base.cloned();
+        }
+        Ok(true)
+    }
+}
+
+async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<bool> {
+    let BackupWriter { backups, archive, timeline, .. } = writer;
+    let family = archive.family(timeline).await?;
+    let own = family.only(timeline);
+    if backups.is_standalone() && writer.last_shared_write(&own).await?.is_none() {
+        return Ok(false);
+    }
+    for claim in family.missing_claims(timeline) {
+        archive.write_marker(&claim).await?;
+    }
+    let id = timeline.clone();
+    let problem = backups.run_blocking(move || Ok(family.clash(&id))).await?;
+    backups.report(Work::Check, problem.map(clash));
+    let Some(end) = end else { return Ok(true) };
+    let chain = own.chain_to(end);
+    if chain.is_empty() {
+        return Ok(false);
+    }
+    archive.verify(chain).await.map(|()| true)
+}

@@ -1,0 +1,100 @@
+//! Chooses the folder that a leader writes.
+//!
+//! Members share the folder of their cluster, because Raft gives them one history. A standalone
+//! directory can be copied, so it leaves its folder if its files are new or its log lacks a write
+//! that the folder has.
+
+use quorumlite_base::error::Result;
+
+use super::service::Work;
+use super::writer::{BackupWriter, clash};
+use crate::backup::timeline_file::TimelineFile;
+use crate::directory::hex;
+use quorumlite_archive::{Catalog, Marker, Reason, related_id};
+
+impl BackupWriter {
+    /// Lists this node's timeline and then confirms its leadership. Returns `None` for a copy that
+    /// has no write of its own. `opened_at` is the applied index when the node opened.
+    pub(super) async fn enter_timeline(&mut self, opened_at: u64) -> Result<Option<Catalog>> {
+        let backups = self.backups.clone();
+        let (dir, cluster) =
+            (backups.replica.identity.path()?, backups.replica.identity.cluster_hex());
+        let load =
+            move || Ok((TimelineFile::load(&dir, cluster)?, TimelineFile::identity_of(&dir)));
+        let (stored, writer) = self.backups.run_blocking(load).await?;
+        let is_copy = !stored.writer.is_empty() && stored.writer != writer;
+        let (mut file, is_standalone) =
+            (TimelineFile { writer, ..stored.clone() }, backups.is_standalone());
+        file.origin.take_if(|origin| !is_standalone && origin.reason == Reason::Copy);
+        backups.progress.lock().timeline = Some(file.timeline().to_owned());
+        let mut catalog = self.archive.catalog(file.timeline()).await?;
+        self.confirm().await?;
+        self.check_key(&catalog).await?;
+        // The first backup after a recovery supersedes those of the old cluster.
+        if let Some(origin) = &file.origin
+            && self.archive.has_key_of(&catalog).await?.is_none()
+        {
+            self.check_key(&self.archive.catalog(&origin.other).await?).await?;
+        }
+        let shared = self.last_shared_write(&catalog).await?;
+        if is_standalone && (is_copy || shared.is_none()) {
+            let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;
+            let Some(origin) = origin else { return Ok(None) };
+            tracing::warn!(%origin, "this directory was copied or moved: its backups go to a new folder");
+            catalog = catalog.only(&origin.timeline);
+            file.origin = Some(origin);
+            self.save(&file).await?;
+            backups.reaches(0);
+        } else if file != stored
+            && let Err(error) = self.save(&file).await
+        {
+            // Backups must work on a full disk.
+            tracing::warn!(%error, "the directory's timeline was not recorded");
+        }
+        if let Some(origin) = file.origin.as_ref().filter(|m| !catalog.markers.contains(m)) {
+            self.archive.write_marker(origin).await?;
+        }
+        self.timeline = file.timeline().to_owned();
+        backups.progress.lock().timeline = Some(self.timeline.clone());
+        Ok(Some(catalog))
+    }
+
+    /// The marker of a new timeline, unless `parent` still restores all of this node's writes.
+    async fn fork(
+        &self,
+        parent: &str,
+        catalog: &Catalog,
+        shared: Option<u64>,
+        opened_at: u64,
+    ) -> Result<Option<Marker>> {
+        let end = catalog.end_point();
+        let problem = format!("this directory is a copy, and lacks writes that {parent} has");
+        self.backups.report(Work::Check, shared.is_none().then(|| clash(problem)));
+        let first_write =
+            self.backups.write_after(shared.map_or(opened_at, |at| at.min(opened_at))).await?;
+        if first_write.is_none()
+            && let Some(base) = catalog.chain_to(end).first()
+        {
+            self.backups.reaches(shared.map_or(0, |_| end.index));
+            self.backups.progress.lock().base_time = base.name.made().unwrap_or(0);
+            return Ok(None);
+        }
+        // A copy that lacks writes of its parent never supersedes it.
+        let fork = shared.map(|_| end).unwrap_or_default();
+        Ok(Some(Marker {
+            timeline: hex(&related_id(parent)?),
+            reason: Reason::Copy,
+            other: parent.to_owned(),
+            index: fork.index,
+            supersedes: fork.time,
+            time: first_write.and_then(|(_, time)| time).unwrap_or(fork.time.saturating_add(1)),
+        }))
+    }
+
+    async fn save(&self, file: &TimelineFile) -> Result<()> {
+        let (replica, text) = (self.backups.replica.clone(), file.to_string());
+        self.backups
+            .run_blocking(move || replica.identity.save_file(TimelineFile::NAME, &text, true))
+            .await
+    }
+}

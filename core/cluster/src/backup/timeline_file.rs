@@ -1,0 +1,81 @@
+//! [`TimelineFile`]: records the timeline of a data directory, and reveals that it was copied.
+
+use std::fmt;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use quorumlite_archive::{Marker, Reason, microseconds, related_id};
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::host::disk::backup_failed;
+
+use crate::directory::{DataDirectory, hex};
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct TimelineFile {
+    pub cluster: String,
+    /// The [`TimelineFile::identity_of`] the directory that writes the timeline. Empty until the
+    /// directory is first opened with backups.
+    pub writer: String,
+    /// The start of the timeline, unless it is the cluster's first.
+    pub origin: Option<Marker>,
+}
+
+impl TimelineFile {
+    pub(crate) const NAME: &str = "quorumlite.timeline";
+
+    /// Reads the file in `dir`. A file from another cluster counts as missing. Blocks.
+    pub(crate) fn load(dir: &Path, cluster: String) -> Result<TimelineFile> {
+        let path = dir.join(Self::NAME);
+        let bytes = match std::fs::read(&path) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(|e| backup_failed("read", &path, e))?,
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let mut lines = text.strip_prefix(cluster.as_str()).unwrap_or_default().lines().skip(1);
+        let writer = lines.next().unwrap_or_default().to_owned();
+        Ok(TimelineFile { cluster, writer, origin: lines.next().and_then(Marker::parse) })
+    }
+
+    /// Starts the timeline of a cluster that is recovered from `old` at log `index`, and returns
+    /// the new cluster's ID. As after a restore, its backups supersede those of `old`. Blocks.
+    pub(crate) fn continue_after_recovery(
+        directory: &DataDirectory,
+        old: &[u8; 16],
+        index: u64,
+    ) -> Result<[u8; 16]> {
+        let other = Self::load(directory.path(), hex(old))?.timeline().to_owned();
+        let (id, time) = (related_id(&other)?, microseconds(env::wall_clock()));
+        let (timeline, reason) = (hex(&id), Reason::Restore);
+        let file = TimelineFile {
+            cluster: timeline.clone(),
+            writer: Self::identity_of(directory.path()),
+            origin: Some(Marker { timeline, reason, other, index, supersedes: time, time }),
+        };
+        directory.save_file(Self::NAME, &file.to_string(), true).map(|()| id)
+    }
+
+    /// The inode and birth time of the log's folder, which survive a rename or a remount but not a
+    /// copy. Unavailable parts are 0. Blocks.
+    pub(crate) fn identity_of(dir: &Path) -> String {
+        let metadata = std::fs::metadata(dir.join("log")).ok();
+        #[cfg(unix)]
+        let inode = metadata.as_ref().map_or(0, std::os::unix::fs::MetadataExt::ino);
+        #[cfg(not(unix))]
+        let inode = 0;
+        let born = metadata.and_then(|found| found.created().ok()).map_or(0, microseconds);
+        format!("{inode} {born}")
+    }
+
+    /// The name of the timeline's folder.
+    pub(crate) fn timeline(&self) -> &str {
+        self.origin.as_ref().map_or(self.cluster.as_str(), |origin| origin.timeline.as_str())
+    }
+}
+
+impl fmt::Display for TimelineFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}\n{}", self.cluster, self.writer)?;
+        self.origin.iter().try_for_each(|origin| writeln!(f, "{origin}"))
+    }
+}

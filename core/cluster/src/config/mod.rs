@@ -1,0 +1,558 @@
+//! [`Config`]: the options of `Node::open`.
+//!
+//! Each method in the "Options" block is an option in every language and in the command line tool.
+//! Run `make generate` after changing one (see `CONTRIBUTING.md`).
+
+pub mod http_options;
+mod sharing;
+mod testing;
+mod validate;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::host;
+use quorumlite_base::host::temporary_folder::TemporaryFolder;
+use quorumlite_base::role::Role;
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
+use quorumlite_sqlite::sqlite_defaults;
+use quorumlite_transport::Security;
+pub use sharing::Ports;
+
+use crate::config::http_options::HttpOptions;
+use crate::import_file::ImportFile;
+use crate::webhook::WebhookOptions;
+use quorumlite_archive::{Backups, Restore};
+
+/// The options for opening a node. Only the data directory is required.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Config {
+    #[doc(hidden)]
+    pub dir: PathBuf,
+    #[doc(hidden)]
+    pub boot: Option<PathBuf>,
+    pub(crate) import_file: Option<PathBuf>,
+    /// The state of `import_file` when the node started, unless it was empty.
+    pub(crate) inspected: Option<ImportFile>,
+    pub(crate) backups: Option<Backups>,
+    #[doc(hidden)]
+    pub restore: Option<Restore>,
+    #[doc(hidden)]
+    pub node_id: Option<String>,
+    #[doc(hidden)]
+    pub listen: Option<String>,
+    #[doc(hidden)]
+    pub advertise: Option<String>,
+    #[doc(hidden)]
+    pub join: Vec<String>,
+    #[doc(hidden)]
+    pub peers: Vec<String>,
+    security: Security,
+    accepted_secrets: Secrets,
+    /// A [`Security::Token`].
+    token: Option<Security>,
+    ca: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
+    pub(crate) insecure: bool,
+    pub(crate) announce: bool,
+    pub(crate) read_leases: bool,
+    #[doc(hidden)]
+    pub database: Option<String>,
+    #[doc(hidden)]
+    pub socket: bool,
+    #[doc(hidden)]
+    pub role: Role,
+    pub(crate) keeps_role: bool,
+    pub(crate) failure_domain: String,
+    #[doc(hidden)]
+    pub voters: Option<u32>,
+    #[doc(hidden)]
+    pub timeout: Duration,
+    /// Whether `timeout` was passed, and is not just the default.
+    #[doc(hidden)]
+    pub has_timeout: bool,
+    #[doc(hidden)]
+    pub consistency: Consistency,
+    pub(crate) max_database_bytes: Option<u64>,
+    pub(crate) max_log_bytes: u64,
+    pub(crate) check_interval: Duration,
+    pub(crate) webhooks: WebhookOptions,
+    #[doc(hidden)]
+    pub http: HttpOptions,
+    rqlite_defaults: bool,
+    secure_delete: bool,
+    exclusive: bool,
+    #[doc(hidden)]
+    pub client_only: bool,
+    #[doc(hidden)]
+    pub through_socket: bool,
+    /// The ports of the previous owner, if this open is a takeover.
+    #[doc(hidden)]
+    pub takeover: Option<Ports>,
+    #[doc(hidden)]
+    pub pretended_feature_versions: Option<(u32, u32)>,
+    pub(crate) pretended_clock_us: Option<i64>,
+}
+
+#[derive(Clone, PartialEq)]
+struct Secrets(Vec<String>);
+
+impl std::fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "({} hidden)", self.0.len())
+    }
+}
+
+/// # Options
+impl Config {
+    /// The node's name in its cluster: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. By default a
+    /// name is generated once and stored in the data directory.
+    pub fn node_id(mut self, id: impl Into<String>) -> Self {
+        self.node_id = Some(id.into());
+        self
+    }
+
+    /// The address (`host:port`) on which to accept connections from other nodes. Without it, the
+    /// node is standalone and does not use the network.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.listen = Some(address.into());
+        self
+    }
+
+    /// The address (`host:port`) at which other nodes reach this one. The default is `listen`.
+    pub fn advertise(mut self, address: impl Into<String>) -> Self {
+        self.advertise = Some(address.into());
+        self
+    }
+
+    /// Addresses of members of the cluster to join. Joining again is harmless, and a node with this
+    /// option never bootstraps a new cluster. A service name such as `_quorumlite._tcp.example.com`
+    /// stands for the nodes in its DNS SRV records. The second node of a cluster votes only once a
+    /// third has joined, or after `Node::promote`.
+    ///
+    /// Service names need the Cargo feature `dns-srv`, which is on by default.
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.join = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// The addresses of all initial nodes of the cluster, including this one. Give each node the
+    /// same list. They may start in any order. The first start needs all of them; later starts need
+    /// only a majority.
+    pub fn peers(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.peers = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// A secret that all nodes share. It encrypts and authenticates their connections.
+    pub fn secret(mut self, secret: impl Into<String>) -> Self {
+        self.security = Security::Secret(secret.into(), Vec::new());
+        self
+    }
+
+    /// The PEM file of the certificate authority that signed every node's certificate. Use it with
+    /// `cert` and `key`, instead of `secret`.
+    pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
+        self.ca = Some(file.into());
+        self
+    }
+
+    /// The PEM file of this node's certificate chain.
+    pub fn cert(mut self, file: impl Into<PathBuf>) -> Self {
+        self.cert = Some(file.into());
+        self
+    }
+
+    /// The PEM file of this node's private key.
+    pub fn key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.key = Some(file.into());
+        self
+    }
+
+    /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port can
+    /// then read and write.
+    pub fn insecure(mut self, insecure: bool) -> Self {
+        self.insecure = insecure;
+        self
+    }
+
+    /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner with
+    /// `join` and without `listen` is a dial-out replica, which accepts no connections.
+    pub fn role(mut self, role: Role) -> Self {
+        self.role = role;
+        self
+    }
+
+    /// How long opening waits for the node to join and be ready, and the default timeout of every
+    /// call. The default is 10 seconds and the maximum is one day.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self.has_timeout = true;
+        self
+    }
+
+    /// The consistency level of reads that do not specify one.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency;
+        self
+    }
+
+    /// The size in bytes that the Raft log may reach before its applied and durable entries are
+    /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is used.
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.max_log_bytes = bytes;
+        self
+    }
+
+    /// How often this node scrubs its files: from one second to one day, which is the default. It then
+    /// verifies all pages in the background, and repairs damaged ones from another node.
+    pub fn check_interval(mut self, interval: Duration) -> Self {
+        self.check_interval = interval;
+        self
+    }
+
+    /// A label of at most 64 bytes for the node's machine, rack or zone. A cluster that maintains
+    /// its voters automatically spreads them across the labels.
+    pub fn failure_domain(mut self, label: impl Into<String>) -> Self {
+        self.failure_domain = label.into();
+        self
+    }
+
+    /// The number of voters in a cluster that this node bootstraps: 3, 5, 7 or 9. Further members
+    /// are learners, and one of them replaces a voter that is unreachable for 30 seconds. By
+    /// default every node opened as a voter votes. To change an existing cluster, use
+    /// `Node::keep_voters`.
+    pub fn voters(mut self, count: u32) -> Self {
+        self.voters = Some(count);
+        self
+    }
+
+    /// Announces the node on the local network by multicast DNS once it is a member. Other nodes
+    /// find it with `_quorumlite._tcp.local` in `join`. This requires a secret or certificates.
+    ///
+    /// It needs the Cargo feature `mdns`, which is on by default.
+    pub fn announce(mut self, announce: bool) -> Self {
+        self.announce = announce;
+        self
+    }
+
+    /// Lets other processes and the command line tool use the node, through a socket in the data
+    /// directory that only the same user can open. Turning it off implies `exclusive`. Android and
+    /// iOS have no such socket. If a process opens a directory twice, the first call decides.
+    pub fn socket(mut self, socket: bool) -> Self {
+        self.socket = socket;
+        self
+    }
+
+    /// An SQLite file, such as a backup, that initializes an empty data directory, for a standalone
+    /// node or the first node of a new cluster. It is ignored if the directory already has a
+    /// database. The file is only read, and must not change meanwhile.
+    pub fn boot(mut self, file: impl Into<PathBuf>) -> Self {
+        self.boot = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// Backs up the cluster to an object store or a directory while this node leads, so set it on
+    /// every voter. Writes never wait for a backup. Failures are retried, and reported by
+    /// [`Status::backup_error`](quorumlite_base::status::Status::backup_error) and as events.
+    ///
+    /// It needs the Cargo feature `object-store`, which is on by default.
+    pub fn backups(mut self, backups: Backups) -> Self {
+        self.backups = Some(backups.anchored());
+        self
+    }
+
+    /// Backups that initialize an empty data directory, for a standalone node or the first node of
+    /// a new cluster. They are ignored if the directory already has a database. The time to restore
+    /// does not count towards `timeout`.
+    pub fn restore(mut self, restore: Restore) -> Self {
+        self.restore = Some(restore.anchored());
+        self
+    }
+
+    /// The secrets that sign webhooks, by name. A secret is `whsec_` followed by a key in base64.
+    /// Feeds store only the name, so give every voter the same credentials.
+    pub fn credentials(mut self, secrets: BTreeMap<String, String>) -> Self {
+        self.webhooks.credentials = secrets;
+        self
+    }
+
+    /// The PEM file of the certificate authorities to trust for webhooks, instead of the system's.
+    pub fn webhook_ca(mut self, file: impl Into<PathBuf>) -> Self {
+        self.webhooks.ca = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the client certificate chain for webhooks. Use it with `webhook_key`.
+    pub fn webhook_cert(mut self, file: impl Into<PathBuf>) -> Self {
+        self.webhooks.cert = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the private key of `webhook_cert`.
+    pub fn webhook_key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.webhooks.key = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+    /// default the node serves no HTTP. An address other than loopback needs `http_users`. Android
+    /// and iOS have no HTTP server.
+    ///
+    /// Call `quorumlite_http::install()` first.
+    pub fn http(mut self, address: impl Into<String>) -> Self {
+        self.http.address = Some(address.into());
+        self
+    }
+
+    /// The URL at which clients reach this node, for redirects and member lists. By default it is
+    /// derived from `http`, with the host of `advertise` in place of a wildcard address.
+    pub fn http_advertise(mut self, url: impl Into<String>) -> Self {
+        self.http.advertise = Some(url.into().trim_end_matches('/').to_owned());
+        self
+    }
+
+    /// The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded when
+    /// it changes.
+    pub fn http_users(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.users = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// Allows HTTP on an address other than loopback without `http_users`. Anyone who can reach the
+    /// port can then read and write.
+    pub fn http_allow_anonymous(mut self, allow: bool) -> Self {
+        self.http.allow_anonymous = allow;
+        self
+    }
+
+    /// The PEM file of the certificate chain for HTTPS. Use it with `http_key`.
+    pub fn http_cert(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.cert = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the private key of `http_cert`.
+    pub fn http_key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.key = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the authorities that sign client certificates. HTTPS clients must then
+    /// present one.
+    pub fn http_client_ca(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.client_ca = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The origins of web pages that may call the HTTP API (CORS), such as
+    /// `https://app.example.com`. By default only the console may.
+    pub fn http_origins(mut self, origins: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.http.origins = origins.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Additional host names under which clients reach the HTTP server, such as that of a proxy.
+    pub fn http_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.http.hosts = hosts.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are stored,
+    /// instead of converting them as rqlite does.
+    pub fn http_stored_values(mut self, stored: bool) -> Self {
+        self.http.stored_values = stored;
+        self
+    }
+
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the statements of
+    /// this handle and of its HTTP server.
+    pub fn rqlite_defaults(mut self, enabled: bool) -> Self {
+        self.rqlite_defaults = enabled;
+        self
+    }
+
+    /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of this
+    /// handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    pub fn secure_delete(mut self, enabled: bool) -> Self {
+        self.secure_delete = enabled;
+        self
+    }
+
+    /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open, instead
+    /// of sharing that process's node. Later processes can still share this one's.
+    pub fn exclusive(mut self, exclusive: bool) -> Self {
+        self.exclusive = exclusive;
+        self
+    }
+
+    /// Other secrets that peers may present. To rotate `secret`, restart the nodes one at a time in
+    /// three rounds: accept the new secret; present it and accept the old one; drop the old one.
+    pub fn accepted_secrets(mut self, list: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.accepted_secrets = Secrets(list.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// The limit in bytes for the size of each database. Writes that would make one larger fail with
+    /// `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value applies. By
+    /// default there is no limit.
+    pub fn max_database_bytes(mut self, bytes: u64) -> Self {
+        self.max_database_bytes = Some(bytes);
+        self
+    }
+
+    /// The SQLite file that an application has used so far. The node that creates the cluster
+    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and the
+    /// file may be missing or empty. If it holds other data than was imported, opening fails with
+    /// `CONFIG_LOAD`.
+    pub fn import_file(mut self, file: impl Into<PathBuf>) -> Self {
+        self.import_file = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// A device's token from `Node::issue_token`, in place of `secret`
+    /// or certificates. It needs `join` and the learner role, and excludes `listen`.
+    pub fn token(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(Security::Token(token.into()));
+        self
+    }
+
+    /// Lets this member take a read lease while it reads at `acknowledged`, so that those reads use
+    /// no network. Writes on all nodes then wait until this one has applied them. It is on by
+    /// default; turn it off on a distant member whose reads may be slow.
+    pub fn read_leases(mut self, read_leases: bool) -> Self {
+        self.read_leases = read_leases;
+        self
+    }
+
+    /// The database that this handle or connection uses, which must exist. The default is `main`, or on a
+    /// device whose token does not cover that, the first database that the token names.
+    pub fn database(mut self, name: impl Into<String>) -> Self {
+        self.database = Some(name.into());
+        self
+    }
+}
+
+impl Config {
+    /// The options of a standalone node in `dir`, which is created if it does not exist. A relative
+    /// path is resolved against the current working directory now.
+    pub fn new(dir: impl Into<PathBuf>) -> Self {
+        let dir = dir.into();
+        Config {
+            dir: if TemporaryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
+            boot: None,
+            import_file: None,
+            inspected: None,
+            backups: None,
+            restore: None,
+            node_id: None,
+            listen: None,
+            advertise: None,
+            join: Vec::new(),
+            peers: Vec::new(),
+            security: Security::Plain,
+            accepted_secrets: Secrets(Vec::new()),
+            token: None,
+            ca: None,
+            cert: None,
+            key: None,
+            insecure: false,
+            announce: false,
+            read_leases: true,
+            database: None,
+            socket: true,
+            role: Role::Voter,
+            keeps_role: false,
+            failure_domain: String::new(),
+            voters: None,
+            timeout: Duration::from_secs(10),
+            has_timeout: false,
+            consistency: Consistency::Session,
+            max_database_bytes: None,
+            max_log_bytes: 32 * 1024 * 1024,
+            check_interval: Duration::from_secs(24 * 3600),
+            webhooks: WebhookOptions::default(),
+            http: HttpOptions {
+                allow_anonymous: false,
+                stored_values: false,
+                ..HttpOptions::default()
+            },
+            rqlite_defaults: false,
+            secure_delete: false,
+            exclusive: false,
+            client_only: false,
+            through_socket: false,
+            takeover: None,
+            pretended_feature_versions: None,
+            pretended_clock_us: None,
+        }
+    }
+
+    /// Moves the node to a temporary folder. Its log is kept small, because it is never
+    /// replayed.
+    #[doc(hidden)]
+    pub fn in_memory(mut self, dir: &Path) -> Self {
+        self.dir = dir.to_owned();
+        self.max_log_bytes = self.max_log_bytes.min(1 << 20);
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn at(mut self, dir: PathBuf) -> Self {
+        self.dir = dir;
+        self
+    }
+
+    /// The data directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Encrypts and authenticates all connections with these PEM files, replacing any earlier
+    /// [`secret`](Config::secret).
+    pub fn certificates(
+        mut self,
+        ca: impl Into<PathBuf>,
+        cert: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        self.security =
+            Security::Certificates { ca: ca.into(), cert: cert.into(), key: key.into() };
+        self
+    }
+
+    /// Keeps the role with which an existing member was last opened, ignoring
+    /// [`role`](Config::role). This is for tools that open a directory briefly.
+    pub fn keep_role(mut self) -> Self {
+        self.keeps_role = true;
+        self
+    }
+
+    /// Only connects to a running node, and never takes over. Opening fails with `ATTACH_FAILED` if
+    /// no process has the directory open.
+    pub fn client_only(mut self, client_only: bool) -> Self {
+        self.client_only = client_only;
+        self
+    }
+
+    /// The settings that these options give to statements.
+    #[doc(hidden)]
+    pub fn settings(&self) -> ConnectionSettings {
+        let settings = self.rqlite_defaults.then(sqlite_defaults).unwrap_or_default();
+        settings.with(ConnectionSetting::SecureDelete, self.secure_delete.then_some(true))
+    }
+
+    /// Whether these are the options of a dial-out replica.
+    #[doc(hidden)]
+    pub fn is_dial_out(&self) -> bool {
+        self.role == Role::Learner && self.listen.is_none() && !self.join.is_empty()
+    }
+
+    /// Whether a cluster that this node creates starts from a backup or an imported file.
+    pub(crate) fn has_initial_data(&self) -> bool {
+        self.restore.is_some() || self.inspected.is_some()
+    }
+}

@@ -1,0 +1,209 @@
+//! [`Source`]: serves a member's log and pages to dial-out replicas.
+//!
+//! Each request carries the replica's position. The member remembers no replica and waits for none.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::token::Device;
+use quorumlite_transport::{Peer, recheck_compatible};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::images::Images;
+use crate::codec;
+use crate::proto::{FollowRequest, FollowResponse, Method, PinImageRequest};
+use crate::replica::Replica;
+use crate::routing::deadline::deadline;
+use crate::routing::reads::Reads;
+use quorumlite_consensus::{LEADER_TIMEOUT, not_ready, other_history};
+
+/// How long this member may take to catch up with a replica that comes from another.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) struct Source {
+    replica: Arc<Replica>,
+    reads: Arc<Reads>,
+    images: Images,
+    stopped: CancellationToken,
+}
+
+impl Source {
+    pub(crate) fn new(replica: &Arc<Replica>, reads: &Arc<Reads>) -> Arc<Self> {
+        Arc::new(Self {
+            replica: replica.clone(),
+            reads: reads.clone(),
+            images: Images::new(replica.consensus.clone()),
+            stopped: CancellationToken::new(),
+        })
+    }
+
+    /// Serves until `stop`, which ends the waiting polls so that they do not delay the shutdown.
+    pub(crate) fn start(self: Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
+        let stop = stop.clone();
+        env::spawn_tracked(tasks, async move {
+            stop.run_until_cancelled(self.images.expire()).await;
+            self.stopped.cancel();
+            self.images.release();
+        });
+    }
+
+    /// Answers `Follow`, `PinImage` or `FetchPages`.
+    pub(crate) async fn handle(&self, peer: &Peer, method: Method, body: Bytes) -> Result<Bytes> {
+        let answer = async {
+            self.check_serving()?;
+            match method {
+                Method::Follow => self.follow(peer, codec::decode(body, "a poll")?).await,
+                Method::PinImage => {
+                    let PinImageRequest { min_index } = codec::decode(body, "a snapshot request")?;
+                    self.catch_up_with(min_index).await?;
+                    Ok(match peer.device.clone() {
+                        Some(device) => {
+                            codec::encode(&self.replica.consensus.view_for(device).await?)
+                        }
+                        None => codec::encode(&self.images.pin(min_index).await?),
+                    })
+                }
+                _ => self.images.fetch(codec::decode(body, "a request for pages")?).await,
+            }
+        };
+        let answer = self.stopped.run_until_cancelled(answer).await;
+        let answer =
+            answer.unwrap_or_else(|| Err(Error::closed())).map_err(|e| match e.code() {
+                ErrorCode::CorruptionHistory
+                | ErrorCode::ForbiddenToken
+                | ErrorCode::NoLeader
+                | ErrorCode::SnapshotReplaced => e,
+                // The advice in these messages is for this member's application.
+                ErrorCode::NotAMember => self.unavailable("it is no longer in the cluster"),
+                ErrorCode::Closed => self.unavailable("it is closing"),
+                _ => self.unavailable(e.message()),
+            })?;
+        // The answer may contain a feature version that was raised meanwhile.
+        recheck_compatible(&*self.replica.identity, peer)?;
+        Ok(answer)
+    }
+
+    /// The replica must not mistake this member's failure for its own.
+    fn unavailable(&self, reason: &str) -> Error {
+        not_ready(&format!("member {:?} reports: {reason}", self.replica.node_id()))
+    }
+
+    /// Sends replicas to another member if this one does not apply entries.
+    fn check_serving(&self) -> Result<()> {
+        self.replica.check_running()?;
+        self.replica.check_not_claimed()?;
+        let database = self.replica.consensus.database();
+        match database.health().get().is_paused() || database.applied_index() == 0 {
+            true => Err(not_ready("it is not applying the log at the moment")),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until this member has applied `index`, which a replica has.
+    async fn catch_up_with(&self, index: u64) -> Result<()> {
+        if self.replica.consensus.database().applied_index() >= index {
+            return Ok(());
+        }
+        let deadline = env::now() + CATCH_UP_TIMEOUT;
+        if self.reads.shared_read_index(Consistency::Linearizable, deadline).await? < index {
+            return Err(other_history(index));
+        }
+        self.replica.wait_applied(index, deadline).await
+    }
+
+    async fn follow(&self, peer: &Peer, request: FollowRequest) -> Result<Bytes> {
+        let (consensus, received) = (&self.replica.consensus, env::now());
+        let (after, device) = (request.applied.map_or(0, |at| at.index), peer.device.as_ref());
+        self.catch_up_with(after).await?;
+        let check = || match device {
+            Some(device) => consensus.entries_for(device, request.applied).map(|it| it.is_none()),
+            None => consensus.replica_needs_pages(&request, peer.build.oldest_feature_version),
+        };
+        let needs_pages = check()? || {
+            self.wait_for_news(device, after, request.term, deadline(request.wait_ms)).await?;
+            check()?
+        };
+        let (leader, term) = consensus.leadership.leader_in_term().unwrap_or_default();
+        // In this order, so that the replica never understates its staleness.
+        let mut response = FollowResponse {
+            held_us: env::since(received).as_micros() as u64,
+            staleness_us: consensus.reads.staleness().map(|age| age.as_micros() as u64),
+            applied_index: self.last_index(device)?,
+            needs_pages,
+            leader,
+            term,
+            ..Default::default()
+        };
+        if env::InjectedBug::ServeUncommitted.is_active() {
+            response.applied_index = consensus.last_log_index();
+        }
+        match device {
+            _ if needs_pages || request.wait_ms == 0 || after >= response.applied_index => {}
+            None => consensus.read_entries(after + 1, &mut response).await,
+            Some(device) => match consensus.entries_for(device, request.applied)? {
+                // The entry is being applied, and the next poll gets it.
+                Some(indexes) if indexes.is_empty() => {}
+                indexes => {
+                    response.entries =
+                        consensus.read_for(device.id, indexes.unwrap_or_default()).await;
+                    response.needs_pages = response.entries.is_empty();
+                }
+            },
+        }
+        Ok(codec::encode(&response))
+    }
+
+    /// The log index that a replica must reach to be as current as this member.
+    fn last_index(&self, device: Option<&Device>) -> Result<u64> {
+        let consensus = &self.replica.consensus;
+        device.map_or_else(
+            || Ok(consensus.database().applied_index()),
+            |it| consensus.last_index_for(it),
+        )
+    }
+
+    /// Waits until an entry for the replica is applied after `index`, or the leader is not that of `term`.
+    async fn wait_for_news(
+        &self,
+        device: Option<&Device>,
+        index: u64,
+        term: u64,
+        deadline: Instant,
+    ) -> Result<()> {
+        let consensus = &self.replica.consensus;
+        let (mut applied, mut leader) =
+            (consensus.apply.applied(), consensus.leadership.watch_leader());
+        let token = device.map(|it| consensus.database().token_of(it, consensus.log_time_us()));
+        let patterns = token.transpose()?.map(|token| token.databases).unwrap_or_default();
+        let mut commits = consensus.pages.index.subscribe(&patterns);
+        let mut awaited = None;
+        while consensus.leadership.leader_in_term().map_or(0, |(_, term)| term) == term
+            && env::now() < deadline
+        {
+            let applied_index = *applied.borrow_and_update();
+            awaited = awaited.or(Some(self.last_index(device)?).filter(|last| *last > index));
+            if awaited.is_some_and(|awaited| awaited <= applied_index) {
+                break;
+            }
+            let changes = commits.iter_mut().map(|channel| channel.changed());
+            let mut changes: FuturesUnordered<_> = changes.collect();
+            // Nothing reports that a leader has fallen silent.
+            let next_check = deadline.min(env::now() + env::coalesced_delay(LEADER_TIMEOUT));
+            tokio::select! {
+                biased;
+                Ok(()) = applied.changed(), if device.is_none() || awaited.is_some() => {}
+                Some(Ok(())) = changes.next() => {}
+                _ = leader.changed(next_check) => {}
+            }
+            self.check_serving()?;
+        }
+        Ok(())
+    }
+}

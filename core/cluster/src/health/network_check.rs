@@ -1,0 +1,68 @@
+//! The task that decides when to probe the [network paths](crate::peers::network_paths), and acts on the results.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_transport::Lane;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument;
+
+use crate::databases::LeaseTable;
+use crate::peers::Peers;
+use quorumlite_consensus::MemberEntry;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(400);
+/// A member is a suspect if it has answered no entry, write or grant for this long, besides round trips.
+const OVERDUE_TIME: Duration = Duration::from_millis(300);
+/// The pause after a round is this many times as long as its fastest probe, to spare a slow link.
+const PAUSE_FACTOR: u32 = 4;
+
+/// Runs until `stop` is cancelled.
+pub(crate) fn start(
+    peers: &Arc<Peers>,
+    leases: &Arc<LeaseTable>,
+    tasks: &TaskTracker,
+    stop: &CancellationToken,
+) {
+    let peers = peers.clone();
+    let leases = leases.clone();
+    let task = async move {
+        while peers.replica.stopped().is_none() && !InjectedBug::IgnoreLostPackets.is_active() {
+            let interval = env::coalesced_delay(CHECK_INTERVAL);
+            _ = env::timeout(interval, peers.paths.round_requested()).await;
+            peers.replica.client.resumed().await;
+            check(&peers, &leases).await;
+        }
+    };
+    env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(task).in_current_span());
+}
+
+/// Runs a round if there is a reason for one.
+async fn check(peers: &Peers, leases: &LeaseTable) {
+    let paths = &peers.paths;
+    let consensus = &peers.replica.consensus;
+    let overdue = consensus.membership.others().filter(|member| is_overdue(peers, leases, member));
+    let overdue = overdue.map(|member| member.node_id).collect();
+    let affected_before = paths.affected_members();
+    let Some(fastest) = paths.probe_suspects(overdue).await else { return };
+    if paths.affected_members() != affected_before {
+        // The events follow from a poll.
+        peers.poll_soon();
+    }
+    if paths.is_faulty() && consensus.leadership.is_leader_with_quorum() {
+        tracing::warn!("this leader resigns, because its network loses large packets");
+        consensus.leadership.resign().await;
+    }
+    env::sleep(fastest * PAUSE_FACTOR).await;
+}
+
+fn is_overdue(peers: &Peers, leases: &LeaseTable, member: &MemberEntry) -> bool {
+    let replica = &peers.replica;
+    let address = replica.consensus.membership.address_of(member);
+    let round_trip = peers.answer(&member.node_id).map_or(Duration::ZERO, |pong| pong.round_trip);
+    let unanswered = replica.client.unanswered_for(&address, Lane::Data);
+    let waited = unanswered.max(leases.unconfirmed_for(&member.node_id));
+    peers.paths.is_connected(member) && waited >= OVERDUE_TIME + 2 * round_trip
+}

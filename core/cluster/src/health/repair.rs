@@ -1,0 +1,128 @@
+//! [`Repair`]: replaces a damaged system database with that of another member.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::{Error, ErrorCode};
+use quorumlite_base::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument;
+
+use super::observer::Observer;
+use crate::proto::PingResponse;
+use quorumlite_consensus::{Consensus, MemberEntry};
+
+/// The bounds of the pause between attempts. It also grows after successful ones, which a bad disk would
+/// make frequent.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// A donor that has sent nothing for this long must answer a ping.
+const DONOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) struct Repair {
+    consensus: Arc<Consensus>,
+    observer: Arc<Observer>,
+    /// Why the last attempt failed.
+    error: Mutex<Option<String>>,
+}
+
+impl Repair {
+    pub(crate) fn new(consensus: &Arc<Consensus>, observer: &Arc<Observer>) -> Arc<Repair> {
+        Arc::new(Repair {
+            consensus: consensus.clone(),
+            observer: observer.clone(),
+            error: Mutex::default(),
+        })
+    }
+
+    /// Repairs until the node stops.
+    pub(crate) fn start(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
+        let span = tracing::info_span!("cluster", node = self.consensus.node_id());
+        let (this, stop) = (self.clone(), stop.clone());
+        let task = async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                _ = this.consensus.stopped() => {}
+                () = Box::pin(this.repair_when_needed()) => {}
+            }
+        };
+        env::spawn_tracked(tasks, task.instrument(span));
+    }
+
+    /// See `Status::damage`.
+    pub(super) fn damage(&self) -> Option<String> {
+        let evidence = self.consensus.database().health().get().damage?;
+        Some(match self.error.lock().as_deref() {
+            Some(reason) => format!("{evidence}. It is not repaired yet: {reason}"),
+            None => format!("{evidence}. It is being repaired"),
+        })
+    }
+
+    async fn repair_when_needed(&self) {
+        let health = self.consensus.database().health();
+        let (mut condition, mut attempts, mut next) = (health.watch(), 0_u32, env::now());
+        while condition.wait_for(|now| now.damage.is_some()).await.is_ok() {
+            self.observer.observe();
+            if self.consensus.leadership.is_leader() {
+                // The pings show which successors are quarantined too.
+                self.donors().await;
+                self.consensus.leadership.step_down().await;
+            }
+            if env::now() > next + MAX_BACKOFF {
+                attempts = 0;
+            }
+            env::sleep_until(next).await;
+            if !InjectedBug::NeverRepair.is_active() {
+                let error = self.take_pages(attempts as usize).await.err();
+                *self.error.lock() = error.filter(|_| health.check_sound().is_err());
+            }
+            next = env::now()
+                + MAX_BACKOFF.min(MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(attempts)));
+            attempts += 1;
+        }
+    }
+
+    /// Makes one attempt. Successive values of `attempt` choose different donors.
+    async fn take_pages(&self, attempt: usize) -> Result<(), String> {
+        let donors = self.donors().await;
+        let Some((donor, pong)) = donors.get(attempt % donors.len().max(1)) else {
+            let advice = "start the other members, or restore a backup";
+            return Err(format!("no healthy member that is as recent has answered: {advice}"));
+        };
+        let taken = self.consensus.take_pages(donor, pong.applied_index, self.abandoned(donor));
+        taken.await.map_err(|e| format!("fetching pages from {} failed: {e}", donor.node_id))
+    }
+
+    /// The other members that answer, are not quarantined, and have applied as much as this one.
+    async fn donors(&self) -> Vec<(MemberEntry, PingResponse)> {
+        let applied = self.consensus.database().applied_index();
+        let asked = self.consensus.membership.others().map(|member| async move {
+            let pong = self.observer.peers.ping_member(&member).await?;
+            (!pong.damaged && pong.applied_index >= applied).then_some((member, pong))
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// Returns when the pages are no longer needed, or `donor` has become unreachable.
+    async fn abandoned(&self, donor: &MemberEntry) -> Error {
+        let mut condition = self.consensus.database().health().watch();
+        let progress = || self.consensus.service.snapshot_progress();
+        let reason = loop {
+            let before = progress();
+            if env::timeout(DONOR_TIMEOUT, condition.wait_for(|now| now.damage.is_none()))
+                .await
+                .is_ok()
+            {
+                break "the pages are no longer needed";
+            }
+            if progress() == before && !self.observer.peers.is_reachable(donor).await {
+                break "it does not respond";
+            }
+        };
+        Error::new(ErrorCode::NotReady, reason)
+    }
+}

@@ -1,0 +1,130 @@
+//! [`PageApplier`]: passes the entries with pages to the store, before the system database records them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumlite_base::env::TaskGroup;
+use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
+use quorumlite_log::Log;
+use quorumlite_pages::Places;
+use quorumlite_pages::proto::Change;
+use quorumlite_pages::store::{self, Store};
+use quorumlite_system::proto::Commits;
+use quorumlite_system::{Catalog, Entry, EntryKind, Writer};
+use tokio::sync::oneshot;
+
+use super::commit_index::CommitIndex;
+use crate::codec;
+use crate::integrity::startup_check::read_error;
+
+/// Gets the changes of each entry of one database, before they reach its file. It must not block, and
+/// is dropped once it returns false.
+pub(crate) type Listener = Box<dyn Fn(u64, &[Change]) -> bool + Send>;
+
+/// Clones share their state.
+#[derive(Clone)]
+pub struct PageApplier {
+    pub(crate) store: Arc<Store>,
+    /// Runs the tasks that take this node's commits to the leader. The committing thread starts them and the
+    /// apply thread finishes them, which saves waking the runtime twice. They have a group of their own,
+    /// because they must not delay Raft.
+    pub commit_tasks: TaskGroup,
+    pub index: Arc<CommitIndex>,
+    /// By the ID of the commits.
+    waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<u64>>>>,
+    /// By database.
+    listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
+}
+
+/// Learns whether some commits are in the log. This makes it safe to send them again: the leader refuses
+/// them if they have committed, and then this node sees them among the entries that it applies.
+pub struct CommitWatch {
+    applier: PageApplier,
+    id: u64,
+    /// Gets the log index. It closes if a snapshot skips entries, among which the commits may be.
+    pub applied: oneshot::Receiver<u64>,
+}
+
+impl PageApplier {
+    /// Opens the store of the data directory `dir`.
+    pub(crate) fn open(dir: &Path, writer: &Writer, log: &Log) -> Result<PageApplier> {
+        let (state, log) = (log.state(), log.clone());
+        let [purged, logged] = [state.purged, state.last].map(|at| at.map_or(0, |at| at.index));
+        let read_entry = move |index| {
+            let record = log.read(index..index + 1, 0).map_err(|e| read_error(&e))?.pop();
+            let record = record.filter(|record| record.index == index);
+            codec::changes_of(&record.ok_or_else(|| codec::malformed("the log"))?.payload)
+        };
+        let (places, indexes) = (Places::load(dir)?, (purged, writer.applied().index(), logged));
+        let store = Store::open(places, writer.catalog()?, indexes, Box::new(read_entry))?.into();
+        let (waiting, listeners, index): (_, _, Arc<CommitIndex>) = Default::default();
+        index.reset(indexes.1);
+        Ok(PageApplier { store, commit_tasks: TaskGroup::new(), index, waiting, listeners })
+    }
+
+    /// See [`Store::has_space`].
+    pub(crate) fn has_space(&self, entries: &[Entry], is_low: bool) -> bool {
+        let changes = commits(entries)
+            .flat_map(|(index, commits)| commits.changes.iter().map(move |change| (index, change)));
+        self.store.has_space(changes, is_low)
+    }
+
+    /// Applies consecutive committed entries, and returns those that have pages.
+    pub(crate) fn apply(&self, entries: &[Entry]) -> Vec<store::Entry> {
+        self.index.record(entries);
+        let (mut changed, mut listeners) = (Vec::new(), self.listeners.lock());
+        for (index, it) in commits(entries).filter(|(_, it)| !it.changes.is_empty()) {
+            let old_names = it.changes.iter().filter_map(|change| change.renamed_from.as_deref());
+            for changes in old_names.map(std::slice::from_ref).chain([&it.changes[..]]) {
+                let name = &changes[0].database;
+                if listeners.get(name).is_some_and(|listener| !listener(index, changes)) {
+                    listeners.remove(name);
+                }
+            }
+            changed.push((index, it.changes.clone()));
+        }
+        drop(listeners);
+        self.store.apply(&changed, entries.last().map_or(0, |last| last.position.index));
+        changed
+    }
+
+    /// Removes the watches of `entries`. The caller must send each its log index once that is applied.
+    pub(crate) fn take_watches(&self, entries: &[Entry]) -> Vec<(oneshot::Sender<u64>, u64)> {
+        let mut waiting = self.waiting.lock();
+        commits(entries).filter_map(|(index, it)| Some((waiting.remove(&it.id)?, index))).collect()
+    }
+
+    /// Continues from the `catalog` of a snapshot at the log index `applied`.
+    pub(crate) fn reset(&self, catalog: Catalog, applied: u64) {
+        self.waiting.lock().clear();
+        self.index.reset(applied.max(self.store.applied()));
+        self.store.reset(catalog, applied);
+    }
+
+    /// Starts to watch for the entry with the commits `id`.
+    pub fn watch(&self, id: u64) -> CommitWatch {
+        let (sender, applied) = oneshot::channel();
+        self.waiting.lock().insert(id, sender);
+        CommitWatch { applier: self.clone(), id, applied }
+    }
+
+    /// Replaces the listener of `database`.
+    pub fn listen(&self, database: &str, listener: Listener) {
+        self.listeners.lock().insert(database.to_owned(), listener);
+    }
+}
+
+impl Drop for CommitWatch {
+    fn drop(&mut self) {
+        self.applier.waiting.lock().remove(&self.id);
+    }
+}
+
+fn commits(entries: &[Entry]) -> impl Iterator<Item = (u64, &Commits)> + Clone {
+    entries.iter().filter_map(|entry| match &entry.kind {
+        EntryKind::Commits(commits) => Some((entry.position.index, commits)),
+        _ => None,
+    })
+}

@@ -1,0 +1,58 @@
+//! Raft: the only crate that names openraft. The leader appends what it has decided, the apply thread
+//! hands committed entries to the files, and the read barrier makes reads linearizable.
+//!
+//! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![warn(unreachable_pub)]
+#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+#![forbid(unsafe_code)]
+
+mod append;
+mod apply;
+mod clock;
+pub mod codec;
+mod commit_search;
+mod compaction;
+mod failure;
+mod follow;
+#[cfg(test)]
+mod fuzz;
+mod handle;
+mod heartbeats;
+pub mod integrity;
+mod leadership;
+mod member;
+mod membership;
+mod network;
+pub mod proto;
+mod pulled_snapshot;
+mod raft;
+mod read;
+mod read_leases;
+mod requested_snapshot;
+mod runtime;
+mod snapshot;
+mod space;
+mod start;
+mod status;
+mod storage;
+mod timing;
+pub mod types;
+mod view;
+
+pub use failure::stopped_maybe_applied;
+pub use follow::other_history;
+pub use member::{DirectoryId, MemberEntry, MemberInfo};
+pub use membership::{CurrentMembership, MemberChange};
+pub use network::addresses::Addresses;
+pub use pulled_snapshot::{IMAGE_RENEWAL, read_pages};
+pub use raft::Consensus;
+pub use raft::Options;
+pub use read::barrier::ReadBarrier;
+pub use read::index::{FollowerAck, ReadIndexes};
+pub use read_leases::Commit;
+pub use snapshot::databases::{Source, fetch_database, with_callback};
+pub use snapshot::io::not_ready;
+pub use timing::{HEARTBEAT, READ_LEASE_TIME, READ_LEASE_WAIT};
+pub use timing::{LEADER_TIMEOUT, transfer_time};

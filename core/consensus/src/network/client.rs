@@ -1,0 +1,464 @@
+//! [`Network`]: Raft's messages to the other nodes, over the transport's lanes: votes and heartbeats
+//! on one connection, entries on another, snapshots on a third, so that none waits for another.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt};
+use openraft::OptionalSend;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::error::Result;
+use quorumlite_system::Database;
+use quorumlite_transport::{CallError, Client, Lane, PendingCall};
+
+use super::addresses::Addresses;
+use super::timestamps::TimestampEcho;
+use crate::codec::{self, directory_to_proto};
+use crate::integrity::history::History;
+use crate::member::DirectoryId;
+use crate::proto::{self, Method};
+use crate::read::freshness::Freshness;
+use crate::read_leases::ReadLeases;
+use crate::snapshot::data::{Snapshot, SnapshotData};
+use crate::snapshot::progress::Transfers;
+use crate::snapshot::retention::LogRetention;
+use crate::snapshot::send;
+use crate::timing::{APPEND_TIMEOUT, HEARTBEAT, HEARTBEAT_TIMEOUT, RPC_TIMEOUT, transfer_time};
+use crate::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
+
+/// The maximum number of appends in flight to one follower.
+const WINDOW: usize = 8;
+/// No entries are read from the log while this many bytes are unacknowledged. The appends of an
+/// earlier stream count against the transport's queue, which is bounded too.
+const WINDOW_BYTES: usize = 32 << 20;
+
+/// The backoff range after a follower rejects an append.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Makes the connections to other nodes.
+#[derive(Clone)]
+pub(crate) struct Network {
+    pub client: Client,
+    pub addresses: Addresses,
+    pub database: Database,
+    pub(crate) freshness: Arc<Freshness>,
+    pub(crate) read_leases: Arc<ReadLeases>,
+    pub history: Arc<History>,
+    pub(crate) transfers: Transfers,
+    pub(crate) retention: LogRetention,
+}
+
+impl Network {
+    fn peer(&self, target: NodeId, info: &SharedInfo, lane: Lane) -> PeerNetwork {
+        PeerNetwork {
+            client: self.client.clone(),
+            addresses: self.addresses.clone(),
+            database: self.database.clone(),
+            freshness: self.freshness.clone(),
+            read_leases: self.read_leases.clone(),
+            history: self.history.clone(),
+            transfers: self.transfers.clone(),
+            retention: self.retention.clone(),
+            fallback: info.address.clone(),
+            directory: info.directory,
+            echo: TimestampEcho::default(),
+            target,
+            lane,
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = PeerNetwork;
+
+    async fn new_client(&mut self, target: NodeId, node: &SharedInfo) -> PeerNetwork {
+        self.peer(target, node, Lane::Data)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: NodeId, node: &SharedInfo) -> PeerNetwork {
+        self.peer(target, node, Lane::Control)
+    }
+
+    async fn new_snapshot_client(&mut self, target: NodeId, node: &SharedInfo) -> PeerNetwork {
+        self.peer(target, node, Lane::Bulk)
+    }
+}
+
+/// Raft's messages to one other node.
+pub(crate) struct PeerNetwork {
+    client: Client,
+    addresses: Addresses,
+    database: Database,
+    freshness: Arc<Freshness>,
+    read_leases: Arc<ReadLeases>,
+    history: Arc<History>,
+    transfers: Transfers,
+    retention: LogRetention,
+    fallback: String,
+    directory: Option<DirectoryId>,
+    echo: TimestampEcho,
+    target: NodeId,
+    lane: Lane,
+}
+
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+
+impl PeerNetwork {
+    fn address(&self) -> String {
+        self.addresses.get(&self.target).unwrap_or_else(|| self.fallback.clone())
+    }
+
+    fn is_absent(&self) -> bool {
+        self.addresses.absences.is_absent(self.target.as_str())
+            && !self.client.is_connected(&self.address(), Lane::Control)
+    }
+
+    async fn post(
+        &self,
+        lane: Lane,
+        method: Method,
+        body: bytes::Bytes,
+        timeout: Duration,
+    ) -> RpcResult<PendingCall> {
+        let address = self.address();
+        self.client
+            .send(&address, Some(self.target.as_str()), lane, method as u32, body, timeout)
+            .await
+            .inspect_err(|_| self.addresses.forget(&self.target, &address))
+            .map_err(rpc_error)
+    }
+
+    async fn call<M: prost::Message + Default>(
+        &self,
+        method: Method,
+        message: &impl prost::Message,
+        timeout: Duration,
+    ) -> RpcResult<M> {
+        let call = self.post(Lane::Control, method, codec::encode(message), timeout).await?;
+        let body = call.wait().await.map_err(rpc_error)?;
+        codec::decode(body, "an answer").map_err(|e| RPCError::Network(NetworkError::new(&e)))
+    }
+
+    async fn vote_round(
+        &self,
+        rpc: VoteRequest<TypeConfig>,
+        pre_vote: bool,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = proto::VoteRequest {
+            vote: Some(codec::vote_to_proto(&rpc.vote)),
+            last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
+            pre_vote,
+            directory: directory_to_proto(self.directory),
+        };
+        let response: proto::VoteResponse = self.call(Method::Vote, &request, RPC_TIMEOUT).await?;
+        // Before Raft counts the vote, and so before this node can acknowledge a write.
+        self.read_leases
+            .extend_horizon(Duration::from_millis(response.read_lease_horizon_ms.into()));
+        if response.read_leases_have_ended {
+            self.read_leases.note_ended_before(rpc.vote.leader_id.term);
+        }
+        let vote = codec::vote_from_proto(response.vote)
+            .map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
+        let last_log_id = response.last_log_id.as_ref().map(codec::log_id_from_proto);
+        Ok(VoteResponse::new(vote, last_log_id, response.granted))
+    }
+}
+
+fn rpc_error(e: CallError) -> RPCError<TypeConfig> {
+    match e {
+        CallError::NotSent(e) => RPCError::Unreachable(Unreachable::new(&e)),
+        CallError::Lost(e) | CallError::TimedOut(e) | CallError::Remote(e) => {
+            RPCError::Network(NetworkError::new(&e))
+        }
+    }
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The timeout for an append on `lane` with `bytes` in flight.
+fn append_timeout(lane: Lane, bytes: usize) -> Duration {
+    match lane {
+        Lane::Control if InjectedBug::ImpatientHeartbeats.is_active() => HEARTBEAT,
+        Lane::Control => HEARTBEAT_TIMEOUT,
+        _ => APPEND_TIMEOUT + transfer_time(bytes),
+    }
+}
+
+/// An append in flight, with the range of log IDs that it carries.
+struct InFlight {
+    bytes: usize,
+    answer: BoxFuture<'static, Result<bytes::Bytes, CallError>>,
+    prev: Option<LogId>,
+    /// The index of its first entry; 0 without one.
+    first: u64,
+    last: Option<LogId>,
+}
+
+impl InFlight {
+    fn finish(
+        self,
+        answer: Result<bytes::Bytes, CallError>,
+        echo: &TimestampEcho,
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let body = answer.map_err(rpc_error)?;
+        let decode = || {
+            let response: proto::AppendResponse = codec::decode(body, "an append response")?;
+            echo.record(response.timestamp);
+            match (response.outcome, self.prev) {
+                (0, _) => Ok(Ok(self.last)),
+                (2, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+                (3, _) => Ok(Err(AppendError::HigherVote(codec::vote_from_proto(response.vote)?))),
+                _ => Err(codec::malformed("an append response")),
+            }
+        };
+        decode().map_err(|e| RPCError::Network(NetworkError::new(&e)))
+    }
+}
+
+fn too_far_behind() -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::from_string("it is too far behind"))
+}
+
+/// Sends appends in order with up to [`WINDOW`] unanswered, and returns their results in order.
+struct Pipeline<'a, S> {
+    network: &'a PeerNetwork,
+    input: S,
+    input_ended: bool,
+    in_flight: VecDeque<InFlight>,
+}
+
+impl<S> Pipeline<'_, S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
+    async fn send(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+        let first = rpc.entries.first().map_or(0, |e| e.log_id.index);
+        if self.network.retention.is_abandoned(first) {
+            return Err(too_far_behind());
+        }
+        let prev = rpc.prev_log_id;
+        // Raft purges unreadable entries only after the stream that needs them has ended.
+        let is_stalled = rpc.entries.is_empty() && self.network.lane == Lane::Data;
+        if is_stalled && self.network.history.is_damaged_after(prev.as_ref()) {
+            return Err(too_far_behind());
+        }
+        let last = rpc.entries.last().map(|e| e.log_id).or(prev);
+        // Followers may learn of the commit before the local log does.
+        if let Some(id) = &rpc.leader_commit {
+            observe(|| Observed::Committed { index: id.index, term: crate::types::term_of(id) });
+        }
+        // Only heartbeats carry the checksum: they are rare and name the last shared entry.
+        let named = prev.as_ref().filter(|_| rpc.entries.is_empty());
+        let prev_checksum = named.and_then(|prev| self.network.history.checksum(prev));
+        let request = proto::AppendRequest {
+            vote: Some(codec::vote_to_proto(&rpc.vote)),
+            prev_log_id: prev.as_ref().map(codec::log_id_to_proto),
+            leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_proto),
+            entries: rpc
+                .entries
+                .iter()
+                .map(|e| proto::Entry {
+                    term: crate::types::term_of(&e.log_id),
+                    index: e.log_id.index,
+                    body: codec::payload_to_bytes(&e.payload),
+                })
+                .collect(),
+            quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),
+            echo: Some(self.network.echo.to_proto()),
+            read_lease_horizon_ms: self.network.read_leases.horizon_ms(),
+            prev_checksum,
+            directory: directory_to_proto(self.network.directory),
+            earlier_feature_versions_upto: match rpc.entries[..] {
+                [] => 0,
+                _ => self.network.database.last_of_earlier_feature_versions(),
+            },
+        };
+        let body = codec::encode(&request);
+        let bytes = body.len();
+        let before: usize = self.in_flight.iter().map(|append| append.bytes).sum();
+        let timeout = append_timeout(self.network.lane, before + bytes);
+        let call = self.network.post(self.network.lane, Method::Append, body, timeout);
+        let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
+        let is_commands =
+            matches!(&rpc.entries[..], [e] if matches!(e.payload, Payload::Normal(_)));
+        if InjectedBug::AnswerBeforeQuorum.is_active() && is_commands && prev == rpc.leader_commit {
+            answer = Box::pin(async { Ok(codec::encode(&proto::AppendResponse::default())) });
+        }
+        self.in_flight.push_back(InFlight { bytes, answer, prev, first, last });
+        Ok(())
+    }
+
+    async fn next(&mut self) -> Option<RpcResult<AppendResult<TypeConfig>>> {
+        loop {
+            let Some(mut oldest) = self.in_flight.pop_front() else {
+                if self.input_ended {
+                    return None;
+                }
+                let rpc = self.input.next().await?;
+                if let Err(e) = self.send(rpc).await {
+                    return Some(Err(e));
+                }
+                continue;
+            };
+            let later: usize = self.in_flight.iter().map(|append| append.bytes).sum();
+            let full = self.input_ended
+                || self.in_flight.len() + 1 >= WINDOW
+                || oldest.bytes + later >= WINDOW_BYTES;
+            let rpc = tokio::select! {
+                biased;
+                answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),
+                rpc = self.input.next(), if !full => rpc,
+                // The answer may take minutes, and the log is not purged before this stream has ended.
+                () = self.network.retention.abandoned(oldest.first) => {
+                    return Some(Err(too_far_behind()));
+                }
+            };
+            self.in_flight.push_front(oldest);
+            match rpc {
+                None => self.input_ended = true,
+                Some(rpc) => {
+                    if let Err(e) = self.send(rpc).await {
+                        // Drain the appends in flight, then end the stream.
+                        tracing::debug!(error = %e, "an append was not sent");
+                        self.input_ended = true;
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for PeerNetwork {
+    type SnapshotData = SnapshotData;
+
+    /// While disconnected, rely on the transport's backoff, which ends when the follower
+    /// reconnects. Raft's cannot be interrupted.
+    fn backoff(&self) -> Option<Backoff> {
+        let (client, address) = (self.client.clone(), self.address());
+        let mut pause = MIN_BACKOFF / 2;
+        let next = move || {
+            let is_refusing = client.is_connected(&address, Lane::Data);
+            pause = if is_refusing { MAX_BACKOFF.min(pause * 2) } else { MIN_BACKOFF };
+            pause
+        };
+        (self.lane == Lane::Data).then(|| Backoff::new(std::iter::repeat_with(next)))
+    }
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let input = futures_util::stream::iter([rpc]);
+        let mut pipeline =
+            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let not_sent = || Err(Unreachable::from_string("the append was not sent").into());
+        pipeline.next().await.unwrap_or_else(not_sent)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        if self.is_absent() {
+            let absent = RPCError::Unreachable(Unreachable::from_string("it is unreachable"));
+            if self.lane == Lane::Control {
+                return Box::pin(async { Err(absent) });
+            }
+            // Raft retries entries at once, so the stream waits before it fails.
+            let failure: BoxStream<'s, _> = Box::pin(futures_util::stream::once(async move {
+                self.addresses.absences.wait(self.target.as_str()).await;
+                Err(absent)
+            }));
+            return Box::pin(async { Ok(failure) });
+        }
+        let pipeline =
+            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let results = futures_util::stream::unfold(Some(pipeline), |state| async move {
+            let mut pipeline = state?;
+            let result = pipeline.next().await?;
+            let proceed = matches!(result, Ok(Ok(_)));
+            Some((result, proceed.then_some(pipeline)))
+        });
+        let results: BoxStream<'s, _> = Box::pin(results);
+        Box::pin(async move { Ok(results) })
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.vote_round(rpc, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.vote_round(rpc, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let sending = async {
+            while self.is_absent() {
+                self.addresses.absences.wait(self.target.as_str()).await;
+            }
+            let (address, target) = (self.address(), self.target.as_str());
+            send::send(
+                &self.client,
+                &self.transfers,
+                &address,
+                target,
+                self.directory,
+                &vote,
+                snapshot,
+            )
+            .await
+        };
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = sending => sent.map(SnapshotResponse::new).map_err(|e| rpc_error(e).into()),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        let request = proto::TransferRequest {
+            from_leader: Some(codec::vote_to_proto(req.from_leader())),
+            to: req.to_node_id().as_str().to_owned(),
+            last_log_id: req.last_log_id().map(codec::log_id_to_proto),
+        };
+        // After a rejection the target waits for the lease to expire, like other voters.
+        let _: proto::SnapshotResponse = self.call(Method::Transfer, &request, RPC_TIMEOUT).await?;
+        Ok(Ok(()))
+    }
+}

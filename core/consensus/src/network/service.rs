@@ -1,0 +1,428 @@
+//! [`RaftService`]: answers Raft's messages from other nodes.
+//!
+//! A joining node answers none until the leader has removed any earlier member with its name.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+};
+use quorumlite_base::env::{self, InjectedBug, blocking};
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::status::SnapshotProgress;
+use quorumlite_pages::store::Store;
+use quorumlite_system::{Database, FeatureVersions};
+use quorumlite_transport::Client;
+use tokio::sync::watch;
+
+use super::client::Network;
+use super::timestamps::FollowerClock;
+use crate::codec;
+use crate::handle::RaftHandle;
+use crate::integrity::history::History;
+use crate::member::{DirectoryId, MemberEntry};
+use crate::network::addresses::Addresses;
+use crate::proto::{self, Method};
+use crate::read::freshness::Freshness;
+use crate::read_leases::ReadLeases;
+use crate::snapshot::databases::MemberSource;
+use crate::snapshot::progress::Transfers;
+use crate::snapshot::receive::SnapshotReceiver;
+use crate::space::check_append;
+use crate::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};
+use crate::types::{self, Entry, NodeId, TypeConfig, Vote};
+
+/// Raft's server side.
+pub struct RaftService {
+    raft: RaftHandle,
+    pub(crate) incoming: SnapshotReceiver,
+    database: Database,
+    /// False while this node is empty and the leader has not admitted it. It may be a member whose
+    /// disk was lost: its vote could then elect a leader without the entries that it had
+    /// acknowledged, and an append would find its log reverted.
+    pub(crate) admitted: Arc<AtomicBool>,
+    /// The time of the last message from a leader. Watchers are notified only after a long silence.
+    contact: watch::Sender<Option<Instant>>,
+    freshness: Arc<Freshness>,
+    read_leases: Arc<ReadLeases>,
+    follower_clock: FollowerClock,
+    /// See [`RaftService::leader_quorum_age`], in milliseconds.
+    leader_quorum_age_ms: AtomicU64,
+    history: Arc<History>,
+    transfers: Transfers,
+    store: Arc<Store>,
+    client: Client,
+    addresses: Addresses,
+    /// What this build can apply.
+    feature_versions: FeatureVersions,
+}
+
+fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::new(ErrorCode::NodeStopped, format!("the node has stopped: {e}")).with_source(e)
+}
+
+/// Rejects an RPC addressed to another directory with this node's name. Raft identifies members by
+/// name and assumes that each remembers what it acknowledged, so a member and its replacement must
+/// never answer for each other.
+fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
+    if recipient.is_empty() || recipient == directory || InjectedBug::EmptyNodeVotes.is_active() {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorCode::NotAMember,
+        "this node has the addressed member's name but a different data directory: one of the two \
+         has replaced the other",
+    ))
+}
+
+impl RaftService {
+    pub(crate) fn new(
+        raft: RaftHandle,
+        incoming: SnapshotReceiver,
+        network: Network,
+        store: Arc<Store>,
+        feature_versions: FeatureVersions,
+    ) -> Self {
+        let Network {
+            database, freshness, read_leases, history, transfers, client, addresses, ..
+        } = network;
+        RaftService {
+            store,
+            client,
+            addresses,
+            raft,
+            incoming,
+            database,
+            admitted: Arc::default(),
+            contact: watch::Sender::new(None),
+            freshness,
+            read_leases,
+            follower_clock: FollowerClock::new(),
+            leader_quorum_age_ms: AtomicU64::new(0),
+            history,
+            transfers,
+            feature_versions,
+        }
+    }
+
+    /// This node has a log, or the leader has made sure that no earlier membership of it is left.
+    pub fn admit(&self) {
+        self.admitted.store(true, Ordering::Release);
+    }
+
+    pub fn is_admitted(&self) -> bool {
+        self.admitted.load(Ordering::Acquire)
+    }
+
+    /// The local error that prevents receiving a snapshot, if any.
+    pub fn snapshot_error(&self) -> Option<Error> {
+        self.incoming.last_error()
+    }
+
+    /// The progress of the current or last incoming snapshot.
+    pub fn snapshot_progress(&self) -> Option<SnapshotProgress> {
+        self.incoming.progress()
+    }
+
+    /// How long the leader had not heard from a majority when it sent its last message. It is zero
+    /// for a leader that has just been elected.
+    pub(crate) fn leader_quorum_age(&self) -> Duration {
+        Duration::from_millis(self.leader_quorum_age_ms.load(Ordering::Relaxed))
+    }
+
+    /// The time of the last message from a leader.
+    pub(crate) fn last_contact(&self) -> Option<Instant> {
+        *self.contact.borrow()
+    }
+
+    /// Notifies when a leader makes contact after a long silence.
+    pub(crate) fn contacts(&self) -> watch::Receiver<Option<Instant>> {
+        self.contact.subscribe()
+    }
+
+    /// Clears the last contact.
+    pub fn forget_leader(&self) {
+        self.contact.send_replace(None);
+    }
+
+    fn record_leader_contact(&self) {
+        self.contact.send_if_modified(|last| {
+            let before = last.replace(env::now());
+            before.is_none_or(|at| env::since(at) >= LEADER_TIMEOUT)
+        });
+    }
+
+    fn check_admitted(&self) -> Result<()> {
+        if self.is_admitted() || InjectedBug::EmptyNodeVotes.is_active() {
+            return Ok(());
+        }
+        Err(Error::new(ErrorCode::NotAMember, "this node has not joined the cluster yet"))
+    }
+
+    /// Handles a history that diverges from `leader`: see [`History::stop`].
+    async fn stop(&self, leader: Vote, what: String) -> Error {
+        let history = self.history.clone();
+        let stopped = blocking::run(move || history.stop(&leader, &what)).await;
+        stopped.unwrap_or_else(|e| Error::closed().with_source(e))
+    }
+
+    /// Handles entries that cannot be decoded. Stops this node if they need a newer version.
+    fn refuse_entries(&self, leader: &Vote, e: Error) -> Error {
+        if e.code() == ErrorCode::FormatTooNew && leader.committed && *leader >= self.vote() {
+            tracing::error!(error = %e, "this node is stopping");
+            self.history.fail(&e);
+        }
+        e
+    }
+
+    /// Rejects entries of a feature version that this build no longer supports. The leader sends a
+    /// snapshot after purging them.
+    fn check_entries_supported(&self, append: &proto::AppendRequest) -> Result<()> {
+        let applied = self.database.applied_index();
+        let lacks =
+            |e: &proto::Entry| e.index > applied && e.index <= append.earlier_feature_versions_upto;
+        if self.feature_versions.has_first() || !append.entries.iter().any(lacks) {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorCode::NotReady,
+            format!(
+                "{:?} no longer supports the feature version of these entries: it waits for a snapshot",
+                self.raft.node_id.as_str()
+            ),
+        ))
+    }
+
+    fn vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote.clone()
+    }
+
+    /// The part up to the first await hands the entries to Raft, so appends keep their order.
+    pub async fn append(&self, body: Bytes) -> Result<Bytes> {
+        self.check_admitted()?;
+        check_append(&self.database, body.len()).await?;
+        let request: proto::AppendRequest = codec::decode(body, "an append")?;
+        check_recipient(&request.directory, self.raft.directory_id)?;
+        self.check_entries_supported(&request)?;
+        // Before Raft answers, because the leader may grant a lease on that answer.
+        self.read_leases
+            .extend_horizon(Duration::from_millis(request.read_lease_horizon_ms.into()));
+        let entries = request
+            .entries
+            .into_iter()
+            .map(|e| {
+                // A copy: the body is a slice of the connection's buffer, and entries are kept.
+                let body = Bytes::copy_from_slice(&e.body);
+                Ok(Entry {
+                    log_id: types::log_id(e.term, e.index),
+                    payload: codec::payload_from_bytes(body)?,
+                })
+            })
+            .collect::<Result<Vec<_>>>();
+        let vote = codec::vote_from_proto(request.vote)?;
+        let entries = entries.map_err(|e| self.refuse_entries(&vote, e))?;
+        let prev_log_id = request.prev_log_id.as_ref().map(codec::log_id_from_proto);
+        // Raft assumes entries without holes; a peer with a bug must not be able to break that.
+        let mut next = prev_log_id.map_or(0, |id| id.index.saturating_add(1));
+        for entry in &entries {
+            if entry.log_id.index != next {
+                return Err(codec::malformed("an append"));
+            }
+            next = next.saturating_add(1);
+        }
+        let too_early =
+            entries.last().filter(|_| InjectedBug::ApplyBeforeCommit.is_active()).map(|e| e.log_id);
+        let rpc = AppendEntriesRequest::<TypeConfig> {
+            vote,
+            prev_log_id,
+            leader_commit: too_early
+                .or(request.leader_commit.as_ref().map(codec::log_id_from_proto)),
+            entries,
+        };
+        if let Err(what) = self.history.check(&rpc, request.prev_checksum) {
+            return Err(self.stop(rpc.vote, what).await);
+        }
+        let (term, leader_commit) = (rpc.vote.leader_id.term, rpc.leader_commit);
+        let quorum_age = Duration::from_millis(request.quorum_age_ms.unwrap_or(0));
+        let followed =
+            self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
+        if rpc.vote >= self.vote() {
+            let age_ms = request.quorum_age_ms.filter(|age| *age != u64::MAX).unwrap_or(0);
+            self.leader_quorum_age_ms.store(age_ms, Ordering::Relaxed);
+        }
+        let response = match rpc.entries.is_empty() {
+            true => self.heartbeat(rpc).await?,
+            false => self.raft.append_entries(rpc).await.map_err(fatal)?,
+        };
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
+            self.record_leader_contact();
+            if let Some(followed) = followed {
+                self.freshness.follow(term, leader_commit.as_ref(), followed);
+            }
+        }
+        let mut out = proto::AppendResponse {
+            timestamp: Some(self.follower_clock.now()),
+            ..Default::default()
+        };
+        match response {
+            Ok(_) => {}
+            Err(AppendError::Conflict { .. }) => out.outcome = 2,
+            Err(AppendError::HigherVote(vote)) => {
+                out.outcome = 3;
+                out.vote = Some(codec::vote_to_proto(&vote));
+            }
+        }
+        Ok(codec::encode(&out))
+    }
+
+    /// Raft answers a heartbeat only when the earlier entries are on disk. If the disk hangs, this
+    /// node must still know its leader, and waiting heartbeats must not use up the connection.
+    async fn heartbeat(
+        &self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>> {
+        if rpc.vote == self.vote() {
+            self.record_leader_contact();
+        }
+        let late = |_| Error::new(ErrorCode::Timeout, "this member waits for its disk");
+        let response = env::timeout(APPEND_TIMEOUT, self.raft.append_entries(rpc)).await;
+        response.map_err(late)?.map_err(fatal)
+    }
+
+    async fn request_vote(&self, body: Bytes) -> Result<Bytes> {
+        self.check_admitted()?;
+        let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
+        check_recipient(&request.directory, self.raft.directory_id)?;
+        let mut rpc = VoteRequest::<TypeConfig>::new(
+            codec::vote_from_proto(request.vote)?,
+            request.last_log_id.as_ref().map(codec::log_id_from_proto),
+        );
+        // A transfer starts the term after that of the leader who asked for it.
+        let is_previous = |vote: &Vote| {
+            vote.committed && vote.leader_id.term.checked_add(1) == Some(rpc.vote.leader_id.term)
+        };
+        rpc.leadership_transfer_from =
+            request.leadership_transfer.then(|| self.vote()).filter(is_previous);
+        let previous_term = rpc.vote.leader_id.term.saturating_sub(1);
+        let response = if request.pre_vote {
+            self.raft.pre_vote(rpc).await
+        } else {
+            self.raft.vote(rpc).await
+        }
+        .map_err(fatal)?;
+        Ok(codec::encode(&proto::VoteResponse {
+            vote: Some(codec::vote_to_proto(&response.vote)),
+            granted: response.vote_granted,
+            last_log_id: response.last_log_id.as_ref().map(codec::log_id_to_proto),
+            read_lease_horizon_ms: self.read_leases.horizon_ms(),
+            read_leases_have_ended: response.vote_granted
+                && !request.pre_vote
+                && self.read_leases.have_ended(previous_term),
+        }))
+    }
+
+    async fn transfer(&self, body: Bytes) -> Result<Bytes> {
+        self.check_admitted()?;
+        let request: proto::TransferRequest = codec::decode(body, "a leadership transfer")?;
+        if request.to == self.raft.node_id.as_str() {
+            self.database.health().check_sound()?;
+        }
+        let rpc = TransferLeaderRequest::new(
+            codec::vote_from_proto(request.from_leader)?,
+            NodeId::from(request.to),
+            request.last_log_id.as_ref().map(codec::log_id_from_proto),
+        );
+        if let Err(refusal) = self.raft.handle_transfer_leader(rpc).await.map_err(fatal)? {
+            tracing::info!(%refusal, "cannot take over as leader");
+        }
+        self.snapshot_response(self.vote())
+    }
+
+    async fn snapshot_begin(&self, body: Bytes) -> Result<Bytes> {
+        self.check_admitted()?;
+        let begin: proto::SnapshotBegin = codec::decode(body, "a snapshot")?;
+        check_recipient(&begin.directory, self.raft.directory_id)?;
+        if begin.feature_version != 0 {
+            self.feature_versions.check(begin.feature_version)?;
+        }
+        if !begin.requested
+            && let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto)
+        {
+            let leader = codec::vote_from_proto(begin.vote.clone())?;
+            if let Err(what) = self.history.check_snapshot(&last, &leader) {
+                return Err(self.stop(leader, what).await);
+            }
+        }
+        let bytes = begin.length;
+        let compare = self.incoming.begin(begin).await?;
+        self.transfers.receive(&self.raft.node_id, bytes);
+        Ok(codec::encode(&proto::SnapshotBeginResponse { compare }))
+    }
+
+    async fn snapshot_pages(&self, body: Bytes) -> Result<Bytes> {
+        let pages = self.incoming.pages(body).await?.into();
+        Ok(codec::encode(&proto::SnapshotPagesResponse { pages }))
+    }
+
+    async fn snapshot_chunk(&self, body: Bytes) -> Result<Bytes> {
+        self.incoming.chunk(body).await.map(|()| Bytes::new())
+    }
+
+    async fn snapshot_end(&self, body: Bytes) -> Result<Bytes> {
+        let arrived = self.incoming.end(body).await?;
+        if let Some(id) = arrived.requested {
+            self.incoming.deliver(id, arrived.snapshot)?;
+            return self.snapshot_response(self.vote());
+        }
+        let members = types::members(arrived.snapshot.meta.last_membership.membership());
+        let sources =
+            self.sources(members.into_iter(), Some(arrived.vote.leader_id.voted_for.as_str()));
+        self.incoming.fetch_databases(&self.store, &arrived.snapshot, &sources).await?;
+        // Raft counts the answer as a confirmation of the leader, like that of an append.
+        self.read_leases.extend_horizon(READ_LEASE_WAIT);
+        let response =
+            self.raft.install_full_snapshot(arrived.vote, arrived.snapshot).await.map_err(fatal)?;
+        self.incoming.remove_seed();
+        self.transfers.install(&self.raft.node_id);
+        self.snapshot_response(response.vote)
+    }
+
+    /// The other `members` as sources of databases, beginning with the `leader`.
+    pub(crate) fn sources(
+        &self,
+        members: impl Iterator<Item = MemberEntry>,
+        leader: Option<&str>,
+    ) -> Vec<MemberSource> {
+        let source = |MemberEntry { node_id, info, .. }| {
+            let address =
+                self.addresses.get(&NodeId::from(node_id.as_str())).unwrap_or(info.address);
+            MemberSource { client: self.client.clone(), node_id, address }
+        };
+        let others = members.filter(|member| member.node_id != self.raft.node_id.as_str());
+        let mut sources: Vec<_> = others.map(source).collect();
+        sources.sort_by_key(|source| Some(source.node_id.as_str()) != leader);
+        sources
+    }
+
+    fn snapshot_response(&self, vote: Vote) -> Result<Bytes> {
+        let vote = Some(codec::vote_to_proto(&vote));
+        Ok(codec::encode(&proto::SnapshotResponse { vote }))
+    }
+
+    /// Handles any Raft RPC except an append.
+    pub async fn handle(&self, method: Method, body: Bytes) -> Result<Bytes> {
+        match method {
+            Method::Vote => self.request_vote(body).await,
+            Method::Transfer => self.transfer(body).await,
+            Method::SnapshotBegin => self.snapshot_begin(body).await,
+            Method::SnapshotPages => self.snapshot_pages(body).await,
+            Method::SnapshotChunk => self.snapshot_chunk(body).await,
+            Method::SnapshotEnd => self.snapshot_end(body).await,
+            _ => Err(codec::malformed("a request")),
+        }
+    }
+}

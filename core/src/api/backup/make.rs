@@ -1,0 +1,214 @@
+//! [`Node::backup`](crate::Node::backup).
+
+use std::io::BufWriter;
+use std::path::{Path, PathBuf};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::files;
+use quorumlite_cluster::backup::file::gzip::compress_file;
+use quorumlite_cluster::backup::file::target::{Target, ThrottledFile};
+use quorumlite_sqlite::{Connection, Limits, quick_check};
+
+use crate::backend::Backend;
+use crate::options::ReadOptions;
+
+/// The file format of a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum BackupFormat {
+    /// A plain SQLite file, which can also be opened without write access.
+    #[default]
+    Sqlite,
+    /// A SQL script, for the `sqlite3` shell or
+    /// [`Node::execute_script_file`](crate::Node::execute_script_file).
+    Sql,
+}
+
+quorumlite_base::enum_names!(BackupFormat, ConfigInvalid, "backup format" {
+    Sqlite = "sqlite",
+    Sql = "sql",
+});
+
+/// The options of a backup.
+#[derive(Debug, Clone, Default)]
+pub struct BackupOptions {
+    /// The file format; a SQLite file by default.
+    pub format: BackupFormat,
+    /// Atomically replaces an existing file. Without this, an existing file is an error.
+    pub overwrite: bool,
+    /// Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
+    pub vacuum: bool,
+    /// Compresses with gzip. [`Node::load`](crate::Node::load),
+    /// [`Config::boot`](crate::Config::boot) and
+    /// [`Node::execute_script_file`](crate::Node::execute_script_file) accept compressed files.
+    pub compress: bool,
+    /// For [`BackupFormat::Sql`]: `LIKE` patterns that select tables and views, with their indexes
+    /// and triggers. Empty selects all.
+    pub tables: Vec<String>,
+    /// Waits until this log index is applied, for example that of a write made on another node.
+    pub after: u64,
+    /// Cancels the backup. Dropping the future does the same.
+    pub cancel: Option<Cancel>,
+}
+
+/// The result of a backup or load.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct BackupSummary {
+    /// The log index of the content: it includes every write up to this index and none after it.
+    pub index: u64,
+    /// The file size in bytes.
+    pub bytes: u64,
+    /// After a load: how the schema behaves differently here than with the defaults of SQLite.
+    pub warnings: Vec<String>,
+}
+
+/// The progress of a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct BackupProgress {
+    /// `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
+    /// order.
+    pub stage: &'static str,
+    /// Bytes processed in this stage. Only `copy` and `compress` report partial progress.
+    pub done: u64,
+    /// Bytes that this stage reads.
+    pub total: u64,
+}
+
+/// One step of a [`Backup`](crate::Backup).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupStep {
+    /// The current progress. A slow caller may miss updates, but never the last one.
+    Progress(BackupProgress),
+    /// The next bytes (at most 1 MiB) of a backup without a path, once all of it is checked.
+    Bytes(Vec<u8>),
+    /// The backup is complete.
+    Done(BackupSummary),
+}
+
+/// One backup, on a thread that may block.
+pub(super) struct Job {
+    pub(super) node: Backend,
+    options: BackupOptions,
+    limits: Limits,
+    on_progress: Box<dyn Fn(BackupProgress) + Send>,
+}
+
+/// See [`Node::backup`](crate::Node::backup).
+pub(crate) async fn backup(
+    node: &Backend,
+    path: PathBuf,
+    options: BackupOptions,
+) -> Result<BackupSummary> {
+    Job::run(node, options, |_| {}, move |job| job.write_to(&path)).await
+}
+
+impl Job {
+    /// Calls `work` once the files have this node's position and [`BackupOptions::after`].
+    pub(super) async fn run<T: Send + 'static>(
+        node: &Backend,
+        options: BackupOptions,
+        on_progress: impl Fn(BackupProgress) + Send + 'static,
+        work: impl FnOnce(&Job) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        if !options.tables.is_empty() && options.format != BackupFormat::Sql {
+            let message =
+                "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
+            return Err(Error::invalid(message));
+        }
+        let (cancel, in_flight) = (node.cancel_with(&options.cancel), node.writes().token());
+        let read =
+            ReadOptions { consistency: Some(Consistency::Session), ..ReadOptions::default() };
+        cancel.unless(node.catch_up(&read, options.after)).await?;
+        let _on_drop = cancel.on_drop();
+        let job = Job {
+            node: node.clone(),
+            options,
+            limits: Limits { cancel, ..Limits::none() },
+            on_progress: Box::new(on_progress),
+        };
+        // `work` checks for cancellation itself, and cleans up before it returns.
+        blocking(move || (work(&job), in_flight).0).await
+    }
+
+    pub(super) fn write_to(&self, path: &Path) -> Result<BackupSummary> {
+        let target = Target::prepare(path, self.options.overwrite)?;
+        let (file, index) = self.produce(target.folder(), path)?;
+        let bytes = target.publish(&file, &self.limits.cancel)?;
+        Ok(BackupSummary { index, bytes, warnings: Vec::new() })
+    }
+
+    /// Builds the backup in `folder`, and returns its path and its log index. Errors call it `name`.
+    pub(super) fn produce(&self, folder: &Path, name: &Path) -> Result<(PathBuf, u64)> {
+        let Job { options, limits, .. } = self;
+        let mut file = folder.join("copy");
+        let index = self.copy(&file)?;
+        if options.vacuum && options.format == BackupFormat::Sqlite {
+            self.convert("vacuum", &mut file, |from, to| {
+                Connection::open_private(from)?.vacuum_into(to, limits)
+            })?;
+        }
+        self.stage("check", &file, || check(&file, &limits.cancel))?;
+        if options.format == BackupFormat::Sql {
+            self.convert("dump", &mut file, |from, to| {
+                let mut text = BufWriter::with_capacity(1 << 20, ThrottledFile::create(to)?);
+                Connection::open_private(from)?.dump(&options.tables, &mut text, name, limits)
+            })?;
+        }
+        if options.compress {
+            self.convert("compress", &mut file, |from, to| {
+                compress_file(from, to, &limits.cancel, self.progress("compress"))
+            })?;
+        }
+        Ok((file, index))
+    }
+
+    /// Only this stage holds a snapshot. Returns its log index.
+    fn copy(&self, file: &Path) -> Result<u64> {
+        let (sql, position) = (self.node.sql(), self.node.position().max(self.options.after));
+        let mut connection =
+            Connection::open(sql.pool.mount(), &sql.database, self.node.vfs_options(None))?;
+        connection.native().set_speculative(true);
+        connection.copy_to(file, &self.limits, self.progress("copy"))?;
+        Ok(connection.native().index().max(position))
+    }
+
+    /// Replaces `file` with what `work` makes of it.
+    fn convert(
+        &self,
+        stage: &'static str,
+        file: &mut PathBuf,
+        work: impl FnOnce(&Path, &Path) -> Result<()>,
+    ) -> Result<()> {
+        let from = std::mem::replace(file, file.with_file_name(stage));
+        self.stage(stage, &from, || work(&from, file))?;
+        files::remove_file(&from).map_err(|e| backup_failed("remove", &from, e))
+    }
+
+    fn stage(
+        &self,
+        stage: &'static str,
+        file: &Path,
+        work: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let total = files::len(file).map_err(|e| backup_failed("read", file, e))?;
+        self.progress(stage)(0, total);
+        work().map(|()| self.progress(stage)(total, total))
+    }
+
+    fn progress(&self, stage: &'static str) -> impl Fn(u64, u64) {
+        move |done, total| (self.on_progress)(BackupProgress { stage, done, total })
+    }
+}
+
+fn check(copy: &Path, cancel: &Cancel) -> Result<()> {
+    let Some(problem) = quick_check(&mut Connection::open_private(copy)?, cancel)? else {
+        return Ok(());
+    };
+    let message = format!(
+        "the copy of the database is damaged: {problem}. If this recurs, back up another node"
+    );
+    Err(Error::new(ErrorCode::CorruptionDatabase, message))
+}

@@ -1,0 +1,99 @@
+//! [`Fetcher`]: the task that acquires a feed's lock and, while it holds it, reads records ahead of
+//! the consumer. The apply thread wakes it when a feed changes.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::changes::Commit;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, Result};
+use quorumlite_system::feeds;
+use tokio::sync::mpsc;
+
+use super::reader::RETRY_DELAY;
+use super::source::FeedSource;
+use crate::api::lock::{Lock, LockOptions, Queues, lock};
+use crate::backend::{Backend, Route};
+
+/// A standby takes over at most this long after the active consumer has died.
+pub(super) const LOCK_TTL: Duration = Duration::from_secs(10);
+/// A standby repeats its request for the lock after this time.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Consecutive commits, which may be delivered only while `lock` is held.
+pub(super) struct Batch {
+    pub lock: Arc<Lock>,
+    pub commits: VecDeque<Commit>,
+}
+
+pub(super) struct Fetcher {
+    pub node: Backend,
+    pub queues: Arc<Queues>,
+    pub feed: FeedSource,
+    pub batches: mpsc::Sender<Batch>,
+    /// `None` on a standby.
+    pub lock: Option<Arc<Lock>>,
+}
+
+impl Fetcher {
+    /// Runs until a permanent error. The caller must then call [`Fetcher::release`].
+    pub(super) async fn run(&mut self) -> Result<Infallible> {
+        let feed = self.feed.clone();
+        tokio::select! {
+            biased;
+            error = feed.ended() => error,
+            error = self.fetch_when_active() => error,
+        }
+    }
+
+    pub(super) async fn release(&mut self) {
+        if let Some(lock) = self.lock.take() {
+            // The only error says that the lock was already lost.
+            _ = lock.release().await;
+        }
+    }
+
+    async fn fetch_when_active(&mut self) -> Result<Infallible> {
+        loop {
+            let lock = match self.lock.clone() {
+                Some(lock) => lock,
+                None => self.acquire().await?.accepting_late_renewals(),
+            };
+            self.lock = Some(lock.clone());
+            tokio::select! {
+                biased;
+                () = lock.lost() => {}
+                error = self.fetch(&lock) => return error,
+            }
+            self.release().await;
+        }
+    }
+
+    async fn acquire(&self) -> Result<Lock> {
+        let name = feeds::lock_name(self.feed.name());
+        loop {
+            if let Route::Local(node) = self.node.route() {
+                node.core()?.replica.check_running()?;
+            }
+            let options = LockOptions { ttl: Some(LOCK_TTL), timeout: Some(LOCK_TIMEOUT) };
+            match lock(&self.node, &self.queues, &name, options).await {
+                Err(error) if error.retryable() || error.effect() == Effect::Unknown => {}
+                result => return result,
+            }
+            env::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn fetch(&self, lock: &Arc<Lock>) -> Result<Infallible> {
+        let mut after = 0;
+        loop {
+            // Wait for room before reading, so that a slow consumer gets full batches.
+            let permit = self.batches.reserve().await.map_err(|_| Error::closed())?;
+            let commits = self.feed.fetch(lock.token(), after).await?;
+            after = commits.last().map_or(after, |last| last.position);
+            permit.send(Batch { lock: lock.clone(), commits: commits.into() });
+        }
+    }
+}

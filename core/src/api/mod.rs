@@ -1,0 +1,22 @@
+//! The public handles, with one module for each feature. Start with [`node`].
+//!
+//! A handle runs its SQL on a [`crate::connection`], and reaches its node through a
+//! [`crate::backend`], so it works alike whether this process or another owns the node.
+
+pub(crate) mod backup;
+mod bulk;
+pub mod driver;
+pub(crate) mod feed;
+pub mod http;
+pub(crate) mod lock;
+pub(crate) mod migration;
+pub(crate) mod node;
+pub(crate) mod offline;
+#[doc(hidden)]
+pub mod pages;
+pub(crate) mod replicate;
+pub(crate) mod script;
+pub(crate) mod session;
+pub(crate) mod sql_text;
+pub(crate) mod transaction;
+pub(crate) mod watch;

@@ -1,0 +1,116 @@
+//! Interactive transactions and SQLite-style sessions.
+
+use quorumlite_base::error::Result;
+
+use super::Node;
+use crate::api::session::{Session, SessionOptions};
+use crate::api::transaction::{Attempts, Transaction};
+use crate::connection::TransactionOptions;
+
+impl Node {
+    /// Runs `work` in a [`Transaction`] and commits, or rolls back if `work` fails. **`work` may
+    /// run more than once**: a conflict retries it, up to 10 times, so its side effects must be
+    /// safe to repeat. If `work` commits or rolls back itself, its value is returned unchanged.
+    ///
+    /// ```
+    /// # use quorumlite::{Config, Node, params};
+    /// # #[tokio::main(flavor = "multi_thread")]
+    /// # async fn main() -> quorumlite::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let node = Node::open(Config::new(dir.path())).await?;
+    /// # node.execute("CREATE TABLE account(name TEXT PRIMARY KEY, balance INTEGER)", ()).await?;
+    /// # node.execute("INSERT INTO account VALUES ('ann', 100)", ()).await?;
+    /// let name = String::from("ann");
+    /// let left = node
+    ///     .transaction(|tx| {
+    ///         let name = name.clone();
+    ///         async move {
+    ///             let sql = "SELECT balance FROM account WHERE name = ?";
+    ///             let rows = tx.query(sql, params![name.as_str()]).await?;
+    ///             let left = rows.get(0).and_then(|row| row[0].as_i64()).unwrap_or(0) - 30;
+    ///             if left >= 0 {
+    ///                 let sql = "UPDATE account SET balance = ? WHERE name = ?";
+    ///                 tx.execute(sql, params![left, name]).await?;
+    ///             }
+    ///             Ok(left)
+    ///         }
+    ///     })
+    ///     .await?;
+    /// assert_eq!(left, 70);
+    /// # node.close().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `work`, and of [`Transaction::commit`].
+    pub async fn transaction<T, F, Fut>(&self, work: F) -> Result<T>
+    where
+        F: FnMut(Transaction) -> Fut,
+        Fut: Future<Output = Result<T>>,
+    {
+        self.transaction_with(TransactionOptions::default(), work).await
+    }
+
+    /// Like [`Node::transaction`], with options.
+    ///
+    /// # Errors
+    /// As [`Node::transaction`], and `Config` (`CONFIG_KEY_COMMITTED`) if a transaction with the
+    /// same idempotency key has already committed.
+    pub async fn transaction_with<T, F, Fut>(
+        &self,
+        options: TransactionOptions,
+        work: F,
+    ) -> Result<T>
+    where
+        F: FnMut(Transaction) -> Fut,
+        Fut: Future<Output = Result<T>>,
+    {
+        self.attempts(options).run(work).await
+    }
+
+    /// Returns the retry policy of [`Node::transaction`], for callers that write their own loop.
+    pub fn attempts(&self, options: TransactionOptions) -> Attempts {
+        Attempts::new(&self.backend, options)
+    }
+
+    /// Begins a [`Transaction`], which holds no resources before its first statement. If the commit
+    /// fails with `Conflict`, run it again; [`Node::transaction`] does that automatically.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let tx = node.begin(TransactionOptions::default())?;
+    /// tx.execute("INSERT INTO person(name) VALUES (?)", params!["ann"]).await?;
+    /// tx.commit().await?;
+    /// # node.close().await }
+    /// ```
+    ///
+    /// # Errors
+    /// `Closed`; `Config` for an invalid idempotency key.
+    pub fn begin(&self, options: TransactionOptions) -> Result<Transaction> {
+        Transaction::new(&self.backend, options, 0)
+    }
+
+    /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let session = node.session(SessionOptions::default())?;
+    /// session.execute("BEGIN", ()).await?;
+    /// session.execute("INSERT INTO person(name) VALUES (?)", params!["ann"]).await?;
+    /// session.execute("COMMIT", ()).await?;
+    /// assert_eq!(session.last_insert_rowid(), 1);
+    /// # node.close().await }
+    /// ```
+    ///
+    /// # Errors
+    /// `Closed`.
+    pub fn session(&self, options: SessionOptions) -> Result<Session> {
+        Session::new(&self.backend, options)
+    }
+}

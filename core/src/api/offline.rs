@@ -1,0 +1,44 @@
+//! Operations on a data directory that no node has open.
+
+use std::path::Path;
+
+use quorumlite_base::error::Result;
+use quorumlite_cluster::check::CheckReport;
+use quorumlite_cluster::recover::Recovery;
+
+use crate::api::driver::close_lingering_in;
+
+/// Checks the data directory at `path`, which must not be open: the log's checksums, every database
+/// page, whether log and database match, and the identity file.
+///
+/// Blocks while it reads the whole directory. Writes nothing, apart from SQLite's own crash
+/// recovery.
+///
+/// # Errors
+/// `Config` if the directory is in use (`CONFIG_IN_USE`) or holds no node (`CONFIG_INVALID`).
+/// Damaged data is reported as a [`Finding`](crate::Finding).
+pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
+    close_lingering_in(path.as_ref());
+    quorumlite_cluster::check::check(path)
+}
+
+/// Turns the data directory at `path` into a new single-node cluster that keeps all its data.
+///
+/// Use this only when a majority is permanently lost. **Writes that only the lost nodes had are
+/// lost**, even acknowledged ones, and writes that were in flight may become applied.
+///
+/// The directory must not be open. Choose the most up-to-date one (see
+/// [`CheckReport`]) and back it up first. Afterwards, open the node and
+/// let empty directories join it. Members of the old cluster are rejected (`FORBIDDEN_CLUSTER`):
+/// stop them and remove their directories.
+///
+/// If recovery is interrupted, the directory does not open (`CONFIG_RECOVERY`) until this is called
+/// again. Blocks.
+///
+/// # Errors
+/// `Config` if the directory is in use or holds no member, `Corruption` if it is damaged,
+/// `Unavailable` if the disk fails.
+pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
+    close_lingering_in(path.as_ref());
+    quorumlite_cluster::recover::recover_lost_quorum(path)
+}

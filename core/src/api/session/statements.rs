@@ -1,0 +1,193 @@
+//! Runs the statements of a session. SQLite runs them all, but the session begins and commits the
+//! transactions itself, so that each has its timeouts and reaches the log in the right way.
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSetting;
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{
+    Control, Limits, Verb, after_blanks, first_keyword, is_one_of, mentions, pragma, quote,
+    setting_of, sqlite_error, tokens,
+};
+
+use crate::connection::row_stream::RowStream;
+use crate::connection::{State, TransactionMode, TransactionResult, is_conflict};
+
+/// How often a write outside a transaction runs again after a conflict.
+const RETRIES: u32 = 10;
+
+pub(crate) type Streamed = (TransactionResult, Option<RowStream>);
+
+/// Runs one statement of any kind. A plain BEGIN has `mode`.
+pub(crate) fn execute(
+    state: &mut State,
+    mut statement: Statement,
+    mode: TransactionMode,
+    streams: bool,
+    limits: &Limits,
+) -> Result<Streamed> {
+    keep_children(state, &mut statement);
+    let is = |words: &[&str]| is_one_of(first_keyword(&statement.sql), words);
+    if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
+        return control(state, &statement.sql, mode, limits)
+            .map(|()| (TransactionResult::default(), None));
+    }
+    if is(&["VACUUM"]) && state.has_token() && !mentions(&statement.sql, "into") {
+        let message = "a device with a token cannot VACUUM the database: run that on a member";
+        return Err(Error::new(ErrorCode::ForbiddenRights, message));
+    }
+    if state.has_token() && pragma(&statement.sql).is_some_and(|it| it.0 == "case_sensitive_like") {
+        let message = "PRAGMA case_sensitive_like is not available on a device with a token, because the \
+                       leader runs its writes: use GLOB";
+        return Err(Error::new(ErrorCode::ForbiddenPragma, message));
+    }
+    let run = |state: &mut State, statement| match streams {
+        true => state.run_streaming(statement, limits),
+        false => state.run(statement, limits).map(|result| (result, None)),
+    };
+    if Verb::of(&statement.sql) == Verb::Change
+        || is(&["CREATE", "ALTER", "DROP", "ANALYZE", "REINDEX"])
+        || is_stored_pragma(&statement.sql)
+    {
+        return write(state, limits, |state| match state.uses_vectors(&statement.sql, limits)? {
+            true => state.atomically(|state| run(state, statement.clone())),
+            false => run(state, statement.clone()),
+        });
+    }
+    reporting(state, |state| run(state, statement))
+}
+
+/// Migration tools turn foreign keys off after BEGIN to rebuild a table. Its DROP must not cascade then.
+fn keep_children(state: &mut State, statement: &mut Statement) {
+    let Some(open) = state.transaction() else { return };
+    match first_keyword(&statement.sql) {
+        keyword if is_one_of(keyword, &["PRAGMA"]) => {
+            open.wants_keys_off |=
+                setting_of(&statement.sql) == Some((ConnectionSetting::ForeignKeys, false));
+        }
+        keyword if is_one_of(keyword, &["DROP"]) && open.wants_keys_off => {
+            statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
+        }
+        _ => {}
+    }
+}
+
+/// Whether `sql` is a PRAGMA that writes to the database.
+pub(crate) fn is_stored_pragma(sql: &str) -> bool {
+    pragma(sql).is_some_and(|(name, value)| {
+        value.is_some() && matches!(&*name, "user_version" | "application_id")
+    })
+}
+
+/// Runs `work` in the open transaction, or else in one of its own.
+pub(super) fn write<T>(
+    state: &mut State,
+    limits: &Limits,
+    work: impl Fn(&mut State) -> Result<T>,
+) -> Result<T> {
+    reporting(state, |state| {
+        if state.transaction().is_some() {
+            return work(state);
+        }
+        let (mut attempts, mut may_be_stale) = (0, true);
+        loop {
+            state.begin(TransactionMode::Deferred, limits)?;
+            let result = work(state).and_then(|result| state.commit(limits).map(|_| result));
+            let result = state.roll_back().and(result);
+            state.failure = None;
+            match result {
+                Err(error) if is_conflict(&error) && attempts < RETRIES => attempts += 1,
+                // SQLite compiles before it takes the lock, so a new table may be missing here.
+                Err(error)
+                    if error.kind() == ErrorKind::Sql
+                        && error.message().contains("no ")
+                        && std::mem::take(&mut may_be_stale) =>
+                {
+                    state.catch_up(Some(Consistency::Acknowledged), limits).or(Err(error))?;
+                }
+                result => return result,
+            }
+        }
+    })
+}
+
+/// Fails if the transaction has ended without the caller's knowledge, because the caller would
+/// otherwise apply the rest of it without the start. Such a failure is reported once, but the
+/// loss of the write lock until ROLLBACK or COMMIT.
+pub(super) fn reporting<T>(
+    state: &mut State,
+    work: impl FnOnce(&mut State) -> Result<T>,
+) -> Result<T> {
+    let result = state.check().and_then(|()| work(state));
+    state.failure.take_if(|failure| failure.code() != ErrorCode::BusyWriteLockLost);
+    state.failed_commit = None;
+    result
+}
+
+fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limits) -> Result<()> {
+    let second = tokens(after_blanks(sql)).nth(1).unwrap_or_default().to_ascii_uppercase();
+    let (mode, sql) = match &*second {
+        // SQLite does not know this word.
+        "CONCURRENT" if first_keyword(sql).eq_ignore_ascii_case("BEGIN") => {
+            (TransactionMode::Optimistic, &*sql.to_ascii_uppercase().replacen("CONCURRENT", "", 1))
+        }
+        "IMMEDIATE" | "EXCLUSIVE" => (TransactionMode::Immediate, sql),
+        "DEFERRED" => (TransactionMode::Deferred, sql),
+        _ => (default, sql),
+    };
+    let control = state.connection()?.access(sql, &Limits::none())?.control.clone();
+    // SQLite leaves a transaction open when its COMMIT fails, so libraries repeat that or send a ROLLBACK.
+    if let Some(Control::Rollback | Control::Commit) = control
+        && let Some(error) = state.check().err().or_else(|| state.failed_commit.take())
+    {
+        let error = Some(error).filter(|_| control == Some(Control::Commit));
+        (state.failure, state.failed_commit) = (None, error.clone());
+        return error.map_or(Ok(()), Err);
+    }
+    let mut commits = false;
+    let result = reporting(state, |state| {
+        let find = |names: &[String], name: &String| {
+            names
+                .iter()
+                .rposition(|it| it == name)
+                .ok_or_else(|| sqlite_error(format!("no such savepoint: {name}")))
+        };
+        match (control, state.transaction()) {
+            (Some(Control::Begin), None) => state.begin(mode, limits),
+            (Some(Control::Savepoint(name)), open) => {
+                let is_first = open.is_none();
+                if is_first {
+                    state.begin(default, limits)?;
+                }
+                state.run_own(&format!("SAVEPOINT {}", quote(&name)))?;
+                state.transaction().into_iter().for_each(|open| {
+                    open.is_savepoint |= is_first;
+                    open.savepoints.push(name.clone());
+                });
+                Ok(())
+            }
+            (Some(Control::Rollback), Some(_)) => state.roll_back(),
+            (Some(Control::RollbackTo(name)), Some(open)) => {
+                open.savepoints.truncate(find(&open.savepoints, &name)? + 1);
+                state.run_own(&format!("ROLLBACK TO {}", quote(&name)))
+            }
+            (Some(Control::Release(name)), Some(open))
+                if !open.is_savepoint || find(&open.savepoints, &name)? > 0 =>
+            {
+                open.savepoints.truncate(find(&open.savepoints, &name)?);
+                state.run_own(&format!("RELEASE {}", quote(&name)))
+            }
+            (Some(Control::Commit | Control::Release(_)), Some(_)) => {
+                commits = true;
+                state.commit(limits).map(drop)
+            }
+            (Some(Control::Begin), Some(_)) => {
+                Err(sqlite_error("cannot start a transaction within a transaction"))
+            }
+            // SQLite has the right error for each.
+            _ => state.connection()?.run(sql, limits).map(drop),
+        }
+    });
+    state.failed_commit = result.clone().err().filter(|_| commits && state.transaction().is_none());
+    result
+}

@@ -1,0 +1,347 @@
+//! [`Transaction`]: the public handle.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures_util::stream::{self, StreamExt};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_sqlite::{Limits, Verb, first_keyword, mentions, write_in_query};
+
+use crate::backend::Backend;
+use crate::connection::row_stream::RowStream;
+use crate::connection::{
+    Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict,
+};
+
+const OVER: ErrorCode = ErrorCode::ConfigTransactionOver;
+
+/// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
+/// [`Node::transaction`](crate::Node::transaction). It runs in this process, and may have any size.
+///
+/// By default it is **optimistic**: it works on a snapshot plus its own writes, and blocks no other
+/// writer. At the commit, the leader runs its statements again. If any result that you saw differs then,
+/// it fails with `Conflict` and nothing is applied. Results are compared by value, so a concurrent write
+/// that leaves them unchanged is no conflict. Its snapshot delays WAL checkpoints, so it is released
+/// after [`idle_timeout`](TransactionOptions::idle_timeout) or
+/// [`total_timeout`](TransactionOptions::total_timeout). Earlier work can still be committed, but
+/// further statements fail.
+///
+/// In the other [modes](crate::TransactionMode) it holds the database's **write lock**, and other
+/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after its
+/// idle timeout if a writer is waiting.
+///
+/// Dropping the last clone, or a statement's future, rolls back.
+#[derive(Clone)]
+pub struct Transaction {
+    connection: SharedConnection,
+    /// Present if it is read-only.
+    streams: Option<Arc<Streams>>,
+    /// The application may not commit this transaction.
+    is_managed: bool,
+}
+
+/// Ends the streams that compute their rows on demand. They share the connection, and would outlive the
+/// transaction's last handle.
+struct Streams(Cancel);
+
+impl Streams {
+    fn end(&self) {
+        self.0.fail(over());
+    }
+}
+
+impl Drop for Streams {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl Transaction {
+    /// As [`Node::begin`](crate::Node::begin), with a snapshot that includes the log index `after`.
+    pub(crate) fn new(
+        node: &Backend,
+        options: TransactionOptions,
+        after: u64,
+    ) -> Result<Transaction> {
+        let streams = options.read_only.then(|| Streams(Cancel::child([node.closing()])).into());
+        let connection = SharedConnection::new(node, Purpose::Transaction, options, after)?;
+        Ok(Transaction { connection, streams, is_managed: false })
+    }
+
+    /// Runs `work` on a thread that may block, within the transaction.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.check()?;
+        self.connection
+            .call(|state, limits| state.enter(limits).and_then(|()| work(state, limits)))
+            .await
+    }
+
+    /// Runs a read that sees this transaction's writes.
+    ///
+    /// # Errors
+    /// As [`Node::query`](crate::Node::query). `Conflict`, `Busy` or `Timeout` if the snapshot was
+    /// released or the call timed out.
+    pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
+        let statement = only_read(Statement::new(sql, params))?;
+        self.call(|state, limits| state.run(statement, limits))
+            .await
+            .map(|mut result| result.take_rows())
+    }
+
+    /// Streams a result of any size. Streams and other statements can be interleaved.
+    ///
+    /// In a transaction that may write, the query runs to its end at once, and most of its rows wait in
+    /// a temporary file. The stream is independent of the transaction from then on.
+    ///
+    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand, and the
+    /// stream fails with `CONFIG_TRANSACTION_OVER` once the transaction has ended.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
+    pub async fn query_stream(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<RowStream> {
+        let (statement, closing) =
+            (only_read(Statement::new(sql, params))?, self.connection.node().closing());
+        if let Some(streams) = &self.streams {
+            return self.connection.open_cursor(statement, &streams.0).await;
+        }
+        let (mut result, stream) =
+            self.call(|state, limits| state.run_streaming(statement, limits)).await?;
+        Ok(stream.unwrap_or_else(|| {
+            RowStream::new(result.take_rows(), stream::empty().boxed(), closing)
+        }))
+    }
+
+    /// Runs a write in this transaction.
+    ///
+    /// # Errors
+    /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
+    /// usually has no effect, and the transaction stays open. As in SQLite, it may keep its earlier
+    /// rows after a type error in a STRICT table, or if a trigger or a constraint of the schema
+    /// says FAIL. [`Transaction::execute_batch`] is always atomic.
+    pub async fn execute(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<TransactionResult> {
+        let statement = Statement::new(sql, params);
+        self.call(|state, limits| {
+            match mentions(&statement.sql, "fail")
+                || Verb::of(&statement.sql) == Verb::Change
+                    && state.uses_vectors(&statement.sql, limits)?
+            {
+                true => state.atomically(|state| state.run(statement, limits)),
+                false => state.run(statement, limits),
+            }
+        })
+        .await
+    }
+
+    /// Runs several writing statements atomically.
+    ///
+    /// # Errors
+    /// As [`Transaction::execute`]; the message names the statement that failed, counted from 1.
+    pub async fn execute_batch<S: Into<Statement>>(
+        &self,
+        statements: impl IntoIterator<Item = S>,
+    ) -> Result<Vec<TransactionResult>> {
+        let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
+        self.call(move |state, limits| state.run_batch(&statements, limits)).await
+    }
+
+    /// Runs `sql` once for each of `rows`, atomically, and several times faster than
+    /// [`Transaction::execute_batch`]. Takes the write lock. The result has the total number of
+    /// changes, the last inserted rowid, and no rows.
+    ///
+    /// # Errors
+    /// As [`Transaction::execute_batch`].
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<TransactionResult> {
+        let sql = sql.into();
+        self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
+    }
+
+    /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`].
+    pub async fn savepoint(&self) -> Result<()> {
+        self.begin_savepoint().await.map(drop)
+    }
+
+    /// Rolls back to the latest savepoint and releases it.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_INVALID`) if there is no savepoint. Otherwise as [`Transaction::query`],
+    /// after which the transaction cannot commit.
+    pub async fn rollback_to_savepoint(&self) -> Result<()> {
+        self.call(|state, _| end_savepoint(state, None, false)).await
+    }
+
+    /// Releases the latest savepoint, keeping the writes made since.
+    ///
+    /// # Errors
+    /// As [`Transaction::rollback_to_savepoint`].
+    pub async fn release_savepoint(&self) -> Result<()> {
+        self.call(|state, _| end_savepoint(state, None, true)).await
+    }
+
+    /// Creates a savepoint and returns its number for [`Transaction::end_savepoint`]. Bindings use
+    /// this for nested blocks, which a caller might wrongly overlap.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`].
+    pub async fn begin_savepoint(&self) -> Result<u64> {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        self.call(move |state, _| {
+            state.run_own("SAVEPOINT quorumlite_nested")?;
+            state
+                .transaction()
+                .into_iter()
+                .for_each(|open| open.savepoints.push(number.to_string()));
+            Ok(number)
+        })
+        .await
+    }
+
+    /// Ends the numbered savepoint, keeping or rolling back its writes.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_INVALID`) if a later savepoint is open; else as [`Transaction::query`].
+    /// After any error the transaction cannot commit, since it may contain a failed block's writes.
+    pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
+        self.call(move |state, _| end_savepoint(state, Some(number), keep)).await
+    }
+
+    /// Commits and returns the log index. The commit is then durable on a majority of the voters
+    /// and applied on the leader. A transaction without writes sends nothing and returns its
+    /// snapshot's index.
+    ///
+    /// # Errors
+    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a
+    /// deferred foreign key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a
+    /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
+    pub async fn commit(&self) -> Result<u64> {
+        if self.is_managed {
+            let message = "a migration must not commit its transaction: it is committed when the function returns";
+            return Err(Error::new(ErrorCode::ConfigMigration, message));
+        }
+        self.commit_managed().await
+    }
+
+    /// Forbids `commit` on this handle and its later clones, so a migration function cannot commit
+    /// partial work or a dry run.
+    pub(crate) fn managed(self) -> Transaction {
+        Transaction { is_managed: true, ..self }
+    }
+
+    /// Commits even a [managed](Transaction::managed) transaction.
+    pub(crate) async fn commit_managed(&self) -> Result<u64> {
+        self.check()?;
+        self.streams.iter().for_each(|streams| streams.end());
+        let position = self.connection.node().position();
+        self.connection
+            .call(move |state, limits| {
+                state.check()?;
+                let committed =
+                    if state.transaction().is_some() { state.commit(limits) } else { Ok(position) };
+                state.abort(committed.clone().err().filter(is_conflict).unwrap_or_else(over));
+                committed
+            })
+            .await
+    }
+
+    /// Discards the transaction's writes and ends it. Idempotent.
+    pub async fn rollback(&self) {
+        _ = self.try_rollback().await;
+    }
+
+    /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
+    /// did not commit.
+    pub(crate) async fn try_rollback(&self) -> Result<()> {
+        if self.check().is_err() {
+            return Ok(());
+        }
+        self.streams.iter().for_each(|streams| streams.end());
+        let rolled_back = self.connection.call(|state, _| {
+            let result = state.roll_back();
+            state.abort(result.clone().err().unwrap_or_else(over));
+            result
+        });
+        rolled_back.await.or_else(|error| if is_conflict(&error) { Err(error) } else { Ok(()) })
+    }
+
+    /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
+    /// kept from [`Node::transaction`](crate::Node::transaction).
+    pub fn index(&self) -> Option<u64> {
+        self.connection.status().committed
+    }
+
+    /// Fails with the reason if the transaction has ended.
+    pub(crate) fn check(&self) -> Result<()> {
+        self.connection.status().failure.map_or(Ok(()), Err)
+    }
+
+    /// Whether it was committed or rolled back by its user.
+    pub(super) fn is_over(&self) -> bool {
+        self.check().is_err_and(|reason| reason.code() == OVER)
+    }
+
+    /// The log index of its conflict, if any.
+    pub(super) fn conflict(&self) -> Option<u64> {
+        self.check().err().filter(is_conflict).map(|error| error.index().unwrap_or(0))
+    }
+}
+
+fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<()> {
+    let misuse = |message| Err(Error::invalid(message));
+    let last = state.transaction().and_then(|open| open.savepoints.pop());
+    let ended = match number {
+        None if last.is_none() => {
+            return misuse("the transaction has no savepoint: create one first");
+        }
+        Some(number) if last != Some(number.to_string()) => misuse(
+            "a later savepoint is still open: await each savepoint block before starting the next",
+        ),
+        _ if keep => Ok(()),
+        _ => state.run_own("ROLLBACK TO quorumlite_nested"),
+    };
+    // Writes that should have been rolled back must not commit.
+    ended
+        .and_then(|()| state.run_own("RELEASE quorumlite_nested"))
+        .inspect_err(|error| state.abort(error.clone()))
+}
+
+fn only_read(statement: Statement) -> Result<Statement> {
+    let defines = ["CREATE", "ALTER", "DROP"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(first_keyword(&statement.sql)));
+    if defines || Verb::of(&statement.sql) == Verb::Change {
+        Err(write_in_query())
+    } else {
+        Ok(statement)
+    }
+}
+
+fn over() -> Error {
+    Error::new(OVER, "the transaction was already committed or rolled back: begin another one")
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction").field("over", &self.check().is_err()).finish()
+    }
+}

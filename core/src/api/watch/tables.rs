@@ -1,0 +1,105 @@
+//! Reports which tables were written, for live queries and for libraries that run their own queries again.
+//!
+//! The caller keeps a log index, so a call can be cancelled, repeated, or sent to the next owner without
+//! losing a change.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{ErrorKind, Result};
+
+use crate::backend::{Backend, Route};
+use crate::ipc::protocol::subscription_call::Call;
+use crate::ipc::protocol::{FindWritten, Names, Written, body_of};
+use crate::options::ReadOptions;
+
+const ALL_TABLES: &str = "SELECT lower(name) FROM sqlite_schema WHERE type = 'table'";
+/// The pause while the database cannot be read, for example during its repair.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The tables that any node has written in a range of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WrittenTables {
+    /// The end of the range. Local reads see all writes up to it.
+    pub index: u64,
+    /// The names, with ASCII letters in lower case. They may include tables whose rows are
+    /// unchanged: for example, all tables after a schema change.
+    pub tables: BTreeSet<String>,
+}
+
+/// See [`Node::written_tables`](crate::Node::written_tables).
+pub(crate) async fn written_tables(
+    node: &Backend,
+    mut after: Option<u64>,
+    wait: bool,
+) -> Result<WrittenTables> {
+    node.catch_up_at(Some(Consistency::Session)).await?;
+    loop {
+        let Written { index, tables } = written_after(node, after, wait).await?;
+        let tables = match (after.replace(index), tables) {
+            (None, _) => BTreeSet::new(),
+            (_, Some(tables)) => tables.names.into_iter().collect(),
+            (_, None) => {
+                let options =
+                    ReadOptions { consistency: Some(Consistency::None), ..ReadOptions::default() };
+                let rows = node.query_with(ALL_TABLES.into(), options).await?;
+                rows.values()
+                    .iter()
+                    .flatten()
+                    .filter_map(|name| name.as_str().map(String::from))
+                    .collect()
+            }
+        };
+        if !wait || !tables.is_empty() {
+            return Ok(WrittenTables { index, tables });
+        }
+    }
+}
+
+/// What was written to the database of `node`. Without `after`, the answer is "anything", at once.
+pub(super) async fn written_after(
+    node: &Backend,
+    after: Option<u64>,
+    wait: bool,
+) -> Result<Written> {
+    let find = FindWritten {
+        database: node.sql().database.to_string(),
+        after,
+        wait: wait && after.is_some(),
+    };
+    node.closing().unless(boxed(find_written(node, find))).await
+}
+
+/// If it waits, it fails only for good.
+pub(crate) async fn find_written(node: &Backend, find: FindWritten) -> Result<Written> {
+    let core = match node.route() {
+        Route::Local(node) => node.core()?,
+        Route::Remote(node) => {
+            let wait = (!find.wait).then_some(Duration::ZERO);
+            return body_of!(WrittenTables, node.long_poll(Call::WrittenTables(find), wait).await?);
+        }
+    };
+    loop {
+        let found = tokio::select! {
+            biased;
+            cause = core.consensus.stopped() => return Err(cause),
+            found = core.databases.written_tables(&find.database, find.after, find.wait) => found,
+        };
+        match found {
+            Ok((index, tables)) => {
+                return Ok(Written {
+                    index,
+                    tables: tables.map(|it| Names { names: it.into_iter().collect() }),
+                });
+            }
+            Err(error) if error.kind() == ErrorKind::Closed => {
+                return Err(core.replica.stopped().unwrap_or(error));
+            }
+            Err(error) if !find.wait => return Err(error),
+            Err(_) => env::sleep(RETRY_DELAY).await,
+        }
+    }
+}
