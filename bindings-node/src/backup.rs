@@ -33,7 +33,8 @@ pub fn begin_load(node: &NativeNode) -> NativeUpload {
 
 #[napi]
 pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call<BackupSummary> {
-    let (node, path) = (node.node.clone(), absolute(path.into()));
+    let node = node.node.clone();
+    let path = absolute(path.into());
     Call::abandoned(
         cancel,
         async move { node.load(path, LoadOptions::default()).await.map(Into::into) },
@@ -85,14 +86,16 @@ impl NativeUpload {
     /// Appends a chunk.
     #[napi]
     pub fn write(&self, chunk: &[u8], cancel: Cancel<'_>) -> Call {
-        let (upload, chunk) = (self.upload.clone(), chunk.to_vec());
+        let upload = self.upload.clone();
+        let chunk = chunk.to_vec();
         Call::abandoned(cancel, async move { upload.write(chunk).await })
     }
 
     /// Loads the uploaded file.
     #[napi]
     pub fn finish(&self, cancel: Cancel<'_>) -> Call<BackupSummary> {
-        let (upload, options) = (self.upload.clone(), LoadOptions::default());
+        let upload = self.upload.clone();
+        let options = LoadOptions::default();
         Call::abandoned(cancel, async move { upload.finish(options).await.map(Into::into) })
     }
 

@@ -52,7 +52,8 @@ pub fn create_feed(node: &NativeNode, name: String, o: FeedOptions, cancel: Canc
 
 #[napi]
 pub fn open_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<NativeFeed> {
-    let (bigint, node) = (node.bigint, node.node.clone());
+    let bigint = node.bigint;
+    let node = node.node.clone();
     Call::abandoned(cancel, async move { Ok(NativeFeed { feed: node.feed(&name).await?, bigint }) })
 }
 
@@ -68,7 +69,8 @@ impl NativeFeed {
     /// Resolves to the next commit, or to null after `timeout` seconds or `close`.
     #[napi]
     pub fn next(&self, timeout: Option<f64>) -> Call<Option<ts::NativeCommit>> {
-        let (feed, bigint) = (self.feed.clone(), self.bigint);
+        let feed = self.feed.clone();
+        let bigint = self.bigint;
         Call::detached(None, async move {
             Ok(feed.next(seconds("timeout", timeout)?).await?.map(|next| commit(next, bigint)))
         })
@@ -96,7 +98,8 @@ impl NativeFeed {
 /// A `NativeCommit` of `ts/native-types.ts`.
 fn commit(from: Commit, bigint: bool) -> Lazy {
     Lazy::new(move |env| {
-        let (mut changes, mut columns) = (env.create_array(0)?, None);
+        let mut changes = env.create_array(0)?;
+        let mut columns = None;
         for change in &from.changes {
             let mut c = Object::new(env)?;
             c.set("op", change.op.as_str())?;

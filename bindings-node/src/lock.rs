@@ -23,10 +23,12 @@ pub fn take_lock(
 ) -> Call<Option<NativeLock>> {
     let node = node.node.clone();
     Call::abandoned(cancel, async move {
-        let (ttl, timeout) = (seconds("ttl", ttl)?, seconds("timeout", timeout)?);
-        let lock = match wait {
-            true => Some(node.lock(&name, LockOptions { ttl, timeout }).await?),
-            false => node.try_lock(&name, LockOptions { ttl, timeout }).await?,
+        let ttl = seconds("ttl", ttl)?;
+        let timeout = seconds("timeout", timeout)?;
+        let lock = if wait {
+            Some(node.lock(&name, LockOptions { ttl, timeout }).await?)
+        } else {
+            node.try_lock(&name, LockOptions { ttl, timeout }).await?
         };
         Ok(lock.map(|lock| NativeLock { lock }))
     })
@@ -40,7 +42,8 @@ pub fn next_holder(
     known: Option<f64>,
     cancel: Cancel<'_>,
 ) -> Call<Option<LockHolder>> {
-    let (node, known) = (node.node.clone(), known.map(|token| token as u64));
+    let node = node.node.clone();
+    let known = known.map(|token| token as u64);
     let next = async move { Ok(node.next_lock_holder(&name, known).await?.map(Into::into)) };
     Call::abandoned(cancel, next)
 }

@@ -62,7 +62,8 @@ impl NativeMigrator {
     /// Resolves to `{ version, transaction }`, or to a `MigrationReport` at the end.
     #[napi]
     pub fn next(&self, cancel: Cancel<'_>) -> Call<ts::NativeMigrationStep> {
-        let (migrator, bigint) = (self.migrator.clone(), self.bigint);
+        let migrator = self.migrator.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move { Ok(step(migrator.next().await?, bigint)) })
     }
 

@@ -41,7 +41,8 @@ fn read_options(options: Option<ReadOptions>) -> Result<quorumlite::ReadOptions>
 
 #[napi]
 pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call<ts::NativeNode> {
-    let (config, bigint) = (Config::try_from(options.config), options.bigint.unwrap_or_default());
+    let config = Config::try_from(options.config);
+    let bigint = options.bigint.unwrap_or_default();
     Call::abandoned(cancel, async move {
         Ok(NativeNode::lazy(Handle::Owned(Node::open(config?).await?), bigint))
     })
@@ -60,7 +61,8 @@ impl NativeNode {
     /// The environment that receives the node owns it.
     pub(crate) fn lazy(handle: Handle, bigint: bool) -> Lazy {
         Lazy::new(move |env| {
-            let (node, key) = (handle.node().clone(), register(*env, handle)?);
+            let node = handle.node().clone();
+            let key = register(*env, handle)?;
             Ok(NativeNode { node, key, bigint }.into_instance(env)?.as_object(env))
         })
     }
@@ -86,7 +88,8 @@ impl NativeNode {
         options: WriteOptions,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeResult> {
-        let (node, bigint) = (self.node.clone(), self.bigint);
+        let node = self.node.clone();
+        let bigint = self.bigint;
         Call::detached(cancel, async move {
             Ok(executed(node.execute_with(sql.0, options.try_into()?).await?, bigint))
         })
@@ -99,7 +102,8 @@ impl NativeNode {
         options: WriteOptions,
         cancel: Cancel<'_>,
     ) -> Call<Vec<ts::NativeResult>> {
-        let (node, bigint) = (self.node.clone(), self.bigint);
+        let node = self.node.clone();
+        let bigint = self.bigint;
         Call::detached(cancel, async move {
             let results = node.execute_batch_with(statements(batch), options.try_into()?).await?;
             Ok(Vec::from_iter(results.into_iter().map(|it| executed(it, bigint))))
@@ -132,7 +136,8 @@ impl NativeNode {
         inline: bool,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeRows> {
-        let (options, bigint) = (read_options(o), self.bigint);
+        let options = read_options(o);
+        let bigint = self.bigint;
         let read = || self.node.try_query_inline(&sql.0, options.as_ref().ok()?).ok()?;
         if inline && let Some(ended) = Call::try_now(|| Some(rows(read()?, bigint))) {
             return ended;
@@ -163,7 +168,8 @@ impl NativeNode {
         options: Option<ReadOptions>,
         cancel: Cancel<'_>,
     ) -> Call<NativeStream> {
-        let (node, bigint) = (self.node.clone(), self.bigint);
+        let node = self.node.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move {
             Ok(NativeStream::new(node.query_stream(sql.0, read_options(options)?).await?, bigint))
         })
@@ -250,7 +256,8 @@ impl NativeNode {
     /// Further calls wait for the same shutdown.
     #[napi]
     pub fn close(&self) -> Call {
-        let (node, key) = (self.node.clone(), self.key);
+        let node = self.node.clone();
+        let key = self.key;
         Call::detached(None, async move {
             let closed = node.close().await;
             unregister(key);

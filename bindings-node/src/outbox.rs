@@ -20,7 +20,8 @@ pub fn outbox_add(node: &NativeNode, batch: Vec<Sql>) -> Call<f64> {
 
 #[napi]
 pub fn outbox_list(node: &NativeNode, rejected: bool) -> Call<Vec<ts::NativeOutboxWrite>> {
-    let (outbox, bigint) = (node.node.outbox(), node.bigint);
+    let outbox = node.node.outbox();
+    let bigint = node.bigint;
     Call::abandoned(None, async move {
         let writes = if rejected { outbox.rejected().await? } else { outbox.pending().await? };
         Ok(Vec::from_iter(writes.into_iter().map(|it| write(it, bigint))))

@@ -19,7 +19,8 @@ impl NativeQueuedWrite {
     /// Cancelling the wait does not cancel the write.
     #[napi]
     pub fn wait(&self, cancel: Cancel<'_>) -> Call<ts::NativeResult> {
-        let (write, bigint) = (self.write.clone(), self.bigint);
+        let write = self.write.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move { Ok(executed(write.wait().await?, bigint)) })
     }
 }

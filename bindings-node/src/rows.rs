@@ -99,7 +99,9 @@ fn call(
         // SAFETY: `env` is the current environment.
         arguments.push(unsafe { JsSqlValue::to_napi_value(env.raw(), JsSqlValue(value, bigint))? });
     }
-    let (count, first, mut result) = (arguments.len(), arguments.as_ptr(), ptr::null_mut());
+    let count = arguments.len();
+    let first = arguments.as_ptr();
+    let mut result = ptr::null_mut();
     // SAFETY: all are live values of this environment, and `first` points to `count` of them.
     // Calling a non-function returns an error.
     let status = unsafe {

@@ -32,7 +32,8 @@ impl NativeSession {
 
     /// The PRAGMA opens the connection, so it is left to the first statement that needs one.
     fn configured(&self) -> impl Future<Output = Result<Session>> + use<> {
-        let (session, busy_timeout) = (self.session.clone(), self.busy_timeout.clone());
+        let session = self.session.clone();
+        let busy_timeout = self.busy_timeout.clone();
         async move {
             if let Some((ms, done)) = busy_timeout {
                 let sql = format!("PRAGMA busy_timeout = {ms}");
@@ -71,9 +72,10 @@ impl NativeSession {
         let session = self.configured();
         Call::abandoned(cancel, async move {
             let (session, sql, params) = (session.await?, sql.0.sql, sql.0.params);
-            match streams {
-                true => session.execute_streaming(sql, params).await.map(reply),
-                false => Ok(reply((session.execute(sql, params).await?, None))),
+            if streams {
+                session.execute_streaming(sql, params).await.map(reply)
+            } else {
+                Ok(reply((session.execute(sql, params).await?, None)))
             }
         })
     }
@@ -81,7 +83,8 @@ impl NativeSession {
     /// Resolves to a stream that computes rows on demand, or to null if the query needs session state.
     #[napi]
     pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<Option<NativeStream>> {
-        let (session, bigint) = (self.session.clone(), self.bigint);
+        let session = self.session.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move {
             Ok(session.query_stream(&sql.0).await?.map(|it| NativeStream::new(it, bigint)))
         })
@@ -93,7 +96,8 @@ impl NativeSession {
         batch: Vec<Sql>,
         cancel: Cancel<'_>,
     ) -> Call<Vec<NativeTransactionResult>> {
-        let (session, bigint) = (self.configured(), self.bigint);
+        let session = self.configured();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move {
             let results = session.await?.execute_batch(statements(batch)).await?;
             Ok(NativeTransactionResult::all(results, bigint))

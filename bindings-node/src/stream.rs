@@ -33,7 +33,8 @@ impl NativeStream {
     /// The next rows, at most `limit`, or null at the end.
     #[napi]
     pub fn next_rows(&self, limit: u32, cancel: Cancel<'_>) -> Call<Option<ts::NativeRows>> {
-        let (stream, bigint) = (self.stream.clone(), self.bigint);
+        let stream = self.stream.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move {
             Ok(stream.next_rows(limit as usize).await?.map(|next| rows(next, bigint)))
         })

@@ -30,7 +30,8 @@ impl NativeAttempts {
     /// Whether to retry after the transaction `last`.
     #[napi]
     pub fn prepare_retry(&self, last: &NativeTransaction, cancel: Cancel<'_>) -> Call<bool> {
-        let (attempts, last) = (self.attempts.clone(), last.tx.clone());
+        let attempts = self.attempts.clone();
+        let last = last.tx.clone();
         Call::abandoned(cancel, async move { Ok(attempts.prepare_retry(&last).await) })
     }
 }
@@ -48,13 +49,17 @@ impl NativeTransaction {
     /// statement abandons the transaction.
     #[napi]
     pub fn query(&self, sql: Sql, cancel: Cancel<'_>) -> Call<ts::NativeRows> {
-        let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
+        let tx = self.tx.clone();
+        let bigint = self.bigint;
+        let Sql(s) = sql;
         Call::abandoned(cancel, async move { Ok(rows(tx.query(s.sql, s.params).await?, bigint)) })
     }
 
     #[napi]
     pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<NativeStream> {
-        let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
+        let tx = self.tx.clone();
+        let bigint = self.bigint;
+        let Sql(s) = sql;
         Call::abandoned(cancel, async move {
             Ok(NativeStream::new(tx.query_stream(s.sql, s.params).await?, bigint))
         })
@@ -62,7 +67,9 @@ impl NativeTransaction {
 
     #[napi]
     pub fn execute(&self, sql: Sql, cancel: Cancel<'_>) -> Call<NativeTransactionResult> {
-        let (tx, bigint, Sql(s)) = (self.tx.clone(), self.bigint, sql);
+        let tx = self.tx.clone();
+        let bigint = self.bigint;
+        let Sql(s) = sql;
         Call::abandoned(cancel, async move {
             Ok(NativeTransactionResult { result: tx.execute(s.sql, s.params).await?, bigint })
         })
@@ -74,7 +81,8 @@ impl NativeTransaction {
         batch: Vec<Sql>,
         cancel: Cancel<'_>,
     ) -> Call<Vec<NativeTransactionResult>> {
-        let (tx, bigint) = (self.tx.clone(), self.bigint);
+        let tx = self.tx.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move {
             Ok(NativeTransactionResult::all(tx.execute_batch(statements(batch)).await?, bigint))
         })

@@ -14,7 +14,8 @@ use crate::ts;
 
 #[napi]
 pub fn open_watch(node: &NativeNode, sql: Sql, cancel: Cancel<'_>) -> Call<NativeWatch> {
-    let (bigint, node) = (node.bigint, node.node.clone());
+    let bigint = node.bigint;
+    let node = node.node.clone();
     Call::abandoned(cancel, async move {
         Ok(NativeWatch { watch: node.watch(sql.0.sql, sql.0.params).await?.into(), bigint })
     })
@@ -32,7 +33,8 @@ impl NativeWatch {
     /// Resolves to the next result, or to null after `timeout` seconds or `close`.
     #[napi]
     pub fn next(&self, timeout: Option<f64>) -> Call<Option<ts::NativeRows>> {
-        let (watch, bigint) = (self.watch.clone(), self.bigint);
+        let watch = self.watch.clone();
+        let bigint = self.bigint;
         Call::detached(None, async move {
             Ok(watch.next(seconds("timeout", timeout)?).await?.map(|next| rows(next, bigint)))
         })

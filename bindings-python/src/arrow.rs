@@ -19,7 +19,8 @@ const EXACT: u64 = 1 << f64::MANTISSA_DIGITS;
 /// # Errors
 /// A message for the caller if a column's values have no common type.
 pub(crate) fn stream(rows: &Rows) -> Result<FFI_ArrowArrayStream, String> {
-    let (mut fields, mut columns) = (Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut columns = Vec::new();
     for (i, name) in rows.columns().iter().enumerate() {
         let column = column(rows.values(), i).map_err(|what| {
             format!(

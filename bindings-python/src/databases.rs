@@ -18,7 +18,8 @@ pub(crate) fn open_database(
     node: &NativeNode,
     name: Any<'_, '_>,
 ) -> PyResult<Operation> {
-    let (wrap, (call, node)) = (node.wrapper(), node.begin(py)?);
+    let wrap = node.wrapper();
+    let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
     Operation::start_inline(py, &call, async move { node.database(&name).await.map(wrap) })
 }
@@ -31,7 +32,8 @@ pub(crate) fn create_database(
     name: Any<'_, '_>,
     folder: Any<'_, '_>,
 ) -> PyResult<Operation> {
-    let (wrap, (call, node)) = (node.wrapper(), node.begin(py)?);
+    let wrap = node.wrapper();
+    let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
     let folder =
         convert::optional_path("migrations", folder)?.map(absolute).map(Migrations::Folder);

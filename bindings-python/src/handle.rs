@@ -56,7 +56,8 @@ impl Handle {
     /// Starts closing, or joins a close in progress. `None` if there is nothing to wait for.
     pub(crate) fn closing(&self) -> Option<impl Future<Output = Outcome> + Send + use<>> {
         let _closed = lock(&self.node).take();
-        let (process, key) = (self.process, self.key);
+        let process = self.process;
+        let key = self.key;
         let closing: Closing = if let Some(shared) = &self.shared {
             let shared = lock(shared).take()?;
             let Some(closing) = shared.release() else {

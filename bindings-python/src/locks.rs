@@ -25,9 +25,10 @@ pub(crate) fn take_lock(
     let ttl = convert::seconds("ttl", ttl)?;
     let options = LockOptions { ttl, timeout: convert::seconds("timeout", timeout)? };
     Operation::start_inline(py, &call, async move {
-        let lock = match wait {
-            true => Some(node.lock(&name, options).await?),
-            false => node.try_lock(&name, options).await?,
+        let lock = if wait {
+            Some(node.lock(&name, options).await?)
+        } else {
+            node.try_lock(&name, options).await?
         };
         Ok(Success::new(lock.map(NativeLock::new)))
     })
@@ -62,7 +63,9 @@ pub(crate) struct NativeLock {
 impl NativeLock {
     /// A lock of this process.
     pub(crate) fn new(lock: Lock) -> Self {
-        let (name, token, guard) = (lock.name().to_owned(), lock.token(), lock.guard());
+        let name = lock.name().to_owned();
+        let token = lock.token();
+        let guard = lock.guard();
         NativeLock { lock: ProcessLocal::new(lock), name, token, guard }
     }
 }

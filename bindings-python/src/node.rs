@@ -75,7 +75,8 @@ impl NativeNode {
 
     /// Returns a function that wraps a handle on another database of this node.
     pub(crate) fn wrapper(&self) -> impl FnOnce(Node) -> Success + Send + use<> {
-        let (process, key) = (self.handle.process, self.handle.key);
+        let process = self.handle.process;
+        let key = self.handle.key;
         move |node| Success::new(NativeNode { handle: Handle::borrowed(process, key, node) })
     }
 }
@@ -252,9 +253,10 @@ impl NativeNode {
         let is_file = script.metadata()?.is_file();
         let options = write_options(options)?;
         Operation::start_detached(py, &call, async move {
-            match is_file {
-                true => node.execute_script_file(path, options).await.map(script_summary),
-                false => node.execute_script_from(script, options).await.map(script_summary),
+            if is_file {
+                node.execute_script_file(path, options).await.map(script_summary)
+            } else {
+                node.execute_script_from(script, options).await.map(script_summary)
             }
         })
     }

@@ -64,7 +64,8 @@ impl NativeNode {
         path: String,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<BackupSummary>> {
-        let (node, path) = (self.node.clone(), absolute(path.into()));
+        let node = self.node.clone();
+        let path = absolute(path.into());
         let work = async move { node.load(path, LoadOptions::default()).await.map(Into::into) };
         cancellation.run(cancellable(work)).await
     }

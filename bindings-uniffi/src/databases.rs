@@ -27,7 +27,8 @@ impl NativeNode {
         name: String,
         folder: Option<String>,
     ) -> Result<Arc<NativeNode>> {
-        let (node, folder) = (self.node.clone(), folder.map(migrations));
+        let node = self.node.clone();
+        let folder = folder.map(migrations);
         detachable(async move { node.create_database(&name, folder).await })
             .await
             .map(NativeNode::borrowed)

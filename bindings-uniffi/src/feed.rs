@@ -75,7 +75,8 @@ impl NativeFeed {
     /// A cancelled caller must call `end`. This call may already have taken a commit, which a later
     /// acknowledgement would delete before the application has seen it.
     pub async fn next(&self, timeout: Option<f64>) -> Result<Option<Commit>> {
-        let (feed, timeout) = (self.feed.clone(), seconds("timeout", timeout)?);
+        let feed = self.feed.clone();
+        let timeout = seconds("timeout", timeout)?;
         Ok(cancellable(async move { feed.next(timeout).await }).await?.map(Into::into))
     }
 

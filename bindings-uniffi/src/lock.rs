@@ -35,11 +35,13 @@ impl NativeNode {
         wait: bool,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<LockAttempt>> {
-        let (ttl, timeout) = (seconds("ttl", ttl)?, seconds("timeout", timeout)?);
+        let ttl = seconds("ttl", ttl)?;
+        let timeout = seconds("timeout", timeout)?;
         let work = async move {
-            let lock = match wait {
-                true => Some(self.node.lock(&name, LockOptions { ttl, timeout }).await?),
-                false => self.node.try_lock(&name, LockOptions { ttl, timeout }).await?,
+            let lock = if wait {
+                Some(self.node.lock(&name, LockOptions { ttl, timeout }).await?)
+            } else {
+                self.node.try_lock(&name, LockOptions { ttl, timeout }).await?
             };
             Ok(LockAttempt { lock: lock.map(|lock| Arc::new(NativeLock { lock, _node: self })) })
         };

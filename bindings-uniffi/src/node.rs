@@ -73,7 +73,8 @@ impl NativeNode {
         statement: Statement,
         options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
+        let node = self.node.clone();
+        let options = options.try_into()?;
         let work = async move { node.execute_with(statement.into(), options).await };
         detachable(work).await.map(Into::into)
     }
@@ -84,7 +85,8 @@ impl NativeNode {
         statements: Vec<Statement>,
         options: WriteOptions,
     ) -> Result<Vec<ExecuteResult>> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
+        let node = self.node.clone();
+        let options = options.try_into()?;
         let statements = statements.into_iter().map(Into::into).collect();
         let work = async move { node.execute_batch_with(statements, options).await };
         Ok(detachable(work).await?.into_iter().map(Into::into).collect())
@@ -108,7 +110,8 @@ impl NativeNode {
         options: ReadOptions,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Rows>> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
+        let node = self.node.clone();
+        let options = options.try_into()?;
         let work = async move { node.query_with(statement.into(), options).await };
         Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
@@ -152,7 +155,8 @@ impl NativeNode {
         remove_after: Option<f64>,
         timeout: Option<f64>,
     ) -> Result<()> {
-        let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
+        let node = self.node.clone();
+        let timeout = seconds("timeout", timeout)?;
         let mut policy = voters.map(VoterPolicy::new);
         if let Some(delay) = seconds("replace_after", replace_after)? {
             policy = policy.map(|policy| policy.replace_after(delay));
@@ -193,7 +197,8 @@ impl NativeNode {
 
 impl NativeNode {
     fn new(key: u64, node: Node, closing: OnceLock<watch::Receiver<()>>) -> Arc<Self> {
-        let (registration, close_result) = (Registration::default(), Arc::new(Mutex::new(Ok(()))));
+        let registration = Registration::default();
+        let close_result = Arc::new(Mutex::new(Ok(())));
         Arc::new(NativeNode { node, key, registration, closing, close_result })
     }
 
@@ -213,7 +218,9 @@ impl NativeNode {
         let runtime = runtime()?;
         let closing = self.closing.get_or_init(|| {
             let (running, ended) = watch::channel(());
-            let (node, key, result) = (self.node.clone(), self.key, self.close_result.clone());
+            let node = self.node.clone();
+            let key = self.key;
+            let result = self.close_result.clone();
             runtime.spawn(async move {
                 *result.lock().unwrap_or_else(PoisonError::into_inner) = node.close().await;
                 unregister(key);

@@ -75,7 +75,8 @@ impl NativeNode {
 
     /// Waits until the pending writes have an outcome.
     pub async fn outbox_flush(&self, timeout: Option<f64>) -> Result<()> {
-        let (outbox, timeout) = (self.node.outbox(), seconds("timeout", timeout)?);
+        let outbox = self.node.outbox();
+        let timeout = seconds("timeout", timeout)?;
         detachable(async move { outbox.flush(timeout).await }).await
     }
 }

@@ -44,7 +44,9 @@ impl Rows {
         }
         let mut count = 0u32;
         for row in rows {
-            row.as_ref().iter().for_each(|value| put(&mut out, value));
+            for value in row.as_ref().iter() {
+                put(&mut out, value);
+            }
             count += 1;
             if out.len() > max_bytes {
                 break;

@@ -47,7 +47,8 @@ impl NativeSession {
         statement: Statement,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Arc<NativeTransactionResult>>> {
-        let (session, s) = (self.session.clone(), quorumlite::Statement::from(statement));
+        let session = self.session.clone();
+        let s = quorumlite::Statement::from(statement);
         let work = async move { session.execute(s.sql, s.params).await };
         Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
     }
@@ -125,7 +126,8 @@ impl NativeNode {
         script: String,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
+        let node = self.node.clone();
+        let options = options.try_into()?;
         detachable(async move { node.execute_script(script, options).await }).await.map(Into::into)
     }
 
@@ -135,7 +137,8 @@ impl NativeNode {
         path: String,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
+        let node = self.node.clone();
+        let options = options.try_into()?;
         let work = async move { node.execute_script_file(path, options).await };
         detachable(work).await.map(Into::into)
     }

@@ -67,7 +67,8 @@ impl NativeNode {
         options: ReadOptions,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Arc<NativeStream>>> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
+        let node = self.node.clone();
+        let options = options.try_into()?;
         let work = async move { node.query_stream(statement.into(), options).await };
         let rows = cancellation.run(cancellable(work)).await?;
         Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))

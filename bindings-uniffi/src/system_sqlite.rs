@@ -75,7 +75,8 @@ impl SystemSqlite {
             table[position] = library.get::<*const c_void>(name).map_or(0, |found| *found as usize);
             let open = *library.get::<Open>(c"sqlite3_open")?;
             let close = *library.get::<Close>(c"sqlite3_close")?;
-            let (mut db, mut message) = (null_mut(), null_mut());
+            let mut db = null_mut();
+            let mut message = null_mut();
             let mut code = open(c":memory:".as_ptr(), &raw mut db);
             if code == SQLITE_OK {
                 code = sqlite3_quorumlite_init(db, &raw mut message, table.as_ptr().cast());
@@ -124,8 +125,10 @@ pub fn prepare_system_connection(file: DatabaseFile, connection: u64) -> Result<
         unsafe { *has_row = true };
         SQLITE_OK
     }
-    let (SystemSqlite { table, exec }, db) = (SystemSqlite::get()?, connection as Db);
-    let (pragma, mut has_vfs) = (CString::new(file.pragma).unwrap_or_default(), false);
+    let SystemSqlite { table, exec } = SystemSqlite::get()?;
+    let db = connection as Db;
+    let pragma = CString::new(file.pragma).unwrap_or_default();
+    let mut has_vfs = false;
     // SAFETY: see above. SQLite refuses a null connection. Only our VFS answers the PRAGMA.
     let is_prepared = unsafe {
         exec(db, pragma.as_ptr(), on_row, &raw mut has_vfs, null_mut());

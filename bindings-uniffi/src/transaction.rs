@@ -65,7 +65,8 @@ impl NativeTransaction {
         statement: Statement,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Rows>> {
-        let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
+        let tx = self.tx.clone();
+        let s = quorumlite::Statement::from(statement);
         let work = async move { tx.query(s.sql, s.params).await };
         Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
@@ -76,7 +77,8 @@ impl NativeTransaction {
         statement: Statement,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Arc<NativeStream>>> {
-        let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
+        let tx = self.tx.clone();
+        let s = quorumlite::Statement::from(statement);
         let work = async move { tx.query_stream(s.sql, s.params).await };
         Ok(cancellation.run(cancellable(work)).await?.map(|rows| NativeStream::new(rows, None)))
     }
@@ -87,7 +89,8 @@ impl NativeTransaction {
         statement: Statement,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Arc<NativeTransactionResult>>> {
-        let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
+        let tx = self.tx.clone();
+        let s = quorumlite::Statement::from(statement);
         let work = async move { tx.execute(s.sql, s.params).await };
         Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
     }

@@ -25,7 +25,8 @@ impl NativeNode {
         after: Option<u64>,
         wait: Option<Arc<Cancellation>>,
     ) -> Result<Option<WrittenTables>> {
-        let (node, waits) = (self.node.clone(), wait.is_some());
+        let node = self.node.clone();
+        let waits = wait.is_some();
         let work = cancellable(async move {
             let written = node.written_tables(after, waits).await?;
             Ok(WrittenTables { index: written.index, tables: written.tables.into_iter().collect() })

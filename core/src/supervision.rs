@@ -45,7 +45,8 @@ pub async fn try_lock(node: &Node, name: &str, timeout: Duration) -> Result<Opti
 /// # Errors
 /// As [`Node::query`].
 pub async fn catch_up(node: &Node, timeout: Duration) -> Result<()> {
-    let (consistency, timeout) = (Some(Consistency::Linearizable), Some(timeout));
+    let consistency = Some(Consistency::Linearizable);
+    let timeout = Some(timeout);
     let options = ReadOptions { consistency, timeout, ..ReadOptions::default() };
     node.backend.catch_up(&options, 0).await
 }

@@ -240,7 +240,9 @@ impl Mixed {
     fn try_open(&mut self, i: usize, build: Build) -> Result<Process, String> {
         self.lives += 1;
         let join = if i == 0 { "" } else { &self.addresses[0] };
-        let (dir, address, life) = (self.dir.path().display(), &self.addresses[i], self.lives);
+        let dir = self.dir.path().display();
+        let address = &self.addresses[i];
+        let life = self.lives;
         Process::start(&build.path(), &format!("{dir}|n{}|{address}|{join}|{life}|", i + 1))
     }
 
@@ -357,7 +359,8 @@ async fn the_archived_log_of_the_old_build_is_restored() {
     let before = old.written();
     eventually_sync("later writes", || (old.written() > before + 100).then_some(()));
     old.ask("stop");
-    let (content, sqlite) = (old.ask("hash"), old.ask("sqlite"));
+    let content = old.ask("hash");
+    let sqlite = old.ask("sqlite");
     let (index, hash) = content.split_once(' ').expect("a hash");
     let to_index = Some(index.parse::<u64>().expect("an index"));
     eventually_sync("the archived log", || {

@@ -49,7 +49,8 @@ pub(super) fn execute(
         _ => runtime()?.block_on(session.execute_streaming(statement.sql, statement.params))?,
     };
     let rows = result.take_rows();
-    let (head, mut ready) = (rows.like(Vec::new()), rows.into_values().into_iter());
+    let head = rows.like(Vec::new());
+    let mut ready = rows.into_values().into_iter();
     let rows = Rows::pack(&head, ready.by_ref(), BATCH_BYTES);
     let has_more = !ready.as_slice().is_empty() || rest.is_some();
     let rest = has_more.then(|| Arc::new(NativeCursor { ready: ready.into(), rest }));

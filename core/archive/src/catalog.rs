@@ -266,7 +266,8 @@ impl Catalog {
         }
         let spans = spans.iter().map(|(base, end)| {
             let made = base.name.made().unwrap_or(0);
-            let (from, to) = (timestamp(made), timestamp(end.time.max(made)));
+            let from = timestamp(made);
+            let to = timestamp(end.time.max(made));
             format!("index {} to {} ({from} to {to})", base.name.to.index, end.index)
         });
         let spans = spans.collect::<Vec<_>>().join(", ");

@@ -178,7 +178,8 @@ fn plan_around(
     goal: Goal,
 ) -> Option<Vec<Object>> {
     let damage: &Damage = std::error::Error::source(error)?.downcast_ref()?;
-    let (damaged, last) = (plan.iter().find(|o| o.key == damage.key)?, plan.last()?);
+    let damaged = plan.iter().find(|o| o.key == damage.key)?;
+    let last = plan.last()?;
     catalog.objects.retain(|object| object != damaged);
     let other = catalog.plan(goal).ok()?;
     let is_unfinished = goal == Goal::Latest && damaged == last && damage.is_truncated;

@@ -36,7 +36,8 @@ pub(crate) fn entries(
 
 /// Reads `range` from `file`, stopping at its end.
 pub(crate) fn read(file: &Path, range: Range<u64>) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (File::open(file)?, Vec::new());
+    let mut file = File::open(file)?;
+    let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(range.start))?;
     file.take(range.end - range.start).read_to_end(&mut bytes)?;
     Ok(bytes)

@@ -86,7 +86,8 @@ impl Header<'_> {
 }
 
 fn derive(secret: &str, salt: &[u8]) -> Result<(LessSafeKey, [u8; 8])> {
-    let (mut key, mut check) = ([0; 32], [0; 8]);
+    let mut key = [0; 32];
+    let mut check = [0; 8];
     let hkdf = Hkdf::<Sha256>::new(Some(salt), secret.as_bytes());
     hkdf.expand(b"quorumlite backup key", &mut key).map_err(|_| no_cipher())?;
     hkdf.expand(b"quorumlite backup check", &mut check).map_err(|_| no_cipher())?;
@@ -190,7 +191,8 @@ impl Decoder {
         if header.name().as_ref() != Some(name) {
             return Err(damaged(key, "it was written under another name"));
         }
-        let (frames, skip) = (header.frames(secret, key)?, header.0.len());
+        let frames = header.frames(secret, key)?;
+        let skip = header.0.len();
         Ok(Decoder { frames, key: key.to_owned(), skip, waiting: Vec::new(), has_ended: false })
     }
 
@@ -306,7 +308,8 @@ mod tests {
                 assert!(open(&changed, &name, secret).is_err(), "byte {at}");
                 assert!(open(&whole[..at], &name, secret).is_err(), "cut at {at}");
             }
-            let (mut swapped, frame) = (whole.clone(), HEAD + 3 + TAG);
+            let mut swapped = whole.clone();
+            let frame = HEAD + 3 + TAG;
             swapped[header..header + 2 * frame].rotate_left(frame);
             assert!(open(&swapped, &name, secret).is_err());
             assert!(open(&[&whole[..], &[0]].concat(), &name, secret).is_err());

@@ -93,7 +93,8 @@ impl Name {
                 (Kind::Base { made }, epoch, Point::parse(index, mark, time)?)
             }
             ["log", a, b, c, index, mark, time, epoch, ref more @ ..] => {
-                let (from, to) = (Point::parse(a, b, c)?, Point::parse(index, mark, time)?);
+                let from = Point::parse(a, b, c)?;
+                let to = Point::parse(index, mark, time)?;
                 let kind = Kind::Segment { from, is_early: !more.is_empty() };
                 (kind, epoch, Some(to).filter(|to| from.index < to.index)?)
             }

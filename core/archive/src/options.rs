@@ -148,9 +148,10 @@ pub(crate) fn is_path(url: &str) -> bool {
 
 /// Resolves a relative path against the current working directory.
 fn anchored(url: String) -> String {
-    match is_path(&url) && !is_mistyped(&url) {
-        true => host::absolute((&url).into()).into_os_string().into_string().unwrap_or(url),
-        false => url,
+    if is_path(&url) && !is_mistyped(&url) {
+        host::absolute((&url).into()).into_os_string().into_string().unwrap_or(url)
+    } else {
+        url
     }
 }
 

@@ -41,7 +41,8 @@ impl Replay {
 
     /// A base has the application's databases, and then the system database.
     fn unpack(&mut self, base: &Object, dir: &Path) -> Result<Restoration> {
-        let (system, path) = (Database::prepare_path(dir)?, dir.join("base"));
+        let system = Database::prepare_path(dir)?;
+        let path = dir.join("base");
         let failed = |e| backup_failed("write", &path, e);
         let mut file = files::create(&path).map_err(failed)?;
         self.open(base, |bytes| {

@@ -76,9 +76,10 @@ impl Store {
             Error::invalid(format!("{url} cannot be used: {}", secrets.hide(&reason.to_string())))
         };
         let unknown = || unusable(&"use s3://, gs://, az://, file:// or the path of a folder");
-        let parsed = match is_path(url) {
-            true => std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok()),
-            false => Url::parse(url).ok(),
+        let parsed = if is_path(url) {
+            std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok())
+        } else {
+            Url::parse(url).ok()
         };
         // Parsing again removes `..` from the path.
         let parsed = parsed.and_then(|url| Url::parse(url.as_str()).ok()).ok_or_else(unknown)?;
@@ -283,13 +284,14 @@ impl Download<'_> {
     pub(crate) async fn next(&mut self, size: usize) -> Result<Bytes> {
         let store = self.store;
         if let Some(folder) = &store.folder {
-            let (file, range) =
-                (folder.join(&self.key), self.received..self.received + size as u64);
+            let file = folder.join(&self.key);
+            let range = self.received..self.received + size as u64;
             let part = store.in_folder("read", move || folder::read(&file, range)).await?;
             self.received += part.len() as u64;
             return Ok(part.into());
         }
-        let (mut part, mut pauses) = (Vec::new(), BACKOFF_SECONDS.iter());
+        let mut part = Vec::new();
+        let mut pauses = BACKOFF_SECONDS.iter();
         while let Err(cause) = self.fill(&mut part, size).await {
             let error = store.failed("read", &cause);
             // Missing objects and denied access are permanent errors.

@@ -140,7 +140,9 @@ impl Catalog {
 
     /// The timelines that continue `id` at `goal`: itself, unless its directory was moved.
     fn after_moves<'a>(&'a self, id: &'a str, goal: Goal) -> Vec<&'a str> {
-        let (mut pending, mut visited, mut ends) = (vec![id], BTreeSet::from([id]), Vec::new());
+        let mut pending = vec![id];
+        let mut visited = BTreeSet::from([id]);
+        let mut ends = Vec::new();
         while let Some(id) = pending.pop() {
             let before = pending.len();
             for copy in self.copies(id) {
@@ -213,6 +215,7 @@ impl Catalog {
 
 /// The marker with which the original answers the marker of a `copy`.
 fn claim(copy: &Marker) -> Marker {
-    let (timeline, other) = (copy.other.clone(), copy.timeline.clone());
+    let timeline = copy.other.clone();
+    let other = copy.timeline.clone();
     Marker { timeline, other, reason: Reason::Original, ..*copy }
 }

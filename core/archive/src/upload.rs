@@ -46,7 +46,8 @@ impl Archive {
         options: &BTreeMap<String, String>,
         secret: Option<&str>,
     ) -> Result<Archive> {
-        let (url, options) = (url.to_owned(), options.clone());
+        let url = url.to_owned();
+        let options = options.clone();
         let store = run_blocking(move || Store::open(&url, &options)).await?;
         Ok(Archive { store, secret: secret.map(str::to_owned), sizes: Mutex::default() })
     }
@@ -82,7 +83,8 @@ impl Archive {
     }
 
     async fn list(&self, timelines: Vec<String>) -> Result<Catalog> {
-        let (mut objects, mut markers) = (Vec::new(), Vec::new());
+        let mut objects = Vec::new();
+        let mut markers = Vec::new();
         for timeline in timelines {
             for (key, bytes) in self.store.list(&timeline).await? {
                 let name = match key.split_once('/') {
@@ -195,9 +197,10 @@ impl Archive {
         cancel: &Cancel,
         may_appear: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        let key = match options.timestamped {
-            true => name.to_string(),
-            false => format!("{}/{LATEST}", name.cluster),
+        let key = if options.timestamped {
+            name.to_string()
+        } else {
+            format!("{}/{LATEST}", name.cluster)
         };
         // An interrupted overwrite could destroy the only backup.
         let needs_spare = !options.timestamped && !self.store.overwrites_atomically();

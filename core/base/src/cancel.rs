@@ -232,7 +232,8 @@ mod tests {
 
     #[test]
     fn cancelling_a_parent_cancels_its_children() {
-        let (handle, own) = (Cancel::new(), Cancel::new());
+        let handle = Cancel::new();
+        let own = Cancel::new();
         let read = Cancel::child([&handle, &own]);
         let other = Cancel::child([&handle]);
         let calls = Arc::new(AtomicUsize::new(0));

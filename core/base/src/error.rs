@@ -192,14 +192,17 @@ impl Error {
     pub fn truncated(mut self, max_bytes: usize) -> Self {
         self.0.message = truncate(&self.0.message, max_bytes);
         let length = self.0.message.len();
-        self.0.reason.iter_mut().for_each(|it| it.end = it.end.min(length));
+        for it in self.0.reason.iter_mut() {
+            it.end = it.end.min(length);
+        }
         self
     }
 
     /// Replaces the message.
     #[doc(hidden)]
     pub fn with_message(mut self, message: String) -> Self {
-        (self.0.message, self.0.reason) = (message, None);
+        self.0.message = message;
+        self.0.reason = None;
         self
     }
 

@@ -308,10 +308,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_consumer_does_not_block_and_learns_how_many_events_it_missed() {
-        let (events, closing) = (Events::default(), Cancel::new());
+        let events = Events::default();
+        let closing = Cancel::new();
         let stream = events.subscribe(vec![event(0)], &closing);
         let sent = CAPACITY as u64 + 44;
-        (1..=sent).for_each(|index| events.send(event(index)));
+        for index in 1..=sent {
+            events.send(event(index));
+        }
         let missed = stream.next().await.unwrap();
         assert_eq!((missed.kind, missed.missed), (EventKind::Missed, 45));
         for index in 45..=sent {
@@ -328,7 +331,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiting_consumer_is_woken_by_an_event_and_by_close() {
-        let (events, closing) = (Events::default(), Cancel::new());
+        let events = Events::default();
+        let closing = Cancel::new();
         let mut stream = events.subscribe(vec![], &closing);
         let (one, ()) = tokio::join!(stream.next(), async { events.send(event(1)) });
         assert_eq!(one, Some(event(1)));

@@ -97,10 +97,7 @@ pub fn start_logging(
         let work = move || {
             Queue::with(|queue| queue.reader = Some(std::thread::current()));
             while let Some(records) = Queue::with(|queue| queue.take(generation)) {
-                match records.is_empty() {
-                    true => std::thread::park(),
-                    false => sink(records),
-                }
+                if records.is_empty() { std::thread::park() } else { sink(records) }
             }
         };
         threads::spawn("quorumlite-logs", work).map_err(threads::spawn_error)?;
@@ -113,11 +110,12 @@ pub fn start_logging(
 /// Makes [`Hook`] the process's subscriber, once.
 fn install() -> Result<()> {
     static INSTALLED: OnceLock<bool> = OnceLock::new();
-    match fork::once(&INSTALLED, || set_global_default(Hook).is_ok()) {
-        true => Ok(()),
-        false => Err(Error::invalid(
+    if *fork::once(&INSTALLED, || set_global_default(Hook).is_ok()) {
+        Ok(())
+    } else {
+        Err(Error::invalid(
             "this process already has a subscriber for the Rust crate tracing, which receives these logs",
-        )),
+        ))
     }
 }
 

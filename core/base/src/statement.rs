@@ -160,7 +160,8 @@ impl Rows {
     /// Other rows with the same columns.
     #[doc(hidden)]
     pub fn like(&self, rows: Vec<Vec<Value>>) -> Rows {
-        let (columns, declared_types) = (self.columns.clone(), self.declared_types.clone());
+        let columns = self.columns.clone();
+        let declared_types = self.declared_types.clone();
         Rows { columns, declared_types, rows }
     }
 
@@ -311,7 +312,9 @@ mod tests {
     fn each_column_has_its_type() {
         let rows = |types: &[Option<&str>]| {
             let mut all = DeclaredTypes::default();
-            types.iter().enumerate().for_each(|(i, declared)| all.add(i, *declared));
+            for (i, declared) in types.iter().enumerate() {
+                all.add(i, *declared);
+            }
             Rows::new(vec!["c".to_string(); types.len()], Vec::new()).with_types(all)
         };
         for types in [

@@ -98,7 +98,8 @@ impl<'a> File<'a> {
     }
 
     pub(crate) fn node(&mut self, number: u32) -> Result<Node> {
-        let (page, start) = (self.read(number)?, if number == 1 { HEADER } else { 0 });
+        let page = self.read(number)?;
+        let start = if number == 1 { HEADER } else { 0 };
         let (is_leaf, has_rowids) = match page[start] {
             2 => (false, false),
             5 => (false, true),
@@ -164,7 +165,8 @@ impl Node {
         let rowid = if self.has_rowids { Some(varint(&mut rest)? as i64) } else { None };
         let usable = self.page.len();
         let most = if self.has_rowids { usable - 35 } else { (usable - 12) * 64 / 255 - 23 };
-        let (mut length, mut overflow) = (size, 0);
+        let mut length = size;
+        let mut overflow = 0;
         if size > most {
             let least = (usable - 12) * 32 / 255 - 23;
             let filled = least + (size - least) % (usable - 4);

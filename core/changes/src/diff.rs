@@ -38,8 +38,10 @@ impl Table<'_> {
         };
         let parts =
             |row: Option<Row>| row.map_or((None, None), |row| (row.rowid, Some(row.values)));
-        let ((old_rowid, before), (new_rowid, after)) = (parts(pair.old), parts(pair.new));
-        let (table, columns) = (self.name.clone(), self.layout.names.clone());
+        let (old_rowid, before) = parts(pair.old);
+        let (new_rowid, after) = parts(pair.new);
+        let table = self.name.clone();
+        let columns = self.layout.names.clone();
         Change { op, table, columns, before, after, old_rowid, new_rowid, key_changed, sql: None }
     }
 }

@@ -75,9 +75,11 @@ impl Forest {
                 self.entry(top).state = State::Linked;
             }
         }
-        let (length, mut roots) = (page_count as usize + 1, Vec::new());
+        let length = page_count as usize + 1;
+        let mut roots = Vec::new();
         for start in written.chain((length..self.entries.len()).map(|page| page as u32)) {
-            let (mut page, mut state) = (start, State::Dirty);
+            let mut page = start;
+            let mut state = State::Dirty;
             while self.state(page) == State::Linked {
                 let entry = self.entry(page);
                 entry.state = state;
@@ -122,7 +124,8 @@ impl Forest {
 
     fn make_loose(&mut self, page: u32, root: u32) {
         let entry = self.entry(page);
-        (entry.state, entry.parent) = (State::Loose, root);
+        entry.state = State::Loose;
+        entry.parent = root;
         self.tops.push(page);
     }
 
@@ -168,7 +171,8 @@ impl Forest {
                 let cell = node.row(index)?;
                 // Cells that overlap would let a small page hold gigabytes of rows.
                 room = room.checked_sub(cell.local.len() + 2).ok_or_else(|| damaged(page))?;
-                let (mut previous, mut next) = (page, cell.overflow);
+                let mut previous = page;
+                let mut next = cell.overflow;
                 while next != 0 && self.link(next, previous, true, old_root)? {
                     (previous, next) = (next, file.overflow(next)?.0);
                 }

@@ -13,7 +13,9 @@ pub(crate) fn sort(needs: &[Vec<usize>], mut on_cycle: impl FnMut(&[usize])) -> 
     }
     let mut states = vec![State::New; needs.len()];
     let mut edges: Vec<_> = needs.iter().map(|needed| needed.iter().copied()).collect();
-    let (mut starts, mut path, mut sorted) = (0..needs.len(), Vec::<usize>::new(), Vec::new());
+    let mut starts = 0..needs.len();
+    let mut path = Vec::<usize>::new();
+    let mut sorted = Vec::new();
     loop {
         let next = match path.last() {
             Some(&node) => edges[node].next(),

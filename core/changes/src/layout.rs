@@ -137,7 +137,8 @@ fn describe(table: &str, sql: &str) -> rusqlite::Result<Layout> {
     conn.execute("UPDATE sqlite_schema SET name = ?1, tbl_name = ?1, sql = ?2", [table, sql])?;
     conn.execute_batch("PRAGMA writable_schema = RESET")?;
 
-    let (mut layout, mut names) = (Layout { has_rowid, ..Layout::default() }, Vec::new());
+    let mut layout = Layout { has_rowid, ..Layout::default() };
+    let mut names = Vec::new();
     conn.pragma(None, "table_xinfo", table, |row| {
         let name: String = row.get("name")?;
         let is_stored = row.get::<_, i64>("hidden")? != 2;
@@ -157,13 +158,15 @@ fn describe(table: &str, sql: &str) -> rusqlite::Result<Layout> {
         }
         Ok(())
     })?;
-    (layout.stored, layout.names) = ((0..names.len()).collect(), names.into());
+    layout.stored = (0..names.len()).collect();
+    layout.names = names.into();
 
     // The other indexes have no pages here, so the query for the defaults must not use them.
     let mut access = "NOT INDEXED".to_owned();
     conn.pragma(None, "index_list", table, |row| {
-        let (index, mut terms, mut stored) =
-            (row.get::<_, String>("name")?, Vec::new(), Vec::new());
+        let index = row.get::<_, String>("name")?;
+        let mut terms = Vec::new();
+        let mut stored = Vec::new();
         conn.pragma(None, "index_xinfo", &index, |row| {
             let name: Option<String> = row.get("name")?;
             let column = name.and_then(|name| layout.place(&name.to_ascii_lowercase()));
@@ -179,9 +182,11 @@ fn describe(table: &str, sql: &str) -> rusqlite::Result<Layout> {
             return Ok(());
         }
         // A primary key is the rowid only if it has no index.
-        (layout.primary_key, layout.alias) = (terms, None);
+        layout.primary_key = terms;
+        layout.alias = None;
         if !has_rowid {
-            (layout.stored, access) = (stored, format!("INDEXED BY {}", quote(&index)));
+            layout.stored = stored;
+            access = format!("INDEXED BY {}", quote(&index));
         }
         Ok(())
     })?;

@@ -103,9 +103,12 @@ impl TableMap {
         self.first_page = first_page;
         let roots = self.forest.detach(written.range(2..).copied().chain(first), shape.page_count);
 
-        let (mut tables, mut old_schema) = (Vec::new(), None);
+        let mut tables = Vec::new();
+        let mut old_schema = None;
         if format != old_format || roots.iter().any(|(root, _)| *root == 1) {
-            self.schema.by_root.keys().for_each(|root| self.forest.loosen(*root));
+            for root in self.schema.by_root.keys() {
+                self.forest.loosen(*root);
+            }
             self.forest.walk(&mut File::new(new, format), 1, 1)?;
             let schema = Schema::read(File::new(new, format), &self.schema)?;
             let old = &*old_schema.insert(std::mem::replace(&mut self.schema, schema));
@@ -152,7 +155,8 @@ impl Difference<'_> {
 
     /// The tables that were written.
     pub fn written(&self) -> Written {
-        let (mut written, new) = (Written::default(), &self.map.schema);
+        let mut written = Written::default();
+        let new = &self.map.schema;
         for (table, _) in &self.tables {
             let table = &new.objects[*table];
             written.tables.extend([table.key.clone(), new.objects[table.owner].key.clone()]);
@@ -181,7 +185,8 @@ impl Difference<'_> {
         wanted: &dyn Fn(&str) -> bool,
         emit: &mut dyn FnMut(Change) -> Result<()>,
     ) -> Result<()> {
-        let (schema, mut migration) = (&self.map.schema, Migration::default());
+        let schema = &self.map.schema;
+        let mut migration = Migration::default();
         for &(table, old_root) in &self.tables {
             let owner = schema.objects[table].owner;
             if !schema.is_wanted(owner, wanted) {
@@ -205,7 +210,8 @@ impl Difference<'_> {
                 migration.resets.insert(index);
                 continue;
             };
-            let (unique, relations) = (schema.unique_keys(index, layout), schema.relations(index));
+            let unique = schema.unique_keys(index, layout);
+            let relations = schema.relations(index);
             let new_root = if self.old_schema.is_some() { object.root } else { old_root };
             let table = Table { name: &object.name, layout, unique, relations, old_root, new_root };
             // After VACUUM, comparing by rowid would pair unrelated rows.

@@ -44,7 +44,8 @@ impl Migration {
         let renames = renames(old, new);
         // The new place of each old object that the copy keeps.
         let mut kept = BTreeMap::new();
-        let (mut creates, mut alters) = (Vec::new(), Vec::new());
+        let mut creates = Vec::new();
+        let mut alters = Vec::new();
         for index in of(new, &[Kind::Table]) {
             let table = &new.objects[index];
             let source = new.predecessor(index, old).filter(|from| old.is_wanted(*from, wanted));
@@ -101,7 +102,8 @@ impl Migration {
         mut tables: Vec<usize>,
         kept: &BTreeMap<usize, usize>,
     ) -> Vec<Change> {
-        let (mut needed, mut late) = (BTreeSet::<usize>::new(), Vec::new());
+        let mut needed = BTreeSet::<usize>::new();
+        let mut late = Vec::new();
         if tables.iter().all(|table| kept.contains_key(table)) {
             return late;
         }
@@ -139,7 +141,8 @@ type Renames<'a> = BTreeMap<&'a str, &'a str>;
 
 fn renames<'a>(old: &'a Schema, new: &'a Schema) -> Renames<'a> {
     let pairs = new.by_root.values().filter_map(|&index| {
-        let (from, to) = (&old.objects[new.predecessor(index, old)?], &new.objects[index]);
+        let from = &old.objects[new.predecessor(index, old)?];
+        let to = &new.objects[index];
         // SQLite always quotes the new name.
         (from.key != to.key && to.sql.starts_with("CREATE TABLE \"")).then_some((from, to))
     });

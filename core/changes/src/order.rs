@@ -110,14 +110,16 @@ fn join(tables: &[Table<'_>], items: &mut Vec<Item>) {
 
 fn sort(tables: &[Table<'_>], mut items: Vec<Item>) -> Option<Vec<Item>> {
     // The marks that keep the halves of a split update in order, and those that are given up.
-    let (mut halves, mut ignored) = (Vec::new(), BTreeSet::new());
+    let mut halves = Vec::new();
+    let mut ignored = BTreeSet::new();
     for _ in 0..ROUNDS {
         let mut marks = marks(tables, &items);
         marks.retain(|mark| !ignored.contains(mark));
         marks.extend(&halves);
         marks.sort_unstable();
         let (needs, values) = link(items.len(), &marks);
-        let (mut remedies, mut steps_left) = (Vec::new(), Some(64 * marks.len()));
+        let mut remedies = Vec::new();
+        let mut steps_left = Some(64 * marks.len());
         let sorted = graph::sort(&needs, |cycle| {
             steps_left = steps_left.and_then(|steps| steps.checked_sub(cycle.len()));
             if steps_left.is_some() {
@@ -171,7 +173,8 @@ fn marks(tables: &[Table<'_>], items: &[Item]) -> Vec<Mark> {
 /// Returns what each node needs. The first `count` nodes are changes and the others are values, of
 /// which a waiting mark each is returned too. Edges alternate between the two kinds.
 fn link(count: usize, sorted: &[Mark]) -> (Vec<Vec<usize>>, Vec<Mark>) {
-    let (mut needs, mut values) = (vec![Vec::new(); count], Vec::new());
+    let mut needs = vec![Vec::new(); count];
+    let mut values = Vec::new();
     for group in sorted.chunk_by(|a, b| (a.rule, a.hash) == (b.rule, b.hash)) {
         let (first, waiting) = group.split_at(group.partition_point(|mark| !mark.waits));
         if first.is_empty() || waiting.is_empty() {
@@ -205,7 +208,8 @@ fn remedy(
     let value = |at: usize| values[cycle[at % cycle.len()] - items.len()];
     let changes = cycle.iter().enumerate().filter(|(_, node)| **node < items.len());
     let remedies = changes.filter_map(|(at, &item)| {
-        let (needed_for, waits_for) = (value(at + cycle.len() - 1).rule, value(at + 1));
+        let needed_for = value(at + cycle.len() - 1).rule;
+        let waits_for = value(at + 1);
         let (place, pair) = &items[item];
         let is_update = pair.both().is_some();
         // Splitting helps if others need only the old row gone, and only the new row waits.

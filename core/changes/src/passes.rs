@@ -32,7 +32,8 @@ impl Survey {
         if survey.has_inserts {
             return Ok(survey);
         }
-        let (mut given_up, mut takes_any) = (HashSet::new(), false);
+        let mut given_up = HashSet::new();
+        let mut takes_any = false;
         let mut diff = versions.diff(table, false)?;
         while let Some(pair) = diff.next()? {
             survey.has_deletes |= pair.new.is_none();
@@ -81,7 +82,8 @@ pub(crate) fn stream(
     memory: usize,
     emit: &mut dyn FnMut(Change) -> Result<()>,
 ) -> Result<()> {
-    let (mut capacity, mut surveys) = (memory / HASH_SIZE, Vec::new());
+    let mut capacity = memory / HASH_SIZE;
+    let mut surveys = Vec::new();
     for table in tables {
         let survey = Survey::of(versions, table, capacity)?;
         capacity -= survey.moved.len();
@@ -95,7 +97,8 @@ pub(crate) fn stream(
         passes.rotate_right(tables.len());
     }
     for (place, pass) in passes {
-        let (table, survey) = (&tables[place], &surveys[place]);
+        let table = &tables[place];
+        let survey = &surveys[place];
         let is_needed = match pass {
             Pass::Inserts => survey.has_inserts,
             Pass::Updates => survey.has_updates,

@@ -58,40 +58,51 @@ impl RecordWriter {
     }
 
     fn append(&mut self, change: &Change) {
-        let (out, names) = (&mut self.record, Some((change.table.clone(), change.columns.clone())));
+        let out = &mut self.record;
+        let names = Some((change.table.clone(), change.columns.clone()));
         if self.names != names {
             self.names = names;
             out.push(HEADER);
             put_bytes(TEXT, change.table.as_bytes(), out);
             put(&Value::Integer(change.columns.len() as i64), out);
-            change.columns.iter().for_each(|column| put_bytes(TEXT, column.as_bytes(), out));
+            for column in change.columns.iter() {
+                put_bytes(TEXT, column.as_bytes(), out);
+            }
         }
         out.extend((1..).zip(OPS).find_map(|(tag, op)| (op == change.op).then_some(tag as u8)));
         for (rowid, row) in [(change.old_rowid, &change.before), (change.new_rowid, &change.after)]
         {
             if let Some(values) = row {
-                [rowid.into()].iter().chain(values).for_each(|value| put(value, out));
+                for value in [rowid.into()].iter().chain(values) {
+                    put(value, out);
+                }
             }
         }
         if change.op == ChangeOp::Update {
             put(&change.key_changed.then_some(1).into(), out);
         }
-        change.sql.iter().for_each(|sql| put_bytes(TEXT, sql.as_bytes(), out));
+        for sql in change.sql.iter() {
+            put_bytes(TEXT, sql.as_bytes(), out);
+        }
     }
 }
 
 /// The changes in a record of [`RecordWriter`], or `None` if it is malformed. The changes after
 /// one header share its names.
 pub fn decode(mut record: &[u8]) -> Option<Vec<Change>> {
-    let (bytes, mut changes, mut names) = (&mut record, Vec::new(), None::<Names>);
+    let bytes = &mut record;
+    let mut changes = Vec::new();
+    let mut names = None::<Names>;
     while let Ok(tag) = bytes.try_get_u8() {
         if tag == HEADER {
-            let (table, count) = (take_text(bytes)?, take(bytes)?.as_i64()?);
+            let table = take_text(bytes)?;
+            let count = take(bytes)?.as_i64()?;
             let columns: Option<Vec<String>> = (0..count).map(|_| take_text(bytes)).collect();
             names = Some((table.into(), columns?.into()));
             continue;
         }
-        let (op, (table, columns)) = (*OPS.get(usize::from(tag) - 1)?, names.clone()?);
+        let op = *OPS.get(usize::from(tag) - 1)?;
+        let (table, columns) = names.clone()?;
         let mut row = |single: ChangeOp| {
             if op != single && op != ChangeOp::Update {
                 return Some((None, None));
@@ -99,8 +110,8 @@ pub fn decode(mut record: &[u8]) -> Option<Vec<Change>> {
             let rowid = take(bytes)?.as_i64();
             Some((rowid, Some(columns.iter().map(|_| take(bytes)).collect::<Option<_>>()?)))
         };
-        let ((old_rowid, before), (new_rowid, after)) =
-            (row(ChangeOp::Delete)?, row(ChangeOp::Insert)?);
+        let (old_rowid, before) = row(ChangeOp::Delete)?;
+        let (new_rowid, after) = row(ChangeOp::Insert)?;
         let key_changed = op == ChangeOp::Update && !take(bytes)?.is_null();
         let sql = if op == ChangeOp::Schema { Some(take_text(bytes)?) } else { None };
         changes.push(Change {

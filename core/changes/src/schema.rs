@@ -83,7 +83,8 @@ pub(crate) struct Schema {
 impl Schema {
     /// Shares the layouts of the tables that `previous` defines in the same way.
     pub(crate) fn read(file: File<'_>, previous: &Schema) -> Result<Schema> {
-        let (mut schema, mut tables) = (Schema::default(), Vec::new());
+        let mut schema = Schema::default();
+        let mut tables = Vec::new();
         let mut cursor = Cursor::new(file, 1, &|_| false, false)?;
         while cursor.cell.is_some() {
             let row = fields(&mut cursor, 5)?;
@@ -92,7 +93,8 @@ impl Schema {
         }
         for index in 0..schema.objects.len() {
             if let Some(owner) = schema.virtual_table_of(&schema.objects[index]) {
-                (schema.objects[index].owner, schema.objects[index].is_public) = (owner, false);
+                schema.objects[index].owner = owner;
+                schema.objects[index].is_public = false;
             }
         }
         for (index, table) in tables.iter().enumerate() {
@@ -123,7 +125,9 @@ impl Schema {
             "trigger" => (Kind::Trigger, 0),
             _ => return None,
         };
-        let (name, sql, index) = (text(1)?, text(4)?, self.objects.len());
+        let name = text(1)?;
+        let sql = text(4)?;
+        let index = self.objects.len();
         let key = name.to_ascii_lowercase();
         if root != 0 && self.by_root.insert(root, index).is_some() {
             return None;
@@ -234,10 +238,12 @@ impl Schema {
         let places = |layout: &Layout, names: &[String]| -> Option<Vec<usize>> {
             names.iter().map(|name| layout.place(name)).collect()
         };
-        let (parent, from) = (self.objects[table].layout()?, places(child, &key.from)?);
-        let to = match key.to.is_empty() {
-            true => parent.key_columns().collect(),
-            false => places(parent, &key.to)?,
+        let parent = self.objects[table].layout()?;
+        let from = places(child, &key.from)?;
+        let to = if key.to.is_empty() {
+            parent.key_columns().collect()
+        } else {
+            places(parent, &key.to)?
         };
         let side = |columns| Key::of_reference(table, parent, &to, columns);
         (from.len() == to.len()).then(|| [side(&from), side(&to)])

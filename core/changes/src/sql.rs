@@ -14,7 +14,9 @@ pub(crate) fn has(sql: &str, keywords: &str) -> bool {
 /// Splits `sql` at each `separator` outside parentheses, up to a parenthesis that closes none.
 /// Also returns the text after that one.
 pub(crate) fn split<'a>(sql: &'a str, separator: &str) -> (Vec<&'a str>, &'a str) {
-    let (mut items, mut start, mut depth) = (Vec::new(), 0, 0_usize);
+    let mut items = Vec::new();
+    let mut start = 0;
+    let mut depth = 0_usize;
     for token in tokens(sql) {
         if depth == 0 && (token == ")" || is(token, separator)) {
             let at = offset_in(sql, token);

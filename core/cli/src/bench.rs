@@ -42,7 +42,8 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
         "", "count", "per second", "p50 ms", "p99 ms", "max ms"
     )?;
     for (name, latencies) in [("reads", reads), ("writes", writes)] {
-        let (count, rate) = (latencies.times.len(), latencies.rate());
+        let count = latencies.times.len();
+        let rate = latencies.rate();
         let [p50, p99, max] = [50, 99, 100].map(|percent| latencies.milliseconds(percent));
         writeln!(out, "{name:6} {count:>10} {rate:>10.0} {p50:>9.3} {p99:>9.3} {max:>9.3}")?;
     }
@@ -56,13 +57,17 @@ async fn measure(
     work: Work,
     statement: &Statement,
 ) -> Result<Latencies, Failure> {
-    let (begun, time, mut clients) = (Instant::now(), args.seconds, JoinSet::new());
+    let begun = Instant::now();
+    let time = args.seconds;
+    let mut clients = JoinSet::new();
     for _ in 0..args.clients {
-        let (node, statement) = (node.clone(), statement.clone());
+        let node = node.clone();
+        let statement = statement.clone();
         clients.spawn(async move {
             let mut times = Vec::new();
             while times.is_empty() || begun.elapsed() < time {
-                let (statement, requested) = (statement.clone(), Instant::now());
+                let statement = statement.clone();
+                let requested = Instant::now();
                 match work {
                     Work::Write => {
                         drop(node.execute_with(statement, WriteOptions::default()).await?)

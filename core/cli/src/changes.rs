@@ -49,7 +49,8 @@ pub fn changes(args: ChangesArgs) -> Result<(), Failure> {
 /// Closes the feed even after Ctrl-C, SIGTERM or an error.
 async fn consume(node: &Node, args: ChangesArgs) -> Result<(), Failure> {
     let node = args.database.open(node).await?;
-    let (mut temporary, mut consumer) = (None, None);
+    let mut temporary = None;
+    let mut consumer = None;
     let signal = shutdown_signal()?;
     let printing = async {
         let name = match args.feed {
@@ -89,7 +90,8 @@ async fn consume(node: &Node, args: ChangesArgs) -> Result<(), Failure> {
 
 /// Waits for one commit, and adds those that are ready. Returns none at the timeout.
 async fn next_batch(feed: &Feed, mut timeout: Option<Duration>) -> Result<Vec<Commit>, Failure> {
-    let (mut commits, mut changes) = (Vec::new(), 0);
+    let mut commits = Vec::new();
+    let mut changes = 0;
     while changes < BATCH_CHANGES
         && let Some(commit) = feed.next(timeout).await?
     {
@@ -121,10 +123,13 @@ fn write_commit(commit: &Commit, out: &mut dyn Write) -> io::Result<()> {
     let time = jiff::Timestamp::try_from(commit.time).map_err(io::Error::other)?;
     for (i, change) in changes.iter().enumerate() {
         let last = commit.last && i + 1 == changes.len();
-        let (op, table, sql) = (change.op.as_str(), json!(&*change.table), json!(change.sql));
+        let op = change.op.as_str();
+        let table = json!(&*change.table);
+        let sql = json!(change.sql);
         let [before, after] =
             [&change.before, &change.after].map(|values| row(change, values.as_deref()));
-        let (old, new) = (json!(change.old_rowid), json!(change.new_rowid));
+        let old = json!(change.old_rowid);
+        let new = json!(change.new_rowid);
         write!(out, r#"{{"position":{position},"index":{index},"time":"{time}","last":{last},"#)?;
         write!(out, r#""snapshot":{snapshot},"op":"{op}","table":{table},"before":{before},"#)?;
         writeln!(out, r#""after":{after},"old_rowid":{old},"new_rowid":{new},"sql":{sql}}}"#)?;

@@ -15,9 +15,10 @@ pub fn console(args: NodeArgs, port: u16, json: bool) -> Result<(), Failure> {
     let serve = async {
         let console = connection.node.console(port).await?;
         let url = &console.url;
-        match json {
-            true => writeln!(io::stdout(), "{}", json!({ "url": url }))?,
-            false => writeln!(io::stdout(), "{url}")?,
+        if json {
+            writeln!(io::stdout(), "{}", json!({ "url": url }))?
+        } else {
+            writeln!(io::stdout(), "{url}")?
         }
         Err::<(), Failure>(console.disconnected().await.into())
     };

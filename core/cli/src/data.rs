@@ -44,9 +44,10 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
                 || last_report.1.elapsed() >= PROGRESS_INTERVAL)
         {
             last_report = (stage, Instant::now());
-            match json {
-                true => print_error(json!({ "stage": stage, "done": done, "total": total })),
-                false => print_error(format_args!("{stage}: {done} of {total} bytes")),
+            if json {
+                print_error(json!({ "stage": stage, "done": done, "total": total }))
+            } else {
+                print_error(format_args!("{stage}: {done} of {total} bytes"))
             }
         }
     };
@@ -98,9 +99,12 @@ pub fn dump(args: NodeArgs, database: &DatabaseArg, json: bool) -> Result<(), Fa
         let (dump, index) = make_dump(&database.open(node).await?, Vec::new()).await?;
         let threads = Handle::current();
         // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
-        let write = move || match json {
-            true => copy_as_json(dump, index, &mut Output::standard()),
-            false => threads.block_on(copy(dump, &mut Output::standard())),
+        let write = move || {
+            if json {
+                copy_as_json(dump, index, &mut Output::standard())
+            } else {
+                threads.block_on(copy(dump, &mut Output::standard()))
+            }
         };
         tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?
     })
@@ -124,7 +128,8 @@ fn copy_as_json(dump: File, index: u64, out: &mut Output) -> Result<(), Failure>
 
 /// Copies line by line, so that it can be interrupted between lines.
 async fn copy(dump: File, out: &mut Output) -> Result<(), Failure> {
-    let (mut dump, mut line) = (BufReader::new(dump), Vec::new());
+    let mut dump = BufReader::new(dump);
+    let mut line = Vec::new();
     while dump.read_until(b'\n', &mut line).map_err(unusable)? > 0 {
         out.write_all(&line)?;
         line.clear();
@@ -209,7 +214,8 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     }
     let LoadArgs { dir, file, replace, node, .. } = &args;
     if !replace && !is_new {
-        let (file, dir) = (file.display(), dir.display());
+        let file = file.display();
+        let dir = dir.display();
         let message = format!(
             "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass --replace if that \
              is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to the existing data"
@@ -263,11 +269,13 @@ pub fn print_load_warnings(warnings: quorumlite::Result<Vec<String>>, json: bool
 fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
     let unreadable =
         |e: io::Error| Failure::usage(format!("{} cannot be read: {e}", file.display()));
-    let opened: Content = match file == Path::new(STANDARD) {
-        true => Box::new(io::stdin()),
-        false => Box::new(File::open(file).map_err(unreadable)?),
+    let opened: Content = if file == Path::new(STANDARD) {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(file).map_err(unreadable)?)
     };
-    let (mut content, mut head) = (AutoDecompress::new(opened), Vec::new());
+    let mut content = AutoDecompress::new(opened);
+    let mut head = Vec::new();
     (&mut content).take(DATABASE.len() as u64).read_to_end(&mut head).map_err(unreadable)?;
     Ok((head == DATABASE, Box::new(Cursor::new(head).chain(content))))
 }

@@ -153,8 +153,9 @@ impl From<io::Error> for Failure {
 
 /// Prints a warning on standard error.
 pub fn print_warning(warning: &str, json: bool) {
-    match json {
-        true => print_error(json!({ "warning": warning })),
-        false => print_error(format_args!("Warning: {warning}")),
+    if json {
+        print_error(json!({ "warning": warning }))
+    } else {
+        print_error(format_args!("Warning: {warning}"))
     }
 }

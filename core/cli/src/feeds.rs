@@ -120,9 +120,10 @@ pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
     let FeedInfo { name, database, tables, lag, lag_bytes, max_bytes, .. } = feed;
     let tables = if tables.is_empty() { "all tables".to_owned() } else { tables.join(", ") };
     let tables = if database == MAIN { tables } else { format!("{tables} of {database}") };
-    match feed.lost {
-        true => write!(out, "{name} ({tables}): lost")?,
-        false => write!(out, "{name} ({tables}): lag {lag}, {lag_bytes} of {max_bytes} bytes")?,
+    if feed.lost {
+        write!(out, "{name} ({tables}): lost")?
+    } else {
+        write!(out, "{name} ({tables}): lag {lag}, {lag_bytes} of {max_bytes} bytes")?
     }
     if let Some(url) = &feed.webhook_url {
         write!(out, ", to {url}{}", if feed.paused { ", paused" } else { "" })?;

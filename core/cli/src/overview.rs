@@ -134,7 +134,8 @@ pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Res
         let applied = member.applied_index.map(|index| format!(", applied {index}"));
         let applied = applied.unwrap_or_default();
         let http = member.http_url.as_ref().map(|url| format!(", {url}")).unwrap_or_default();
-        let (id, role) = (&member.node_id, member.role.as_str());
+        let id = &member.node_id;
+        let role = member.role.as_str();
         let application = member.application.as_ref().map(|state| format!(", {state}"));
         let application = application.unwrap_or_default();
         let lease = if member.has_read_lease { ", read lease" } else { "" };

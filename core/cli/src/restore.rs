@@ -62,13 +62,16 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
     let Some(restored) = connection.once(async |node: &Node| Ok(node.restored()?))? else {
         return Err(Failure::usage(format!("{} is not an automatic backup", args.url)));
     };
-    let (report, mut out) = (quorumlite::check(&dir)?, io::stdout());
+    let report = quorumlite::check(&dir)?;
+    let mut out = io::stdout();
     if !report.ok {
         write_report(&report, json, &mut out)?;
         return Err(Failure::Ended(DAMAGED));
     }
     check_complete(&restored)?;
-    let (id, index, time) = (&restored.cluster_id, restored.index, shown(restored.time));
+    let id = &restored.cluster_id;
+    let index = restored.index;
+    let time = shown(restored.time);
     let age = restored.time.elapsed().unwrap_or_default().as_secs();
     let result =
         json!({ "ok": true, "cluster_id": id, "index": index, "time": time, "age_seconds": age });
@@ -80,7 +83,8 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
 /// Fails if the cluster is known to have had later writes.
 fn check_complete(restored: &Restored) -> Result<(), Error> {
     let Some(since) = restored.missing_since else { return Ok(()) };
-    let (age, since) = (since.elapsed().unwrap_or_default().as_secs(), shown(since));
+    let age = since.elapsed().unwrap_or_default().as_secs();
+    let since = shown(since);
     let message = format!(
         "the backups end at index {} and lack the writes since {since} ({age} s ago), because the \
          leader had no backups option or another key: set the same on every voter",
@@ -120,7 +124,8 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     if let Some(Err(incomplete)) = restored.as_ref().map(check_complete) {
         print_warning(incomplete.message(), json);
     }
-    let (mut out, dir) = (io::stdout(), dir.display());
+    let mut out = io::stdout();
+    let dir = dir.display();
     match restored {
         _ if json => {
             let from = restored.map(
@@ -129,7 +134,8 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
             writeln!(out, "{}", json!({ "cluster_id": cluster_id, "restored": from }))?;
         }
         Some(r) => {
-            let (index, time) = (r.index, shown(r.time));
+            let index = r.index;
+            let time = shown(r.time);
             writeln!(out, "{dir} has the content at index {index}; its last write was at {time}")?;
         }
         None => writeln!(out, "{dir} has the content of {url}")?,
@@ -195,8 +201,11 @@ fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
     for of_one in all.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
         writeln!(out, "cluster {}", of_one[0].cluster_id)?;
         for b in of_one {
-            let (time, last) = (shown(b.time), shown(b.last_time));
-            let (index, bytes, end) = (b.index, b.bytes, b.last_index);
+            let time = shown(b.time);
+            let last = shown(b.last_time);
+            let index = b.index;
+            let bytes = b.bytes;
+            let end = b.last_index;
             writeln!(
                 out,
                 "  {time}  index {index}, {bytes} bytes; restorable up to {last}, index {end}"

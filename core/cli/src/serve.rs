@@ -32,7 +32,9 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     config.validate()?;
     place_new_node(&args.dir)?;
     quorumlite::host::start_logging("warning", move |records| {
-        records.iter().for_each(|record| print_warning(&record.message, json));
+        for record in records.iter() {
+            print_warning(&record.message, json);
+        }
     })?;
     let lines = Lines::new()?;
     let served: Result<(), Failure> = threads()?.block_on(async {

@@ -13,7 +13,8 @@ pub fn interrupts() -> io::Result<Signal> {
 
 /// Installs the signal handlers and returns a future that completes on a shutdown signal.
 pub fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
-    let (mut interrupt, mut terminate) = (interrupts()?, signal(SignalKind::terminate())?);
+    let mut interrupt = interrupts()?;
+    let mut terminate = signal(SignalKind::terminate())?;
     Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}

@@ -16,8 +16,10 @@ pub fn interrupts() -> io::Result<CtrlC> {
 
 /// Installs the signal handlers and returns a future that completes on a shutdown signal.
 pub fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
-    let (mut interrupt, mut broken) = (ctrl_c()?, ctrl_break()?);
-    let (mut closed, mut shut_down) = (ctrl_close()?, ctrl_shutdown()?);
+    let mut interrupt = ctrl_c()?;
+    let mut broken = ctrl_break()?;
+    let mut closed = ctrl_close()?;
+    let mut shut_down = ctrl_shutdown()?;
     Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}

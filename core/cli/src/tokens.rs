@@ -53,7 +53,8 @@ enum Action {
 /// Prints the token that was issued, and otherwise lists the tokens.
 pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
     let TokensArgs { dir, action, node } = args;
-    let (connection, mut out) = (NodeConnection::existing(&dir, &node)?, Output::standard());
+    let connection = NodeConnection::existing(&dir, &node)?;
+    let mut out = Output::standard();
     if let Some(Action::Issue { name, databases, rights, expires }) = action {
         let token = connection.once(async move |node| {
             Ok(node.issue_token(&name, rights, expires, databases).await?)

@@ -118,7 +118,8 @@ impl ClusterCore {
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
         quorumlite_sqlite::initialize()?;
-        let (mut config, begun) = (config.clone(), env::now());
+        let mut config = config.clone();
+        let begun = env::now();
         config.inspected = ImportFile::inspect(config.import_file.clone(), &config.dir).await?;
         let config = &config;
         // Time spent reading or loading a file does not count towards the deadline.
@@ -131,7 +132,9 @@ impl ClusterCore {
         let mut abandoned = std::pin::pin!(abandoned);
         if config.has_initial_data() && !config.peers.is_empty() {
             clear_interrupted(&directory).await?;
-            let (shared, url, store) = (directory.clone(), http_url.clone(), archive.clone());
+            let shared = directory.clone();
+            let url = http_url.clone();
+            let store = archive.clone();
             match Self::start(config, shared, url, store, None, extended(), abandoned.as_mut())
                 .await
             {
@@ -143,7 +146,8 @@ impl ClusterCore {
         }
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
         if let Some(file) = config.inspected.clone() {
-            let (directory, config) = (directory.clone(), config.clone());
+            let directory = directory.clone();
+            let config = config.clone();
             blocking(move || import(&directory, &config, &file)).await?;
         }
         let deadline = extended();
@@ -164,7 +168,8 @@ impl ClusterCore {
         if let Some((store, _)) = &archive {
             begin_timeline(&directory, store).await?;
         }
-        let (request_ids, pool) = (RequestIds::new()?, Pool::new(Mount::open(directory.path())?));
+        let request_ids = RequestIds::new()?;
+        let pool = Pool::new(Mount::open(directory.path())?);
         let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let tls = Tls::from_config(&config.security()?)?;
         let local: Arc<dyn Local> = identity.clone();
@@ -185,8 +190,8 @@ impl ClusterCore {
             pretended_clock_us: config.pretended_clock_us,
             is_dial_out: config.is_dial_out(),
         };
-        let (rejoin, node_id) =
-            (Rejoin::new(directory.path(), &identity, config), identity.node_id());
+        let rejoin = Rejoin::new(directory.path(), &identity, config);
+        let node_id = identity.node_id();
         let start = || {
             Consensus::start(
                 directory.path(),
@@ -304,7 +309,8 @@ impl ClusterCore {
 
         tracing::info_span!("cluster", node = core.replica.node_id())
             .in_scope(|| crate::health::space::start(&core.observer, core.stop_clients.clone()));
-        let (tasks, stop) = (&core.client_tasks, &core.stop_clients);
+        let tasks = &core.client_tasks;
+        let stop = &core.stop_clients;
         let enter = async {
             if let Some(uplink) = &core.replica.uplink {
                 return follower::enter(

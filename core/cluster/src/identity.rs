@@ -152,7 +152,8 @@ impl Identity {
             return Ok(is_bootstrap_node);
         }
         self.change(|stored| {
-            (stored.cluster_id, stored.is_bootstrap_node) = (Some(cluster), true)
+            stored.cluster_id = Some(cluster);
+            stored.is_bootstrap_node = true;
         })?;
         Ok(true)
     }
@@ -168,7 +169,10 @@ impl Identity {
 
     /// Makes this an empty directory of the same node, which can only join its cluster.
     pub(crate) fn replace_directory_id(&self, id: DirectoryId) -> Result<()> {
-        self.change(|stored| (stored.directory_id, stored.is_bootstrap_node) = (id, false))
+        self.change(|stored| {
+            stored.directory_id = id;
+            stored.is_bootstrap_node = false;
+        })
     }
 
     /// As [`DataDirectory::save_file`], while this process owns the directory.

@@ -48,9 +48,10 @@ impl ImportFile {
             let record = std::fs::read(&record).unwrap_or_default();
             let record = String::from_utf8_lossy(&record);
             let (accepted, accepted_stamp) = record.split_once('\n').unwrap_or_default();
-            let hash = match stamp == accepted_stamp {
-                true => Some(accepted.to_owned()),
-                false => content_hash(&path).map_err(|e| unreadable(e.message()).with_source(e))?,
+            let hash = if stamp == accepted_stamp {
+                Some(accepted.to_owned())
+            } else {
+                content_hash(&path).map_err(|e| unreadable(e.message()).with_source(e))?
             };
             Ok(hash.map(|hash| ImportFile { is_accepted: hash == accepted, path, hash, stamp }))
         };

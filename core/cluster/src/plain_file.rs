@@ -31,18 +31,17 @@ const JOURNALS: [&str; 2] = ["-wal", "-journal"];
 /// # Errors
 /// `CONFIG_LOAD`; disk errors.
 pub(crate) fn adopt(dir: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
-    let (copy, mut head) = (dir.join("copy"), Vec::new());
+    let copy = dir.join("copy");
+    let mut head = Vec::new();
     let read = File::open(file).and_then(|it| it.take(MAGIC.len() as u64).read_to_end(&mut head));
     read.map_err(|error| unusable(file, &error))?;
     let refuse = |error: Error| unusable(file, &error.message());
-    let had_wal = match head == MAGIC || head.is_empty() {
-        true => recover_into(file, &copy, true)?,
-        false => {
-            let filled = Connection::open_private(&copy)?.run_file(file, &Limits::none());
-            filled
-                .map_err(|error| refuse(error.context("it is not a database, and fails as SQL")))?;
-            prepare_plain_file(&copy, false).map(|_| true)?
-        }
+    let had_wal = if head == MAGIC || head.is_empty() {
+        recover_into(file, &copy, true)?
+    } else {
+        let filled = Connection::open_private(&copy)?.run_file(file, &Limits::none());
+        filled.map_err(|error| refuse(error.context("it is not a database, and fails as SQL")))?;
+        prepare_plain_file(&copy, false).map(|_| true)?
     };
     Connection::open_private(&copy)?.check_not_old_replica().map_err(refuse)?;
     Database::create(dir, hash, |index| {
@@ -63,8 +62,8 @@ pub(crate) fn content_hash(file: &Path) -> Result<Option<String>> {
     let copy = folder.as_ref().map(|folder| folder.path().join("copy"));
     copy.iter().try_for_each(|copy| recover_into(file, copy, false).map(drop))?;
     let hash = || {
-        let (mut input, mut buffer) =
-            (File::open(copy.as_deref().unwrap_or(file))?, vec![0; 1 << 16]);
+        let mut input = File::open(copy.as_deref().unwrap_or(file))?;
+        let mut buffer = vec![0; 1 << 16];
         input.read_exact(&mut buffer[..HEADERS])?;
         if !buffer.starts_with(MAGIC) {
             return Err(io::Error::other("it is not an SQLite database"));
@@ -73,8 +72,11 @@ pub(crate) fn content_hash(file: &Path) -> Result<Option<String>> {
         if buffer[100] == 13 && buffer[103..105] == [0, 0] {
             return Ok(None);
         }
-        VOLATILE.into_iter().for_each(|range| buffer[range].fill(0));
-        let (mut hash, mut filled) = (Sha256::new(), HEADERS);
+        for range in VOLATILE {
+            buffer[range].fill(0);
+        }
+        let mut hash = Sha256::new();
+        let mut filled = HEADERS;
         while filled > 0 {
             hash.update(&buffer[..filled]);
             filled = input.read(&mut buffer)?;

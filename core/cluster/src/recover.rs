@@ -42,7 +42,9 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let Some(identity) = directory.identity()? else { return Err(nothing_to_recover(path)) };
     quorumlite_sqlite::initialize()?;
     let (database, writer) = Database::open(path)?;
-    let (applied, owner, catalog) = (writer.applied().clone(), writer.owner(), writer.catalog()?);
+    let applied = writer.applied().clone();
+    let owner = writer.owner();
+    let catalog = writer.catalog()?;
     drop(writer);
     // The database must be durable before the log is purged.
     database.flush()?;

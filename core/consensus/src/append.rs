@@ -62,7 +62,8 @@ impl Consensus {
         growth: u64,
         when_logged: Option<&(dyn Fn() + Sync)>,
     ) -> Result<(Commit, Option<CommandResult>)> {
-        let (bytes, begun) = (growth.max(entry.0.len() as u64), env::now());
+        let bytes = growth.max(entry.0.len() as u64);
+        let begun = env::now();
         self.space.admit(&self.database, growth > 0, bytes)?;
         let (responder, mut result) = ProgressResponder::<TypeConfig, _>::complete_only();
         let lost = || Error::closed().with_effect(Effect::Unknown);

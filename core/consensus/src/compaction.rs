@@ -103,9 +103,11 @@ impl CompactionTask {
     async fn run(mut self, mut stop: watch::Receiver<bool>, keep_from: Arc<AtomicU64>) {
         // Not all metrics: those change several times with every write.
         let mut metrics = self.raft.server_metrics();
-        let (mut next_check, mut next_flush) = (env::now(), None);
+        let mut next_check = env::now();
+        let mut next_flush = None;
         let configured = self.max_log_bytes;
-        let (mut idle, mut purges) = (false, Purges::default());
+        let mut idle = false;
+        let mut purges = Purges::default();
         // A dial-out replica stops after the second idle check, which ends a purge.
         let mut is_settled = false;
         loop {

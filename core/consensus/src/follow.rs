@@ -60,7 +60,8 @@ impl Consensus {
 
     /// Adds a batch of the entries from `first` to `response.applied_index`.
     pub async fn read_entries(&self, first: u64, response: &mut FollowResponse) {
-        let (export, last) = (self.export.clone(), response.applied_index);
+        let export = self.export.clone();
+        let last = response.applied_index;
         let read = move || export.to_ship(first, last, BATCH_BYTES);
         let read = if self.log.is_on_disk_only(first) { blocking(read).await } else { read() };
         // Pages replace a part of the log that is damaged or has just been purged.
@@ -111,7 +112,8 @@ impl Consensus {
         sent: Vec<proto::Entry>,
     ) -> Result<bool> {
         check_append(&self.database, sent.iter().map(|entry| entry.body.len()).sum()).await?;
-        let (mut last, mut entries) = (prev, Vec::new());
+        let mut last = prev;
+        let mut entries = Vec::new();
         for entry in &sent {
             if entry.index != last.index + 1 || entry.term < last.term {
                 return Err(codec::malformed("a batch of entries"));

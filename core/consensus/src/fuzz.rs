@@ -38,7 +38,8 @@ fn commits(random: &mut Random) -> Commits {
     for _ in 0..random.below(4) {
         Receipt { id: id(random), ..Receipt::default() }.append_to(&mut receipts);
     }
-    let (database, receipts) = ("main".to_owned(), receipts.into());
+    let database = "main".to_owned();
+    let receipts = receipts.into();
     Commits { timestamp_us: number(random) as i64, database, receipts, ..Commits::default() }
 }
 

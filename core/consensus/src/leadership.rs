@@ -418,7 +418,9 @@ pub(crate) async fn follow_membership(
     mut suspended: watch::Receiver<bool>,
     mut resigned: watch::Receiver<Option<Instant>>,
 ) {
-    let (mut metrics, mut condition, started) = (raft.server_metrics(), health.watch(), env::now());
+    let mut metrics = raft.server_metrics();
+    let mut condition = health.watch();
+    let started = env::now();
     loop {
         let (alone, is_this_node) = {
             let now = metrics.borrow_and_update();
@@ -468,7 +470,8 @@ fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
 fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
-    let (logs, answers) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+    let logs = metrics.replication.as_ref()?;
+    let answers = metrics.heartbeat.as_ref()?;
     let membership = metrics.membership_config.membership();
     let reached = |id: &NodeId| {
         let answered = answers.get(id).and_then(Option::as_ref);

@@ -335,7 +335,8 @@ impl RaftMembership {
         if !self.current_membership().await?.is(seen) {
             return Ok(None);
         }
-        let (raft, leader) = (self.raft.clone(), crate::types::log_id(seen.term(), 0).leader_id);
+        let raft = self.raft.clone();
+        let leader = crate::types::log_id(seen.term(), 0).leader_id;
         let entry = codec::feature_version_to_entry(feature_version);
         let raised = env::spawn(async move {
             let _one = one;

@@ -41,7 +41,8 @@ pub async fn read_pages(image: Image, request: FetchPagesRequest) -> Result<Byte
             let hashes = bytes.chunks(size).flat_map(page_hash).collect();
             return Ok(codec::encode(&proto::SnapshotPages { transfer: TRANSFER, offset, hashes }));
         }
-        let (mut runs, mut bytes) = (Vec::new(), Vec::new());
+        let mut runs = Vec::new();
+        let mut bytes = Vec::new();
         for offset in request.pages.into_iter().map(offset) {
             runs.extend([offset, size as u64]);
             bytes.extend(image.read(offset, size)?);
@@ -113,10 +114,13 @@ impl Consensus {
         begin: proto::SnapshotBegin,
         fetch: impl Fn(Vec<u32>, Option<u32>) -> F,
     ) -> Result<()> {
-        let (incoming, length, size) = (&self.service.incoming, begin.length, begin.page_size);
+        let incoming = &self.service.incoming;
+        let length = begin.length;
+        let size = begin.page_size;
         let compares = incoming.begin(begin).await?;
         self.transfers().receive(&self.raft.node_id, length);
-        let (all, mut missing) = (0..(length / u64::from(size)) as u32, Vec::new());
+        let all = 0..(length / u64::from(size)) as u32;
+        let mut missing = Vec::new();
         if compares {
             let starts = stream::iter(all.step_by(PAGES_PER_REQUEST));
             let mut hashes = starts.map(|page| fetch(Vec::new(), Some(page))).buffered(WINDOW);
@@ -145,7 +149,8 @@ impl Consensus {
         snapshot: Snapshot,
         member: impl Source,
     ) -> Result<()> {
-        let (incoming, index) = (&self.service.incoming, last.index);
+        let incoming = &self.service.incoming;
+        let index = last.index;
         incoming.fetch_databases(self.store(), &snapshot, &[member]).await?;
         let committed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
         let committed = committed.map_err(|e| self.raft.stopped(&e))?;

@@ -127,7 +127,8 @@ impl Consensus {
             machine.pages.store.clone(),
         );
         let apply = machine.handle();
-        let (retention, pages) = (machine.retention(), machine.pages.clone());
+        let retention = machine.retention();
+        let pages = machine.pages.clone();
 
         let node_id = NodeId::from(node_id);
         let freshness = Arc::<Freshness>::default();

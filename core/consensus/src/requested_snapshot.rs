@@ -43,8 +43,10 @@ impl Consensus {
         let fetch = async {
             self.wait_delivered(donor_index).await?;
             let mut received = incoming.accept_requested(request.transfer);
-            let (address, id) = (self.membership.address_of(donor), Some(donor.node_id.as_str()));
-            let (method, body) = (Method::RequestPages as u32, codec::encode(&request));
+            let address = self.membership.address_of(donor);
+            let id = Some(donor.node_id.as_str());
+            let method = Method::RequestPages as u32;
+            let body = codec::encode(&request);
             let client = &self.leadership.client;
             let sent = client.call(&address, id, Lane::Control, method, body, env::FOREVER).await;
             sent.map_err(CallError::into_error)?;
@@ -93,10 +95,11 @@ impl Consensus {
         live.request = Some(request);
         let meta = codec::snapshot_meta(&self.database.applied())?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Live(live) };
-        let (address, vote) =
-            (self.membership.address_of(&member), self.raft.current_metrics().vote);
-        let (client, id, directory) =
-            (&self.leadership.client, &member.node_id, member.info.directory);
+        let address = self.membership.address_of(&member);
+        let vote = self.raft.current_metrics().vote;
+        let client = &self.leadership.client;
+        let id = &member.node_id;
+        let directory = member.info.directory;
         let sent = send(client, self.transfers(), &address, id, directory, &vote, snapshot).await;
         sent.map(|_| Bytes::new()).map_err(CallError::into_error)
     }

@@ -71,9 +71,10 @@ impl AsyncRuntime for Runtime {
     /// openraft waits for one microsecond between sync notifications, which tokio would round up to
     /// a millisecond.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        match deadline <= Self::Instant::now() + Duration::from_micros(1) {
-            true => Either::Left(ready(())),
-            false => Either::Right(Inner::sleep_until(deadline)),
+        if deadline <= Self::Instant::now() + Duration::from_micros(1) {
+            Either::Left(ready(()))
+        } else {
+            Either::Right(Inner::sleep_until(deadline))
         }
     }
 

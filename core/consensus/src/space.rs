@@ -40,7 +40,8 @@ pub struct VoterSpace {
 impl VoterSpace {
     fn fits(&mut self, bytes: u64, own: u64) -> bool {
         let fits = |bytes: u64| own >= bytes && self.majority_has(bytes, own);
-        let (result, shortage) = (fits(bytes), self.shortage.filter(|(_, size)| !fits(*size)));
+        let result = fits(bytes);
+        let shortage = self.shortage.filter(|(_, size)| !fits(*size));
         self.shortage = shortage;
         result
     }

@@ -81,7 +81,8 @@ impl Consensus {
             Some(proto::Entry { term: entry.term, index, body })
         };
         let read_batch = move || {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             for entry in indexes.into_iter().map_while(read) {
                 bytes += entry.body.len();
                 batch.push(entry);
@@ -97,7 +98,8 @@ impl Consensus {
     /// What `device` may know about the applied state.
     pub async fn view_for(self: &Arc<Self>, device: Device) -> Result<View> {
         // Only the apply thread sees the files and the system database at the same entry.
-        let ((reply, view), this) = (oneshot::channel(), self.clone());
+        let (reply, view) = oneshot::channel();
+        let this = self.clone();
         let describe = move || {
             let token = this.database.token_of(&device, this.log_time_us());
             let catalog = token.map(|token| this.store().select(&token.databases));
@@ -150,10 +152,12 @@ impl Consensus {
         patterns: &[String],
         member: impl Source,
     ) -> Result<()> {
-        let (incoming, meta) = (&self.service.incoming, codec::snapshot_meta(&view.applied()?)?);
+        let incoming = &self.service.incoming;
+        let meta = codec::snapshot_meta(&view.applied()?)?;
         let last = codec::log_id_to_proto(&codec::present(meta.last_log_id, "a view")?);
         self.check_continues(last)?;
-        let (folder, patterns) = (incoming.dir().to_owned(), patterns.to_vec());
+        let folder = incoming.dir().to_owned();
+        let patterns = patterns.to_vec();
         let file_lock = incoming.begin_view()?;
         let write = move || {
             files::create_dir_all(&folder).map_err(|error| storage_failed(&folder, error))?;
@@ -179,12 +183,14 @@ impl Consensus {
             while self.store().is_fetching(&commits.database) {
                 env::sleep(REPAIR_INTERVAL).await;
             }
-            let (position, kind) = (Position { term, index }, EntryKind::Commits(commits));
+            let position = Position { term, index };
+            let kind = EntryKind::Commits(commits);
             entries.push(Entry { position, kind });
         }
-        match entries.is_empty() {
-            true => Ok(()),
-            false => self.apply.queue.request(|reply| Work::ApplySelected(entries, reply)).await,
+        if entries.is_empty() {
+            Ok(())
+        } else {
+            self.apply.queue.request(|reply| Work::ApplySelected(entries, reply)).await
         }
     }
 }

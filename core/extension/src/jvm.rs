@@ -53,8 +53,8 @@ unsafe extern "system" fn Agent_OnLoad(
     let mut tools: Tools = null_mut();
     let mut callbacks = [std::ptr::null(); NATIVE_METHOD_BIND - FIRST_EVENT + 1];
     callbacks[NATIVE_METHOD_BIND - FIRST_EVENT] = on_bind as *const c_void;
-    let (capabilities, size) =
-        ([CAN_GENERATE_NATIVE_METHOD_BIND_EVENTS, 0, 0, 0], size_of_val(&callbacks));
+    let capabilities = [CAN_GENERATE_NATIVE_METHOD_BIND_EVENTS, 0, 0, 0];
+    let size = size_of_val(&callbacks);
     // SAFETY: see above. Each function gets the arguments that the specification lists, and copies them.
     let is_ready = unsafe {
         if library.is_null() || ((**vm).v1_2.GetEnv)(vm, (&raw mut tools).cast(), VERSION) != JNI_OK
@@ -80,7 +80,9 @@ unsafe extern "system" fn on_bind(
     address: *mut c_void,
     _: *mut *mut c_void,
 ) {
-    let (mut name, mut signature, mut class) = (null_mut(), null_mut(), null_mut());
+    let mut name = null_mut();
+    let mut signature = null_mut();
+    let mut class = null_mut();
     type Text = *mut *mut c_char;
     // SAFETY: the JVM is calling. `jni` is null while it starts. The signature shows the type of `address`.
     unsafe {

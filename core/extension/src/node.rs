@@ -37,7 +37,9 @@ unsafe fn library_of(env: Handle, exports: Handle) -> Option<String> {
     let program = Library::this();
     #[cfg(windows)]
     let program = Library::this().ok()?;
-    let (mut value, mut path, mut length) = (null_mut(), vec![0; MAX_PATH], 0);
+    let mut value = null_mut();
+    let mut path = vec![0; MAX_PATH];
+    let mut length = 0;
     // SAFETY: those are the types of the functions, and the buffer has the stated size.
     unsafe {
         let property = program.get::<GetProperty>(c"napi_get_named_property").ok()?;

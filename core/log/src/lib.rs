@@ -169,7 +169,8 @@ impl Log {
         let shared = Arc::new(Shared::new(&mut recovered, options, storage.path("")));
         let writer = Writer::new(shared.clone(), storage.clone(), options, recovered);
         let writer = Arc::new(SharedWriter::new(writer));
-        let (running, queue) = (writer.clone(), shared.clone());
+        let running = writer.clone();
+        let queue = shared.clone();
         let thread = threads::spawn("quorumlite-log", move || running.run(&queue))
             .map_err(threads::spawn_error)?;
         let thread_id = thread.thread().id();

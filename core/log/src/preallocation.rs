@@ -25,7 +25,8 @@ impl Preallocation {
     /// Starts creating the temporary file of `len` bytes for segment `sequence`.
     pub(super) fn begin(storage: Arc<dyn Storage>, sequence: u64, len: u64) -> Preallocation {
         let name = temp_name(sequence);
-        let (folder, temp) = (storage.clone(), name.clone());
+        let folder = storage.clone();
+        let temp = name.clone();
         let make = move || {
             let made = folder.create(&temp, len).and_then(|file| file.sync().map(|()| file));
             // On a full disk, the partial file holds the last free space.

@@ -274,7 +274,9 @@ fn replay(scans: Vec<Scan>) -> Result<Recovered, Error> {
                 Frame::Committed(committed) => state.committed = Some(committed),
                 Frame::Truncate(keep) => {
                     index.truncate_after(keep);
-                    last_indexes.values_mut().for_each(|last| *last = (*last).min(keep));
+                    for last in last_indexes.values_mut() {
+                        *last = (*last).min(keep);
+                    }
                 }
                 Frame::Purge(upto, first_needed) => {
                     index.purge(upto.index);

@@ -90,7 +90,8 @@ impl Segment {
         };
         bytes[..HEADER_LEN as usize].copy_from_slice(&header.encode());
 
-        let (temp, name) = (temp_name(sequence), file_name(sequence));
+        let temp = temp_name(sequence);
+        let name = file_name(sequence);
         let file = match preallocation.and_then(|preallocation| preallocation.take(header.capacity))
         {
             Some(file) => file,

@@ -198,7 +198,8 @@ impl Shared {
         };
         let syncs = Histogram::default();
         let (has_failed, last_sync) = Default::default();
-        let (core, wake) = (Mutex::new(core), Condvar::new());
+        let core = Mutex::new(core);
+        let wake = Condvar::new();
         let stall = Mutex::new(StallMeter::new(env::now()));
         Shared { core, has_failed, wake, options, dir, syncs, last_sync, stall }
     }

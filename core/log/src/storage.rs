@@ -99,7 +99,8 @@ impl Storage for Directory {
         // Write real zeros: with holes or unwritten extents, each later sync would wait for a file
         // system metadata update.
         let zeros = vec![0; len.min(ZEROS) as usize];
-        let (mut offset, filling) = (0, PacedWriteBack::begin());
+        let mut offset = 0;
+        let filling = PacedWriteBack::begin();
         while offset < len {
             let chunk = &zeros[..(len - offset).min(zeros.len() as u64) as usize];
             file.write_all_at(chunk, offset)?;

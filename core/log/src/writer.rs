@@ -208,7 +208,9 @@ impl Writer {
             Work::Truncate(keep) => {
                 self.put(Kind::Truncate, &[&truncate_body(keep)])?;
                 // Truncated records do not keep a segment alive.
-                self.last_indexes.values_mut().for_each(|last| *last = (*last).min(keep));
+                for last in self.last_indexes.values_mut() {
+                    *last = (*last).min(keep);
+                }
             }
             Work::Purge(upto) => self.put_purge(upto)?,
             Work::Nothing => {}
@@ -276,7 +278,8 @@ impl Writer {
     }
 
     fn prepare_segment(&mut self) {
-        let (sequence, len) = (self.active.header.sequence + 1, self.next_capacity());
+        let sequence = self.active.header.sequence + 1;
+        let len = self.next_capacity();
         if self.preallocation.is_none()
             && len >= PREALLOCATE_BYTES
             && self.end > self.capacity() / 2
@@ -293,8 +296,9 @@ impl Writer {
         let mut capacity = self.next_capacity();
         let begun = env::now();
         let segment = loop {
-            let (storage, end, preallocation) =
-                (&*self.storage, self.end, self.preallocation.take());
+            let storage = &*self.storage;
+            let end = self.end;
+            let preallocation = self.preallocation.take();
             match Segment::create(
                 storage,
                 sequence,

@@ -63,12 +63,13 @@ impl ChangeEncoder<'_> {
             let message = format!("the system provides no random numbers: {error}");
             Error::new(ErrorCode::DatabaseUnavailable, message)
         });
-        let version = match InjectedBug::ReuseVersion.is_active() {
-            true => self.base.version + 1,
-            false => random?.max(1),
+        let version = if InjectedBug::ReuseVersion.is_active() {
+            self.base.version + 1
+        } else {
+            random?.max(1)
         };
-        let (id, Shape { page_size, page_count }) =
-            (if replaces { version } else { self.base.id }, self.shape);
+        let id = if replaces { version } else { self.base.id };
+        let Shape { page_size, page_count } = self.shape;
         Ok(Change {
             database: self.database.to_owned(),
             base_version: self.base.version,

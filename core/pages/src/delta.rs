@@ -35,7 +35,8 @@ impl<'a> Delta<'a> {
         let (page_size, rest) = bytes.split_first_chunk().ok_or(Error::Malformed)?;
         let (page_count, ranges) = rest.split_first_chunk().ok_or(Error::Malformed)?;
         let [page_size, page_count] = [*page_size, *page_count].map(u32::from_le_bytes);
-        let (shape, mut rest) = (Shape { page_size, page_count }.check()?, ranges);
+        let shape = Shape { page_size, page_count }.check()?;
+        let mut rest = ranges;
         while !rest.is_empty() {
             let (number, offset, bytes) = next_range(&mut rest).ok_or(Error::Malformed)?;
             if !(1..=page_count).contains(&number)
@@ -95,7 +96,8 @@ impl<'a, P: Pages + ?Sized> DeltaEncoder<'a, P> {
     /// `Malformed` for a page count of 0, and those of [`Pages::read`].
     pub fn new(base: &'a mut P, page_count: u32) -> Result<Self> {
         let before = base.shape();
-        let (shape, mut old) = (Shape { page_count, ..before }.check()?, before.zeros());
+        let shape = Shape { page_count, ..before }.check()?;
+        let mut old = before.zeros();
         let mut checksum =
             base.checksum().wrapping_sub(before.checksum()).wrapping_add(shape.checksum());
         for dropped in page_count + 1..=before.page_count {
@@ -119,9 +121,10 @@ impl<'a, P: Pages + ?Sized> DeltaEncoder<'a, P> {
             return Ok(());
         }
         self.shape.check_page(number, page)?;
-        match number <= self.base.shape().page_count {
-            true => self.base.read(number, &mut self.old)?,
-            false => self.old.fill(0),
+        if number <= self.base.shape().page_count {
+            self.base.read(number, &mut self.old)?
+        } else {
+            self.old.fill(0)
         }
         if number == 1 && page[..FIXED_BYTES] != self.old[..FIXED_BYTES] {
             return Err(Error::Malformed);

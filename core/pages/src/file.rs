@@ -134,7 +134,10 @@ impl File {
         while !buffer.is_empty() {
             match os::read(&self.inner, buffer, offset) {
                 Ok(0) => break,
-                Ok(bytes) => (offset, buffer) = (offset + bytes as u64, &mut buffer[bytes..]),
+                Ok(bytes) => {
+                    offset += bytes as u64;
+                    buffer = &mut buffer[bytes..];
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(at(&self.path)(error)),
             }
@@ -259,8 +262,10 @@ mod os {
     ) -> io::Result<c_short> {
         // SAFETY: all fields of this structure may be 0.
         let mut lock: libc::flock = unsafe { std::mem::zeroed() };
-        (lock.l_type, lock.l_whence) = (kind, libc::SEEK_SET as c_short);
-        (lock.l_start, lock.l_len) = (bytes.start as i64, (bytes.end - bytes.start) as i64);
+        lock.l_type = kind;
+        lock.l_whence = libc::SEEK_SET as c_short;
+        lock.l_start = bytes.start as i64;
+        lock.l_len = (bytes.end - bytes.start) as i64;
         // SAFETY: the descriptor is open, and the structure outlives the call.
         match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) } {
             0 => Ok(lock.l_type),
@@ -289,7 +294,8 @@ mod os {
 
     pub(super) fn try_lock(file: &fs::File, bytes: Range<u64>, lock: Lock) -> io::Result<bool> {
         let exclusive = if lock == Lock::Exclusive { LOCKFILE_EXCLUSIVE_LOCK } else { 0 };
-        let (flags, length) = (LOCKFILE_FAIL_IMMEDIATELY | exclusive, bytes.end - bytes.start);
+        let flags = LOCKFILE_FAIL_IMMEDIATELY | exclusive;
+        let length = bytes.end - bytes.start;
         let mut start = OVERLAPPED::default();
         // All of SQLite's locks lie below 4 GiB.
         start.Anonymous.Anonymous.Offset = bytes.start as u32;

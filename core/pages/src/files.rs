@@ -81,16 +81,17 @@ impl Files {
     pub(crate) fn open_database(paths: &Paths, is_writer: bool) -> Result<Arc<LockFile>> {
         let open = || File::open_existing(&paths.database, is_writer);
         let database = LockFile::open(&paths.database, is_writer, None, open)?;
-        match database.try_lock(OWN_SHARED_BYTE, Lock::Shared)? {
-            true => Ok(Arc::new(database)),
-            false => Err(Error::Locked),
+        if database.try_lock(OWN_SHARED_BYTE, Lock::Shared)? {
+            Ok(Arc::new(database))
+        } else {
+            Err(Error::Locked)
         }
     }
 
     /// Opens the other files, and creates those that are missing.
     pub(crate) fn open_for_writer(paths: &Paths, database: Arc<LockFile>) -> Result<Files> {
-        let (open, index) =
-            (|path: &Path| File::open_beside(path, &database), paths.beside("-shm"));
+        let open = |path: &Path| File::open_beside(path, &database);
+        let index = paths.beside("-shm");
         let index = LockFile::open(&index, true, Some(&database), || open(&index))?;
         Ok(Files {
             index: WalIndex::for_writer(index)?,
@@ -101,7 +102,8 @@ impl Files {
     }
 
     pub(crate) fn open_for_reader(paths: &Paths) -> Result<Files> {
-        let (database, index) = (Files::open_database(paths, false)?, paths.beside("-shm"));
+        let database = Files::open_database(paths, false)?;
+        let index = paths.beside("-shm");
         let open = |path: &Path, is_writable| match File::open_existing(path, is_writable) {
             Err(Error::Io(_, e)) if e.kind() == io::ErrorKind::NotFound => Err(Error::NotOpen),
             opened => opened,
@@ -117,7 +119,9 @@ impl Files {
 
     pub(crate) fn try_clone(&self) -> Result<Files> {
         let Files { wal, index, checksums, database } = self;
-        let (wal, checksums, database) = (wal.clone(), checksums.clone(), database.clone());
+        let wal = wal.clone();
+        let checksums = checksums.clone();
+        let database = database.clone();
         Ok(Files { wal, index: index.try_clone()?, checksums, database })
     }
 

@@ -67,11 +67,13 @@ impl LockFile {
 
     /// Opens the same index again, with locks of its own.
     pub(crate) fn reopen(&self) -> Result<LockFile> {
-        let (path, database) = (self.path(), self.database.as_ref());
+        let path = self.path();
+        let database = self.database.as_ref();
         let other = LockFile::open(path, true, database, || File::open_existing(path, true))?;
-        match other.descriptor.id == self.descriptor.id {
-            true => Ok(other),
-            false => Err(at(path)(std::io::Error::other("the file has been replaced"))),
+        if other.descriptor.id == self.descriptor.id {
+            Ok(other)
+        } else {
+            Err(at(path)(std::io::Error::other("the file has been replaced")))
         }
     }
 }

@@ -56,9 +56,10 @@ pub trait Pages {
 ///
 /// A CRC would not do: in a sum of CRCs, the same change to two pages can cancel out.
 pub fn page_checksum(number: u32, page: &[u8]) -> u64 {
-    match page.chunks(512).all(|chunk| *chunk == [0; 512]) {
-        true => 0,
-        false => xxh3_64_with_seed(page, number.into()),
+    if page.chunks(512).all(|chunk| *chunk == [0; 512]) {
+        0
+    } else {
+        xxh3_64_with_seed(page, number.into())
     }
 }
 

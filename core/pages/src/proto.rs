@@ -92,9 +92,10 @@ impl Change {
     /// Whether every replica can apply it to a database in the state `base`.
     pub fn fits(&self, base: &State) -> bool {
         let state = self.result();
-        let has_valid_delta = match state.exists() {
-            true => Delta::parse(&self.delta).is_ok_and(|delta| delta.shape() == state.shape()),
-            false => !self.is_chunk && self.chunks == 0,
+        let has_valid_delta = if state.exists() {
+            Delta::parse(&self.delta).is_ok_and(|delta| delta.shape() == state.shape())
+        } else {
+            !self.is_chunk && self.chunks == 0
         };
         has_valid_delta
             && is_valid_name(&self.database)

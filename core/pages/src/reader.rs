@@ -116,7 +116,8 @@ impl Reader {
         let mut changed = (known + 1..=new.state.frames).map(|frame| index.page_of(frame));
         let is_accepted = accepts(new.position, &mut changed);
         if is_accepted {
-            (self.last, self.pin) = (Some(new), Some((mark, skipped)));
+            self.last = Some(new);
+            self.pin = Some((mark, skipped));
         }
         Ok(is_accepted)
     }
@@ -228,9 +229,10 @@ impl Pages for Reader {
             return state.read_verified(&self.files.wal, frame, number, page, &mut self.buffer);
         }
         self.files.read_database(state.shape, number, page)?;
-        match page_checksum(number, page) == self.files.checksums.checksum(number)? {
-            true => Ok(()),
-            false => Err(Error::DamagedPage(number)),
+        if page_checksum(number, page) == self.files.checksums.checksum(number)? {
+            Ok(())
+        } else {
+            Err(Error::DamagedPage(number))
         }
     }
 }

@@ -64,7 +64,9 @@ mod tests {
 
         let next = SharedMemory::create(dir.path()).unwrap();
         assert_eq!(next.recent_commits.successors(1, since), [3]);
-        (4..400).for_each(|version| next.recent_commits.record(version, version + 1));
+        for version in 4..400 {
+            next.recent_commits.record(version, version + 1);
+        }
         assert!(next.recent_commits.successors(1, since).is_empty());
         assert_eq!(next.recent_commits.successors(300, since), [301]);
     }

@@ -72,7 +72,9 @@ impl SharedMemory {
         memory.applied.store(0, SeqCst);
         memory.has_failed.store(0, SeqCst);
         memory.visible_index.store(0, SeqCst);
-        memory.early_locks.iter().for_each(|slot| slot.store(0, SeqCst));
+        for slot in memory.early_locks.iter() {
+            slot.store(0, SeqCst);
+        }
         memory.epoch.store(owner, SeqCst);
         memory.owner.store(owner, SeqCst);
         Ok(memory)
@@ -84,9 +86,10 @@ impl SharedMemory {
     /// `NotOpen` if no node has created it; `Io`.
     pub fn open(dir: &Path) -> Result<SharedMemory> {
         let file = File::open_existing(&dir.join(FILE), true)?;
-        match file.len()? >= size_of::<Shared>() as u64 {
-            true => Ok(SharedMemory(file.map(size_of::<Shared>())?)),
-            false => Err(Error::NotOpen),
+        if file.len()? >= size_of::<Shared>() as u64 {
+            Ok(SharedMemory(file.map(size_of::<Shared>())?))
+        } else {
+            Err(Error::NotOpen)
         }
     }
 }
@@ -106,7 +109,8 @@ impl ClosableMemory {
     /// Continues with private memory, which allows no read and keeps only the session's position.
     pub fn close(&self) {
         let Ok(private) = MmapMut::map_anon(size_of::<Shared>()) else { return };
-        let (old, new) = (self.get(), SharedMemory(private.into()));
+        let old = self.get();
+        let new = SharedMemory(private.into());
         new.session_index.store(old.session_index.load(SeqCst), SeqCst);
         new.visible_index.store(old.visible_index.load(SeqCst), SeqCst);
         self.0.store(new.into());

@@ -43,7 +43,8 @@ impl WalState {
     /// A WAL without frames, and with a new salt.
     pub(crate) fn empty(shape: Shape, file: &File) -> Result<WalState> {
         let salt = env::random::u64().map_err(std::io::Error::other).map_err(at(file.path()))?;
-        let (salt, is_big_endian) = (salt.to_be_bytes(), cfg!(target_endian = "big"));
+        let salt = salt.to_be_bytes();
+        let is_big_endian = cfg!(target_endian = "big");
         let state = WalState { shape, frames: 0, salt, is_big_endian, checksum: [0; 2] };
         Ok(WalState { checksum: stored_checksum(&state.header()), ..state })
     }
@@ -102,11 +103,10 @@ impl WalState {
         let (before, rest) = buffer.split_at(buffer.len() - page.len() - FRAME_HEADER);
         let (header, content) = rest.split_at(FRAME_HEADER);
         page.copy_from_slice(content);
-        match word(header, 0) == number
-            && self.is_valid(stored_checksum(&before[..8]), header, page)
-        {
-            true => Ok(()),
-            false => Err(Error::DamagedPage(number)),
+        if word(header, 0) == number && self.is_valid(stored_checksum(&before[..8]), header, page) {
+            Ok(())
+        } else {
+            Err(Error::DamagedPage(number))
         }
     }
 
@@ -125,7 +125,8 @@ impl WalState {
 /// Finds the last commit, as SQLite's recovery does. Returns `None` if there is none.
 pub(crate) fn recover(file: &File) -> Result<Option<Recovered>> {
     let header = file.read_array::<HEADER>(0)?;
-    let (is_big_endian, page_size) = (word(&header, 0) & 1 == 1, word(&header, 8));
+    let is_big_endian = word(&header, 0) & 1 == 1;
+    let page_size = word(&header, 8);
     let checksum = add_to_checksum([0; 2], &header[..HEADER - 8], is_big_endian);
     if [word(&header, 0) & !1, word(&header, 4)] != [MAGIC, FORMAT_VERSION]
         || !is_page_size(page_size)
@@ -133,10 +134,11 @@ pub(crate) fn recover(file: &File) -> Result<Option<Recovered>> {
     {
         return Ok(None);
     }
-    let (shape, salt) =
-        (Shape { page_size, page_count: 0 }, std::array::from_fn(|i| header[16 + i]));
+    let shape = Shape { page_size, page_count: 0 };
+    let salt = std::array::from_fn(|i| header[16 + i]);
     let mut state = WalState { shape, frames: 0, salt, is_big_endian, checksum };
-    let (mut committed, mut pages) = (None, Vec::new());
+    let mut committed = None;
+    let mut pages = Vec::new();
     let mut frame = vec![0; FRAME_HEADER + page_size as usize];
     let length = file.len()?;
     while state.end_of(state.frames + 1) <= length {
@@ -146,7 +148,8 @@ pub(crate) fn recover(file: &File) -> Result<Option<Recovered>> {
             break;
         }
         pages.push(word(header, 0));
-        (state.frames, state.checksum) = (state.frames + 1, stored_checksum(header));
+        state.frames += 1;
+        state.checksum = stored_checksum(header);
         state.shape.page_count = word(header, 4);
         if state.shape.page_count != 0 {
             committed = Some(state);

@@ -165,7 +165,9 @@ impl WalIndex {
     /// Makes a commit visible.
     pub(crate) fn publish(&self, header: &Header) {
         for copy in self.words(0).chunks(HEADER_WORDS).take(2).rev() {
-            copy.iter().zip(header.0).for_each(|(word, value)| word.store(value, SeqCst));
+            for (word, value) in copy.iter().zip(header.0) {
+                word.store(value, SeqCst);
+            }
         }
     }
 
@@ -226,7 +228,8 @@ impl WalIndex {
     pub(crate) fn find(&self, number: u32, after: u32, last: u32) -> Option<u32> {
         let regions = if after < last { locate(after + 1).0..locate(last).0 + 1 } else { 0..0 };
         regions.rev().find_map(|region| {
-            let (pages, slots) = (self.pages(region), self.slots(region));
+            let pages = self.pages(region);
+            let slots = self.slots(region);
             let entries = probe(number).map(|slot| usize::from(slots[slot].load(Relaxed)));
             let is_match = |entry: &usize| {
                 pages.get(entry - 1).is_some_and(|page| page.load(Relaxed) == number)
@@ -249,8 +252,12 @@ impl WalIndex {
         let (region, entry) = locate(frame);
         let slots = self.slots(region);
         if entry == 1 {
-            self.pages(region).iter().for_each(|page| page.store(0, Relaxed));
-            slots.iter().for_each(|slot| slot.store(0, Relaxed));
+            for page in self.pages(region).iter() {
+                page.store(0, Relaxed);
+            }
+            for slot in slots.iter() {
+                slot.store(0, Relaxed);
+            }
         }
         self.pages(region)[entry - 1].store(number, Relaxed);
         if let Some(free) = probe(number).find(|slot| slots[*slot].load(Relaxed) == 0) {
@@ -283,11 +290,12 @@ impl WalIndex {
                 }
             }
             let padded = own.iter().chain(std::iter::repeat(&0));
-            pages.iter().zip(padded).for_each(|(page, number)| page.store(*number, Relaxed));
-            self.slots(region)
-                .iter()
-                .zip(slots)
-                .for_each(|(slot, entry)| slot.store(entry, Relaxed));
+            for (page, number) in pages.iter().zip(padded) {
+                page.store(*number, Relaxed);
+            }
+            for (slot, entry) in self.slots(region).iter().zip(slots) {
+                slot.store(entry, Relaxed);
+            }
             numbers = later;
         }
         Ok(())
@@ -347,9 +355,10 @@ fn grow(file: &File, regions: usize) -> Result<()> {
 }
 
 fn map(file: &File, regions: usize) -> Result<MmapRaw> {
-    match file.len()? >= (regions * REGION_BYTES) as u64 {
-        true => file.map(regions * REGION_BYTES),
-        false => Err(Error::NotOpen),
+    if file.len()? >= (regions * REGION_BYTES) as u64 {
+        file.map(regions * REGION_BYTES)
+    } else {
+        Err(Error::NotOpen)
     }
 }
 

@@ -25,9 +25,10 @@ const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [1..=1, 1..=2];
 
 pub fn main(machine: usize) {
     identity::enter(machine);
-    let mut builder = match world().plan.has_workers {
-        true => Builder::new_multi_thread(),
-        false => Builder::new_current_thread(),
+    let mut builder = if world().plan.has_workers {
+        Builder::new_multi_thread()
+    } else {
+        Builder::new_current_thread()
     };
     let runtime = builder.worker_threads(2).enable_time().build().expect("a runtime");
     runtime.block_on(serve(machine));

@@ -33,7 +33,8 @@ pub struct Campaign {
 impl Campaign {
     /// Prints the failing seeds and the coverage of the others. Returns true if all pass.
     pub fn report(&self, seeds: Range<u64>) -> bool {
-        let (began, mut failed) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut failed = 0;
         let mut sums = BTreeMap::<String, u64>::new();
         self.run(seeds.clone(), |seed, verdict| {
             match verdict {
@@ -72,8 +73,8 @@ impl Campaign {
         let (verdict, verdicts) = mpsc::channel();
         thread::scope(|threads| {
             for core in 0..thread::available_parallelism().map_or(1, usize::from) {
-                let (verdict, next) =
-                    (verdict.clone(), || seeds.locked().as_mut().and_then(Iterator::next));
+                let verdict = verdict.clone();
+                let next = || seeds.locked().as_mut().and_then(Iterator::next);
                 threads.spawn(move || {
                     while let Some(seed) = next() {
                         _ = verdict.send((seed, self.run_seed(seed, core)));

@@ -29,8 +29,8 @@ pub fn install() {
     // SAFETY: this operation takes a seed and a connection, which may be null. The extension opens no
     // connection and closes none.
     unsafe {
-        let (seed, none) =
-            (rng::within(1..=1 << 30) as c_int, std::ptr::null_mut::<ffi::sqlite3>());
+        let seed = rng::within(1..=1 << 30) as c_int;
+        let none = std::ptr::null_mut::<ffi::sqlite3>();
         ffi::sqlite3_test_control(ffi::SQLITE_TESTCTRL_PRNG_SEED, seed, none);
         register_auto_extension(add_sleep).expect("SQLite takes it");
     }

@@ -76,7 +76,8 @@ pub fn stop(machine: usize, loss: Option<Loss>) {
         // A killed process must not run destructors.
         std::mem::forget(running.open);
         this.disk = (running.watch.into_disk(), None);
-        (this.next_apply_takes, this.next_batch_waits) = (None, None);
+        this.next_apply_takes = None;
+        this.next_batch_waits = None;
         match loss {
             None => world().network.close_all(running.process),
             Some(_) => world().network.switch_off(machine, running.process),

@@ -83,7 +83,8 @@ pub fn pass(summary: &str) -> ! {
 
 /// See [`broken`].
 pub fn fail(module: &str, what: &str) -> ! {
-    let (invariant, at) = (module.rsplit("::").next().unwrap_or(module), kernel::now());
+    let invariant = module.rsplit("::").next().unwrap_or(module);
+    let at = kernel::now();
     exit(1, format_args!("{FAILED} {invariant}: at {at:.3?}, {}", what.replace('\n', " ")))
 }
 

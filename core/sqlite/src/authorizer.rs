@@ -202,7 +202,8 @@ impl Action<'_> {
     /// # Errors
     /// `Forbidden`.
     pub(crate) fn check(&self, scope: Scope, origin: Origin) -> Result<()> {
-        let (is_shared, is_trusted) = (scope.is_shared(), origin == Origin::Application);
+        let is_shared = scope.is_shared();
+        let is_trusted = origin == Origin::Application;
         let is_own = |name: &str| name.eq_ignore_ascii_case(REQUEST_SAVEPOINT);
         let (code, message) = match self.code {
             ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (

@@ -62,13 +62,15 @@ impl Connection {
         let lock_deadline = requests.iter().map(|it| it.deadline).min().unwrap_or_else(env::now);
         'again: loop {
             if !self.in_transaction() {
-                let (asked, cancel) = (env::now(), cancel.clone());
+                let asked = env::now();
+                let cancel = cancel.clone();
                 self.run("BEGIN IMMEDIATE", &Limits { lock_deadline, cancel, ..Limits::none() })?;
                 if !uses_savepoints && env::since(asked) >= LOCK_WAIT {
                     return Ok(Vec::new());
                 }
             }
-            let (mut results, mut bytes) = (Vec::from_iter(first.clone().map(Err)), 0);
+            let mut results = Vec::from_iter(first.clone().map(Err));
+            let mut bytes = 0;
             while let Some(request) =
                 requests.get(results.len()).filter(|_| bytes < MAX_RESULT_BYTES)
             {

@@ -53,7 +53,8 @@ fn by_name<'a>(
     for (at, (name, _)) in values.iter().enumerate() {
         given.entry(name.as_str()).or_insert((at, 0)).1 += 1;
     }
-    let (mut used, mut bound) = (vec![false; values.len()], Vec::with_capacity(names.len()));
+    let mut used = vec![false; values.len()];
+    let mut bound = Vec::with_capacity(names.len());
     for (number, full) in (1..).zip(names) {
         let name = bare(full).ok_or_else(|| {
             format!("parameter {number} of the statement has no name (?), but parameters were given by name: pass a list, or write :name")

@@ -295,7 +295,8 @@ impl Connection {
         self.call(limits, |this| {
             this.with_prepared(sql, |this, prepared| {
                 bind(prepared, params)?;
-                let (total, rowid) = (this.sqlite.total_changes(), this.sqlite.last_insert_rowid());
+                let total = this.sqlite.total_changes();
+                let rowid = this.sqlite.last_insert_rowid();
                 this.hooks.old_rowid.set(Some(rowid));
                 let bounds = if sink.is_some() { BATCH } else { (usize::MAX, usize::MAX) };
                 let (rows, bytes) = loop {
@@ -314,8 +315,8 @@ impl Connection {
                 let new_rowid = this.sqlite.last_insert_rowid();
                 let has_inserted =
                     rows_affected > 0 && this.hooks.old_rowid.get() != Some(new_rowid);
-                let (indirect_changes, last_insert_rowid) =
-                    (all.saturating_sub(rows_affected), if has_inserted { new_rowid } else { 0 });
+                let indirect_changes = all.saturating_sub(rows_affected);
+                let last_insert_rowid = if has_inserted { new_rowid } else { 0 };
                 Ok(Outcome { rows, bytes, rows_affected, indirect_changes, last_insert_rowid })
             })
         })
@@ -361,7 +362,8 @@ impl Connection {
 
     /// Whether the transaction would fail at its commit, because of a deferred foreign key.
     pub fn violates_deferred(&self) -> bool {
-        let (mut current, mut highest): (c_int, c_int) = (0, 0);
+        let mut current: c_int = 0;
+        let mut highest: c_int = 0;
         // SAFETY: the connection is open.
         unsafe {
             ffi::sqlite3_db_status(
@@ -415,10 +417,8 @@ impl Connection {
         limits.cancel.reason().map_or(Ok(()), Err)?;
         // SAFETY: the box is neither replaced nor borrowed mutably while the connection lives.
         let hooks = unsafe { &*std::ptr::from_ref::<Hooks>(&self.hooks) };
-        let (memory, _floats) = (
-            (hooks.policy.get().1 != Origin::Application).then_some(memory::LIMIT),
-            StandardFloats::new(),
-        );
+        let memory = (hooks.policy.get().1 != Origin::Application).then_some(memory::LIMIT);
+        let _floats = StandardFloats::new();
         let _temporary_files = TemporaryFiles::in_folder(self.temporary_folder.clone());
         let ((result, is_exceeded), cause) =
             hooks.during((limits.deadline, limits.lock_deadline), &limits.cancel, || {
@@ -483,10 +483,8 @@ impl Connection {
         }
         let sql = only_statement(sql)?;
         let is_busy_timeout = pragma(sql).is_some_and(|(name, _)| name == "busy_timeout");
-        let compiled = match is_busy_timeout {
-            true => self.compile_busy_timeout(sql),
-            false => self.compile(sql),
-        };
+        let compiled =
+            if is_busy_timeout { self.compile_busy_timeout(sql) } else { self.compile(sql) };
         match compiled {
             // SQLite looks for a newer schema only after some errors, such as a missing table. The caller of a
             // shared connection cannot know which schema that has last seen.
@@ -587,7 +585,9 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.native.iter_mut().for_each(|native| native.set_may_block(false));
+        for native in self.native.iter_mut() {
+            native.set_may_block(false);
+        }
         // A rollback may try to ask the node, which now fails.
         _ = self.roll_back();
     }
@@ -600,7 +600,8 @@ fn read_rows(
     limits: &Limits,
     bounds: (usize, usize),
 ) -> Result<(Rows, usize, bool)> {
-    let (mut values, mut bytes) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut bytes = 0;
     while values.len() < bounds.0 && bytes < bounds.1 {
         let Some(row) = prepared.step(limits.is_lossy)? else {
             let rows = prepared.rows(values);

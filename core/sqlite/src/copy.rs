@@ -61,9 +61,10 @@ impl Connection {
                     ErrorCode::SQLITE_CANTOPEN | ErrorCode::SQLITE_READONLY
                 ) =>
             {
-                match has("-wal") {
-                    true => Err(error.with_advice("copy it and its WAL to a writable folder")),
-                    false => open("immutable=true"),
+                if has("-wal") {
+                    Err(error.with_advice("copy it and its WAL to a writable folder"))
+                } else {
+                    open("immutable=true")
                 }
             }
             opened => opened,
@@ -149,7 +150,8 @@ impl Connection {
         let text = File::open(file).map_err(crate::sql::unreadable_script)?;
         self.configure(sqlite_defaults())?;
         self.set_policy(Scope::Script, Origin::Http);
-        let (mut statements, mut has_committed) = (Statements::new(text), false);
+        let mut statements = Statements::new(text);
+        let mut has_committed = false;
         while let Some(ScriptStatement { sql, line, .. }) = statements.next_statement()? {
             has_committed |= is_one_of(first_keyword(&sql), &["COMMIT", "END"]);
             let run = |sql: &str| {
@@ -163,10 +165,10 @@ impl Connection {
         }
         self.reload_schema(limits)?;
         // A dump that was aborted ends in ROLLBACK, and must not stand for an empty database.
-        match has_committed || !self.run("SELECT 1 FROM sqlite_schema LIMIT 1", limits)?.is_empty()
-        {
-            true => Ok(()),
-            false => Err(invalid_script("the script creates nothing")),
+        if has_committed || !self.run("SELECT 1 FROM sqlite_schema LIMIT 1", limits)?.is_empty() {
+            Ok(())
+        } else {
+            Err(invalid_script("the script creates nothing"))
         }
     }
 
@@ -211,8 +213,8 @@ fn copy_pages(
             Some(code) => from_code(code.extended_code.into(), code.to_string()),
             None => convert(error),
         })?;
-        let (total, left) =
-            (backup.progress().pagecount as u64, backup.progress().remaining as u64);
+        let total = backup.progress().pagecount as u64;
+        let left = backup.progress().remaining as u64;
         progress(total - left, total);
         match step {
             StepResult::More => {}
@@ -236,9 +238,12 @@ fn unwritable(error: Error, path: &Path) -> Error {
 
 /// <https://www.sqlite.org/uri.html>. `path` must be absolute.
 fn file_uri(path: &Path, option: &str) -> String {
-    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("%{byte:02x}"),
+    let escape = |byte: &u8| {
+        if byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
+            char::from(*byte).to_string()
+        } else {
+            format!("%{byte:02x}")
+        }
     };
     let path: String = path.as_os_str().as_encoded_bytes().iter().map(escape).collect();
     // After `//`, a drive letter would be taken for a host.

@@ -90,7 +90,8 @@ impl Dump<'_> {
             let counters = "SELECT name, format('%d', seq) FROM sqlite_sequence WHERE seq NOT NULL";
             for counter in self.texts(counters, None)?.iter().filter(|it| has(&objects, 1, &it[0]))
             {
-                let (table, last) = (string(&counter[0]), &counter[1]);
+                let table = string(&counter[0]);
+                let last = &counter[1];
                 self.write(&format!("DELETE FROM sqlite_sequence WHERE name={table};\n"))?;
                 self.write(&format!("INSERT INTO sqlite_sequence VALUES({table},{last});\n"))?;
             }
@@ -101,7 +102,8 @@ impl Dump<'_> {
 
     fn object(&mut self, kind: &str, name: &str, sql: &str) -> Result<()> {
         if kind == "virtual" {
-            let (name, sql) = (string(name), string(sql));
+            let name = string(name);
+            let sql = string(sql);
             return self.write(&format!(
                 "INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql)VALUES('table',{name},{name},0,{sql});\n"
             ));
@@ -137,14 +139,16 @@ impl Dump<'_> {
         let columns = "SELECT name FROM pragma_table_xinfo(?1) WHERE hidden = 0 ORDER BY cid";
         let columns = self.texts(columns, Some(table))?.into_iter().map(|row| quote(&row[0]));
         let columns: Vec<String> = rowid.map(String::from).into_iter().chain(columns).collect();
-        let (table, list) = (quote(table), columns.join(","));
+        let table = quote(table);
+        let list = columns.join(",");
         let named = rowid.map_or(String::new(), |_| format!("({list})"));
         let insert = format!("INSERT INTO {table}{named} VALUES(");
         let Dump { connection, limits, out, name } = self;
         connection.with_sqlite(limits, |sqlite| {
             let select = format!("SELECT {list} FROM {table} NOT INDEXED");
             let mut select = sqlite.prepare(&select).map_err(convert)?;
-            let (mut rows, mut line) = (select.raw_query(), String::new());
+            let mut rows = select.raw_query();
+            let mut line = String::new();
             while let Some(row) = rows.next().map_err(convert)? {
                 line.clone_from(&insert);
                 for column in 0..columns.len() {

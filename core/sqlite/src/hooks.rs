@@ -143,8 +143,8 @@ unsafe extern "C" fn authorize(
         (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy())
     };
     // SAFETY: see the top of the file.
-    let (hooks, [first, second, database, accessor]) =
-        (unsafe { hooks(data) }, [first, second, database, accessor].map(text));
+    let hooks = unsafe { hooks(data) };
+    let [first, second, database, accessor] = [first, second, database, accessor].map(text);
     let mut access = hooks.access.borrow_mut();
     let action = Action {
         code,
@@ -155,7 +155,9 @@ unsafe extern "C" fn authorize(
         accessor: accessor.as_deref(),
         is_running: access.is_none(),
     };
-    access.iter_mut().for_each(|access| access.note(&action));
+    for access in access.iter_mut() {
+        access.note(&action);
+    }
     let (scope, origin) = hooks.policy.get();
     if action.is_ignored(scope, origin) {
         return ffi::SQLITE_IGNORE;

@@ -56,7 +56,8 @@ impl Connection {
             database: prepared.column_text(ffi::sqlite3_column_database_name, column),
         };
         let columns = (0..prepared.column_count()).map(column).collect();
-        let (parameters, read_only) = (prepared.parameters.clone(), prepared.access.is_read_only);
+        let parameters = prepared.parameters.clone();
+        let read_only = prepared.access.is_read_only;
         Ok(StatementInfo { parameters, columns, read_only, tail: tail.to_owned() })
     }
 

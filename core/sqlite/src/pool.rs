@@ -87,9 +87,10 @@ impl Pool {
     pub fn new(mount: Arc<Mount>) -> Arc<Pool> {
         let max_queries =
             (4 * std::thread::available_parallelism().map_or(1, usize::from)).clamp(16, 128);
-        let (queries, holders) =
-            (Arc::new(Semaphore::new(2 * max_queries)), PerDatabase::default());
-        let (idle, quick) = (Mutex::new(Some(Vec::new())), [const { AtomicU64::new(0) }; _]);
+        let queries = Arc::new(Semaphore::new(2 * max_queries));
+        let holders = PerDatabase::default();
+        let idle = Mutex::new(Some(Vec::new()));
+        let quick = [const { AtomicU64::new(0) }; _];
         Arc::new(Pool {
             mount,
             idle,
@@ -128,8 +129,8 @@ impl Pool {
     /// `BUSY_LIMIT`.
     pub async fn admit_holder(&self, database: &str, deadline: Instant) -> Result<HolderPermit> {
         let advice = "transactions and streams at once: end them sooner, and close unused ones";
-        let (own, busy) =
-            (self.holders_of(database), |max| move || busy(ErrorCode::BusyLimit, max, advice));
+        let own = self.holders_of(database);
+        let busy = |max| move || busy(ErrorCode::BusyLimit, max, advice);
         Ok([
             admit(&own, deadline, busy(MAX_HOLDERS)).await?,
             admit(&self.all_holders, deadline, busy(MAX_ALL_HOLDERS)).await?,
@@ -196,8 +197,9 @@ impl Pool {
             admit(&self.queries, read.deadline, busy).await?,
         );
         let limits = Limits { cancel: Cancel::child([&read.cancel]), ..read.limits() };
-        let (pool, database, _on_drop) =
-            (self.clone(), database.to_owned(), limits.cancel.on_drop());
+        let pool = self.clone();
+        let database = database.to_owned();
+        let _on_drop = limits.cancel.on_drop();
         env::blocking(move || {
             let mut attempts = 0;
             let mut run = || loop {
@@ -325,7 +327,8 @@ impl Pool {
         origin: Origin,
         limits: &Limits,
     ) -> Result<Pooled> {
-        let (mut serial, mut waits_alone) = (None, 0);
+        let mut serial = None;
+        let mut waits_alone = 0;
         loop {
             serial = serial.or_else(|| self.lacks_files.load(Relaxed).then(|| self.serial.lock()));
             // Connections that are being closed, and the node's own work, release descriptors soon.

@@ -81,7 +81,9 @@ impl Prepared {
 
     /// Binds a copy of `value` to the parameter with the zero-based `index`.
     pub(crate) fn bind(&mut self, index: usize, value: &Value) -> Result<()> {
-        let (handle, number, copy) = (self.handle, index as c_int + 1, ffi::SQLITE_TRANSIENT());
+        let handle = self.handle;
+        let number = index as c_int + 1;
+        let copy = ffi::SQLITE_TRANSIENT();
         // SAFETY: see the top of the file. The pointer of an empty slice is not null, which would bind NULL.
         self.check(unsafe {
             match value {
@@ -185,7 +187,8 @@ impl Prepared {
         {
             return head.like(values);
         }
-        let (mut names, mut types) = (Vec::new(), DeclaredTypes::default());
+        let mut names = Vec::new();
+        let mut types = DeclaredTypes::default();
         for column in 0..self.column_count() {
             names.push(self.column_text(ffi::sqlite3_column_name, column).unwrap_or_default());
             types.add(

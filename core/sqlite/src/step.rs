@@ -57,11 +57,12 @@ impl Digest {
                     Value::Text(it) => (3, it.len() as u64, it.as_bytes()),
                     Value::Blob(it) => (4, it.len() as u64, &it[..]),
                 };
-                [&[tag], &number.to_le_bytes()[..], bytes]
-                    .iter()
-                    .for_each(|part| hash.update(part));
+                for part in [&[tag], &number.to_le_bytes()[..], bytes].iter() {
+                    hash.update(part);
+                }
             }
-            (self.count, self.sum) = (self.count + 1, self.sum.wrapping_add(hash.digest128()));
+            self.count += 1;
+            self.sum = self.sum.wrapping_add(hash.digest128());
         }
     }
 
@@ -95,7 +96,8 @@ impl Step {
         statement: &Statement,
         limits: &Limits,
     ) -> Result<Outcome> {
-        let (seen, mut digest) = (&self.seen, Digest::new(&statement.sql));
+        let seen = &self.seen;
+        let mut digest = Digest::new(&statement.sql);
         let now = with_recorded(self.timestamp_us, self.seed, || {
             let mut add = |rows| {
                 digest.add(&rows);

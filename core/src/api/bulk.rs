@@ -68,7 +68,8 @@ pub(crate) async fn execute(
         return only_result(node.write(vec![statement], options).await);
     }
     // Like any backup, VACUUM INTO needs no quorum.
-    let (consistency, timeout) = (Some(Consistency::Session), options.timeout);
+    let consistency = Some(Consistency::Session);
+    let timeout = options.timeout;
     let session =
         Session::new(node, SessionOptions { consistency, timeout, ..SessionOptions::default() })?;
     boxed(session.execute(statement.sql, statement.params)).await?;
@@ -85,7 +86,8 @@ pub(crate) async fn execute_each(
     let writes =
         writes.into_iter().map(|(statement, key)| node.single_write(statement, key.as_deref()));
     let mut rest = writes.collect::<Result<VecDeque<_>>>()?;
-    let (mut results, mut stopped) = (Vec::with_capacity(rest.len()), false);
+    let mut results = Vec::with_capacity(rest.len());
+    let mut stopped = false;
     while !rest.is_empty() && !stopped {
         let group = rest.drain(..group_len(rest.iter())).collect();
         let Ok(answers) = node.send_group(group, node.deadline(timeout)).await else { break };

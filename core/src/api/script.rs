@@ -56,9 +56,10 @@ pub(crate) fn execute_script(
         }
         let timeout = options.timeout.unwrap_or(TIMEOUT).min(FOREVER);
         // A dial-out replica may be offline, and its script may turn out to change nothing.
-        let (mode, level) = match node.is_dial_out() {
-            true => (TransactionMode::Optimistic, Consistency::Session),
-            false => (TransactionMode::Immediate, Consistency::Linearizable),
+        let (mode, level) = if node.is_dial_out() {
+            (TransactionMode::Optimistic, Consistency::Session)
+        } else {
+            (TransactionMode::Immediate, Consistency::Linearizable)
         };
         let settings = sqlite_defaults().with(ConnectionSetting::ForeignKeys, None);
         let purpose = Purpose::Session { scope: Scope::Script, settings, is_lossy: true };
@@ -92,7 +93,8 @@ pub(crate) fn execute_script(
 
 /// The next statements, and whether they are the last.
 fn read_part(source: &mut Statements<impl Read>) -> Result<(Vec<ScriptStatement>, bool)> {
-    let (mut part, mut bytes) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut bytes = 0;
     while bytes < PART_BYTES {
         let Some(statement) = source.next_statement()? else { return Ok((part, true)) };
         bytes += size_of_val(&statement) + statement.sql.len();
@@ -196,10 +198,8 @@ impl Runner {
     fn pragma(&mut self, state: &mut State, sql: &str, name: &str, limits: &Limits) -> Result<()> {
         if let Some((setting, is_on)) = setting_of(sql) {
             // SQLite would ignore this one after BEGIN, and a DROP would then delete child rows.
-            let (is_limited, connection) = (
-                setting == ConnectionSetting::ForeignKeys && self.begun.is_some(),
-                state.connection()?,
-            );
+            let is_limited = setting == ConnectionSetting::ForeignKeys && self.begun.is_some();
+            let connection = state.connection()?;
             self.outer_settings = self.outer_settings.or(is_limited.then(|| connection.settings()));
             return connection.configure(connection.settings().with(setting, is_on));
         } else if STORAGE_PRAGMAS.contains(&name) && state.transaction().is_some() {
@@ -230,13 +230,15 @@ impl Runner {
         }
         let index = state.commit(limits)?;
         if self.has_written {
-            (self.summary.index, self.summary.commands) = (index, self.summary.commands + 1);
+            self.summary.index = index;
+            self.summary.commands += 1;
         }
         self.end(state)
     }
 
     fn end(&mut self, state: &mut State) -> Result<()> {
-        (self.begun, self.has_written) = (None, false);
+        self.begun = None;
+        self.has_written = false;
         self.outer_settings
             .take()
             .map_or(Ok(()), |settings| state.connection()?.configure(settings))

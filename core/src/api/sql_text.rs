@@ -29,7 +29,9 @@ pub fn split_at_parameters(sql: &str) -> Vec<(&str, Option<usize>)> {
 }
 
 fn scan(sql: &str) -> Option<Vec<(&str, Option<usize>)>> {
-    let (mut segments, mut names, mut end) = (Vec::new(), Vec::<Option<&str>>::new(), 0);
+    let mut segments = Vec::new();
+    let mut names = Vec::<Option<&str>>::new();
+    let mut end = 0;
     for token in tokens(split_first(sql).0).filter(|token| token.starts_with(['?', ':', '@', '$']))
     {
         let at = offset_in(sql, token);

@@ -101,7 +101,8 @@ impl Backend {
 
     /// The options of a connection whose user catches up before each snapshot.
     pub(crate) fn vfs_options(&self, timeout: Option<Duration>) -> Options {
-        let (timeout, fence) = (self.timeout(timeout), self.sql.fence);
+        let timeout = self.timeout(timeout);
+        let fence = self.sql.fence;
         let defaults = self.sql.pool.mount().default_options();
         Options { timeout, consistency: Consistency::None, fence, ..defaults }
     }
@@ -206,7 +207,9 @@ impl Sql {
         settings: ConnectionSettings,
         has_token: bool,
     ) -> Arc<Sql> {
-        let (pool, database, origin) = (pool.clone(), database.into(), Origin::Application);
+        let pool = pool.clone();
+        let database = database.into();
+        let origin = Origin::Application;
         Arc::new(Sql {
             pool,
             database,

@@ -47,9 +47,10 @@ impl Backend {
 
     /// The log index that another node must have applied to keep this node's reads monotonic.
     pub(crate) fn position_upper_bound(&self) -> u64 {
-        match InjectedBug::StaleSessionIndex.is_active() {
-            true => self.position(),
-            false => self.position().max(self.shared().visible_index.load(SeqCst)),
+        if InjectedBug::StaleSessionIndex.is_active() {
+            self.position()
+        } else {
+            self.position().max(self.shared().visible_index.load(SeqCst))
         }
     }
 
@@ -78,7 +79,8 @@ impl Backend {
 
     /// Whether a snapshot that begins now meets `options` and includes the log index `after`.
     pub(crate) fn is_caught_up(&self, options: &ReadOptions, after: u64) -> bool {
-        let (level, shared) = (self.level(options), self.shared());
+        let level = self.level(options);
+        let shared = self.shared();
         let verdict = match self.route() {
             Route::Local(node) => node.is_current(level, options.max_staleness),
             // The owner knows the age of the data, and the cause of its failure.
@@ -156,12 +158,15 @@ impl Backend {
         cancel: &Cancel,
     ) -> Result<Rows> {
         statement.settings = statement.settings.or(self.sql.settings);
-        let (statement, database) = (Arc::new(statement), &self.sql.database);
-        let (level, mut read) = (self.level(options), self.read(options, cancel.clone()));
+        let statement = Arc::new(statement);
+        let database = &self.sql.database;
+        let level = self.level(options);
+        let mut read = self.read(options, cancel.clone());
         if level == Consistency::Weak && !self.is_caught_up(options, 0) {
             return match self.route() {
                 Route::Local(node) => {
-                    let (reads, after) = (&node.core()?.reads, self.position_upper_bound());
+                    let reads = &node.core()?.reads;
+                    let after = self.position_upper_bound();
                     let (rows, index) =
                         reads.query_leader(database, &statement, after, &read).await?;
                     node.advance_to(index);
@@ -216,7 +221,8 @@ impl Backend {
             Some(_) if may_block => self.cancel_with(&options.cancel),
             own => own.as_ref().unwrap_or(self.closing()).clone(),
         };
-        let (sql, read) = (&self.sql, self.read(options, cancel));
+        let sql = &self.sql;
+        let read = self.read(options, cancel);
         let settings = statement.settings.or(sql.settings);
         let answer = sql.pool.try_query(&sql.database, statement, settings, &read, may_block);
         answer.map(|answer| self.counted(answer)).transpose()

@@ -76,7 +76,8 @@ impl Backend {
         writes: Vec<Write>,
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
-        let (_in_flight, database) = (self.writes().token(), &self.sql.database);
+        let _in_flight = self.writes().token();
+        let database = &self.sql.database;
         self.check_open()?;
         Ok(match &self.opened {
             Opened::Local(node) => node.core()?.send_group(database, writes, deadline).await,
@@ -93,8 +94,11 @@ impl Backend {
     }
 
     fn new_write(&self, mut statements: Vec<Statement>) -> Write {
-        statements.iter_mut().for_each(|it| it.settings = it.settings.or(self.sql.settings));
-        let (origin, caller) = (self.sql.origin, Caller { id: None, fence: self.sql.fence });
+        for it in statements.iter_mut() {
+            it.settings = it.settings.or(self.sql.settings);
+        }
+        let origin = self.sql.origin;
+        let caller = Caller { id: None, fence: self.sql.fence };
         Write { statements: statements.into(), steps: Vec::new(), key: None, origin, caller }
     }
 
@@ -105,7 +109,8 @@ impl Backend {
         key: Option<&str>,
     ) -> Result<PendingAdmission> {
         self.check_open()?;
-        let (database, write) = (&self.sql.database, self.single_write(statement, key)?);
+        let database = &self.sql.database;
+        let write = self.single_write(statement, key)?;
         match &self.opened {
             Opened::Local(node) => {
                 node.queue().enter(database, write, node.core()?, node.runtime())

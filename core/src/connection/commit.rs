@@ -56,7 +56,8 @@ impl State {
 
     fn commit_pages(&mut self) -> Result<u64> {
         // With a request ID, a client learns the outcome even if the next owner cannot find it in its log.
-        let (request, key) = (self.node.begin_request(), self.key);
+        let request = self.node.begin_request();
+        let key = self.key;
         let receipt =
             transaction_receipt(request.as_ref().map(|request| request.to_external()), key);
         // A device is often offline, and libraries such as Room also take the write lock to read.
@@ -74,8 +75,8 @@ impl State {
             (Err(error), Some(request))
                 if error.effect() == Effect::Unknown && error.kind() != ErrorKind::Timeout =>
             {
-                let (node, deadline) =
-                    (self.node.clone(), self.node.deadline(self.options.timeout));
+                let node = self.node.clone();
+                let deadline = self.node.deadline(self.options.timeout);
                 self.wait(async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
                     let message = "the process that owned the node has stopped during the commit, and nothing was applied: run the transaction again";
                     Error::new(ErrorCode::Conflict, message)
@@ -90,20 +91,22 @@ impl State {
         if !self.status.has_temporary {
             self.connection()?.roll_back()?;
         }
-        let (changes_schema, (statements, steps, counts)) =
-            (record.changes_schema, record.into_request());
-        let (node, key, deadline) =
-            (self.node.clone(), self.key, self.node.deadline(self.options.timeout));
+        let changes_schema = record.changes_schema;
+        let (statements, steps, counts) = record.into_request();
+        let node = self.node.clone();
+        let key = self.key;
+        let deadline = self.node.deadline(self.options.timeout);
         let results =
             self.wait(async move { node.write_steps(statements, steps, key, deadline).await })?;
         for (counts, result) in counts.iter().zip(&results) {
-            counts
-                .iter()
-                .for_each(|counts| counts.settle(result.rows_affected, result.last_insert_rowid));
+            for counts in counts.iter() {
+                counts.settle(result.rows_affected, result.last_insert_rowid);
+            }
         }
         if self.is_session() {
             // The commit has succeeded, whatever becomes of this connection.
-            let (_, rowid) = (self.end_locally(), self.status.last_insert.counts.peek().1);
+            let _ = self.end_locally();
+            let rowid = self.status.last_insert.counts.peek().1;
             let connection = self.connection()?;
             _ = connection.trusted(|it| it.execute(SET_ROWID, &params![rowid], &Limits::none()));
             if changes_schema {

@@ -55,7 +55,8 @@ impl SharedConnection {
         after: u64,
     ) -> Result<SharedConnection> {
         node.check_open()?;
-        let (timeout, closed) = (options.timeout, Cancel::child([node.closing()]));
+        let timeout = options.timeout;
+        let closed = Cancel::child([node.closing()]);
         let state = Arc::new(State::new(node, purpose, options, after)?.into());
         Ok(SharedConnection(Arc::new(Inner {
             node: node.clone(),
@@ -84,7 +85,8 @@ impl SharedConnection {
         &self,
         work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (inner, in_flight) = (self.0.clone(), self.0.node.writes().token());
+        let inner = self.0.clone();
+        let in_flight = self.0.node.writes().token();
         let mut state = inner.state.clone().lock_owned().await;
         if inner.closed.ended() {
             inner.node.check_open()?;
@@ -152,7 +154,9 @@ impl Inner {
 impl Drop for Abandon {
     fn drop(&mut self) {
         let message = "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one";
-        self.0.iter().for_each(|cancel| cancel.fail(Error::new(ErrorCode::Cancelled, message)));
+        for cancel in self.0.iter() {
+            cancel.fail(Error::new(ErrorCode::Cancelled, message));
+        }
     }
 }
 

@@ -79,7 +79,8 @@ impl Record {
             || access.uses_temporary && !access.writes_main()
             || access.is_pragma && !is_stored();
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (timestamp_us, seed) = (now.as_micros() as i64, env::random::u64().unwrap_or_default());
+        let timestamp_us = now.as_micros() as i64;
+        let seed = env::random::u64().unwrap_or_default();
         let mut digest = Digest::new(&statement.sql);
         let changes = connection.counters().2;
         let outcome = with_recorded(timestamp_us, seed, || {
@@ -169,16 +170,17 @@ impl Record {
         let settings = connection.settings();
         for (number, mut entry) in (1..).zip(self.entries) {
             connection.configure(entry.statement.settings.or(settings))?;
-            entry.counts.iter().for_each(|counts| counts.add_to(&mut entry.step.seen));
+            for counts in entry.counts.iter() {
+                counts.add_to(&mut entry.step.seen);
+            }
             let replay = |connection: &mut Connection| {
                 entry.step.replay(connection, number, &entry.statement, limits)
             };
             let outcome =
                 if entry.is_own { connection.trusted(replay) } else { replay(connection) }?;
-            entry
-                .counts
-                .iter()
-                .for_each(|counts| counts.settle(outcome.rows_affected, outcome.last_insert_rowid));
+            for counts in entry.counts.iter() {
+                counts.settle(outcome.rows_affected, outcome.last_insert_rowid);
+            }
         }
         connection.configure(settings)
     }
@@ -186,7 +188,9 @@ impl Record {
     /// What the leader must run, and the counters that each of its results settles.
     pub(super) fn into_request(self) -> (Vec<Statement>, Vec<Step>, Vec<Option<Arc<Counts>>>) {
         let part = |mut entry: Entry| {
-            entry.counts.iter().for_each(|counts| counts.add_to(&mut entry.step.seen));
+            for counts in entry.counts.iter() {
+                counts.add_to(&mut entry.step.seen);
+            }
             (entry.statement, entry.step, entry.counts)
         };
         self.entries.into_iter().filter(|entry| !entry.is_local).map(part).collect()

@@ -33,8 +33,8 @@ pub(super) struct Counts {
 
 impl TransactionResult {
     pub(crate) fn new(outcome: Outcome, is_settled: bool) -> TransactionResult {
-        let (provisional, indirect) =
-            ((outcome.rows_affected, outcome.last_insert_rowid), outcome.indirect_changes);
+        let provisional = (outcome.rows_affected, outcome.last_insert_rowid);
+        let indirect = outcome.indirect_changes;
         let settled = if is_settled { provisional.into() } else { OnceLock::new() };
         let counts = Counts { provisional, settled, is_read: Default::default(), indirect };
         TransactionResult { rows: outcome.rows, counts: counts.into() }

@@ -46,7 +46,8 @@ impl Spool {
             .take()
             .map_or_else(|| tempfile::tempfile_in(&self.dir), Ok)
             .map_err(failed)?;
-        let (file, bytes) = (self.file.insert(file), rows_to_proto(&rows).encode_to_vec());
+        let file = self.file.insert(file);
+        let bytes = rows_to_proto(&rows).encode_to_vec();
         self.batches += 1;
         check_free_space(file, bytes.len() as u64).map_err(failed)?;
         file.write_all(&(bytes.len() as u64).to_le_bytes())
@@ -61,7 +62,8 @@ impl Spool {
             let Some(mut file) = file.filter(|_| left > 0) else { return Ok(None) };
             blocking(move || Ok(Some((read_batch(&mut file)?, (Some(file), left - 1))))).await
         });
-        let (head, last) = (last.like(Vec::new()), Some(last).filter(|rows| !rows.is_empty()));
+        let head = last.like(Vec::new());
+        let last = Some(last).filter(|rows| !rows.is_empty());
         let rest =
             stream::iter(self.first).map(Ok).chain(spilled).chain(stream::iter(last).map(Ok));
         Ok(RowStream::new(head, rest.boxed(), cancel))

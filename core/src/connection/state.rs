@@ -149,7 +149,8 @@ impl State {
 
     /// The limits of a call that starts now.
     pub(super) fn limits(&self, closed: &Cancel) -> Limits {
-        let (options, lock_deadline) = (&self.options, self.node.deadline(self.options.timeout));
+        let options = &self.options;
+        let lock_deadline = self.node.deadline(self.options.timeout);
         let began = self
             .open
             .as_ref()
@@ -181,14 +182,16 @@ impl State {
     }
 
     pub(super) fn status(&self) -> Status {
-        let (in_transaction, failure) =
-            (self.open.is_some() || self.failure.is_some(), self.failure.clone());
+        let in_transaction = self.open.is_some() || self.failure.is_some();
+        let failure = self.failure.clone();
         Status { in_transaction, failure, ..self.status.clone() }
     }
 
     /// Gives the connection up, which rolls back. This does not block.
     pub(super) fn release(&mut self) {
-        (self.open, self.connection, self.permit) = (None, None, None);
+        self.open = None;
+        self.connection = None;
+        self.permit = None;
     }
 
     pub(crate) fn opened(&mut self) -> Option<&mut Connection> {
@@ -198,7 +201,8 @@ impl State {
     /// Opens the connection, unless it is open.
     pub(crate) fn connection(&mut self) -> Result<&mut Connection> {
         if self.connection.is_none() {
-            let (sql, options) = (self.node.sql(), self.node.vfs_options(self.options.timeout));
+            let sql = self.node.sql();
+            let options = self.node.vfs_options(self.options.timeout);
             let (mut source, settings) = match self.purpose {
                 Purpose::Session { scope, settings, .. } => {
                     let mut connection =
@@ -249,8 +253,8 @@ impl State {
 
     /// Waits until the files have what a snapshot at `consistency`, or the usual level, must include.
     pub(crate) fn catch_up(&self, consistency: Option<Consistency>, limits: &Limits) -> Result<()> {
-        let (consistency, cancel) =
-            (consistency.or(self.options.consistency), Some(limits.cancel.clone()));
+        let consistency = consistency.or(self.options.consistency);
+        let cancel = Some(limits.cancel.clone());
         let options = ReadOptions {
             consistency,
             timeout: self.options.timeout,
@@ -260,15 +264,16 @@ impl State {
         if self.node.is_caught_up(&options, self.after) {
             return Ok(());
         }
-        let (node, after) = (self.node.clone(), self.after);
+        let node = self.node.clone();
+        let after = self.after;
         self.wait(async move { node.catch_up(&options, after).await })
     }
 
     /// Begins a transaction. A device with a token never gets the write lock.
     pub(crate) fn begin(&mut self, mode: TransactionMode, limits: &Limits) -> Result<()> {
         let mode = if self.has_token() { TransactionMode::Optimistic } else { mode };
-        let (is_read_only, is_immediate) =
-            (self.options.read_only, mode == TransactionMode::Immediate);
+        let is_read_only = self.options.read_only;
+        let is_immediate = mode == TransactionMode::Immediate;
         // A session's deferred transaction is SQLite's own.
         let is_recorded = !is_read_only
             && (mode == TransactionMode::Optimistic || !is_immediate && !self.is_session());
@@ -336,7 +341,9 @@ impl State {
     pub(super) fn end_transaction(&mut self) {
         let has_token = self.has_token();
         self.open = None;
-        self.opened().into_iter().for_each(|it| it.native().set_speculative(has_token));
+        if let Some(it) = self.opened() {
+            it.native().set_speculative(has_token);
+        }
     }
 
     /// Gets ready for a statement that may take the snapshot. Compiling one may take it too.
@@ -345,7 +352,9 @@ impl State {
         if self.open.as_ref().is_none_or(|open| !open.has_snapshot) {
             self.catch_up(None, limits)?;
         }
-        self.open.iter_mut().for_each(|open| open.has_snapshot = true);
+        for open in self.open.iter_mut() {
+            open.has_snapshot = true;
+        }
         Ok(())
     }
 
@@ -428,8 +437,8 @@ impl State {
         sink: Sink<'_>,
     ) -> Result<TransactionResult> {
         let access = self.access(&statement, limits)?;
-        let (is_session, connection) =
-            (self.is_session(), self.connection.as_mut().ok_or_else(Error::closed)?.get());
+        let is_session = self.is_session();
+        let connection = self.connection.as_mut().ok_or_else(Error::closed)?.get();
         match self.open.as_mut().and_then(|open| open.record.as_mut()).zip(access) {
             Some((record, access)) => {
                 if is_session && !record.has_writes && mentions(&statement.sql, "last_insert_rowid")
@@ -520,7 +529,9 @@ impl State {
         if let Some(record) = self.open.as_mut().and_then(|open| open.record.as_mut()) {
             record.add_own(sql, Params::default());
             let access = connection.trusted(|it| it.access(sql, limits))?;
-            access.control.iter().for_each(|control| record.note(control));
+            for control in access.control.iter() {
+                record.note(control);
+            }
         }
         Ok(())
     }

@@ -34,10 +34,8 @@ pub(crate) fn query_stream(
             long_running,
             ..TransactionOptions::default()
         };
-        let (connection, cancel) = (
-            SharedConnection::new(node, Purpose::Stream, options, 0)?,
-            node.cancel_with(&read.cancel),
-        );
+        let connection = SharedConnection::new(node, Purpose::Stream, options, 0)?;
+        let cancel = node.cancel_with(&read.cancel);
         let open = async {
             node.catch_up(&read, 0).await?;
             connection.open_cursor(statement, &cancel).await

@@ -48,11 +48,10 @@ impl State {
     fn expire(&mut self) -> Option<Instant> {
         self.check().ok()?;
         let is_idle = env::since(self.open.as_ref()?.began) < self.options.total_timeout;
-        let what = match is_idle {
-            true => {
-                format!("was idle for {} s (idle_timeout)", self.options.idle_timeout.as_secs_f64())
-            }
-            false => format!("took {} s (total_timeout)", self.options.total_timeout.as_secs_f64()),
+        let what = if is_idle {
+            format!("was idle for {} s (idle_timeout)", self.options.idle_timeout.as_secs_f64())
+        } else {
+            format!("took {} s (total_timeout)", self.options.total_timeout.as_secs_f64())
         };
         let has_lock = self.has_lock();
         if has_lock && is_idle && !self.opened()?.native().is_lock_wanted() {

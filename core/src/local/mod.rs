@@ -239,7 +239,9 @@ impl Drop for Handle {
     fn drop(&mut self) {
         if !self.closed.swap(true, Ordering::AcqRel) && !self.is_weak {
             self.closing.close();
-            let (core, slot, queue) = (self.core.clone(), self.slot.clone(), self.queue.clone());
+            let core = self.core.clone();
+            let slot = self.slot.clone();
+            let queue = self.queue.clone();
             self.runtime.spawn(async move {
                 queue.close().await;
                 close(&core, &slot).await;

@@ -23,7 +23,8 @@ impl LocalNode {
         max_staleness: Option<Duration>,
     ) -> Option<bool> {
         let core = &self.handle.core;
-        let (replica, leadership) = (&core.replica, &core.consensus.leadership);
+        let replica = &core.replica;
+        let leadership = &core.consensus.leadership;
         // After a failure, Raft's last state and the files are still readable, but stale.
         if replica.stopped().is_some() && !InjectedBug::ReadAfterFailure.is_active() {
             return Some(false);
@@ -65,7 +66,8 @@ impl LocalNode {
         options: &ReadOptions,
         after: u64,
     ) -> Result<()> {
-        let (core, deadline) = (self.core()?, self.deadline(options.timeout));
+        let core = self.core()?;
+        let deadline = self.deadline(options.timeout);
         core.replica.check_running()?;
         if core.reads.needs_refresh(level, options.max_staleness) {
             boxed(core.reads.refresh(deadline)).await;
@@ -101,9 +103,10 @@ impl LocalNode {
         });
         // A follower may finish a large commit well after the leader has acknowledged it. At
         // `Acknowledged` that time counts only against a timeout that the caller gave.
-        match level == Consistency::Acknowledged && options.timeout.is_none() {
-            true => core.replica.wait_while_applying(index, self.timeout(None)).await?,
-            false => core.replica.wait_applied(index, deadline).await?,
+        if level == Consistency::Acknowledged && options.timeout.is_none() {
+            core.replica.wait_while_applying(index, self.timeout(None)).await?
+        } else {
+            core.replica.wait_applied(index, deadline).await?
         }
         core.reads.check_staleness(level, options.max_staleness)
     }

@@ -186,7 +186,9 @@ impl WriteQueue {
         state.let_in();
         if !state.running {
             state.running = true;
-            let (queue, database, sender) = (self.clone(), database.clone(), sender.clone());
+            let queue = self.clone();
+            let database = database.clone();
+            let sender = sender.clone();
             runtime.spawn(async move { queue.send_all(&database, &sender).await });
         }
         drop(state);
@@ -363,7 +365,8 @@ impl WriteQueue {
         let mut state = self.state.lock();
         let unsent = std::mem::take(&mut state.waiting);
         let sent = state.open - unsent.len();
-        (state.let_in, state.open) = (0, sent);
+        state.let_in = 0;
+        state.open = sent;
         state.open_bytes -= unsent.iter().map(Waiting::size).sum::<usize>();
         self.publish(&state);
         drop(state);

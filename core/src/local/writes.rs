@@ -49,7 +49,9 @@ impl GroupSender for Arc<ClusterCore> {
                 Err(writes) => boxed(self.writes.execute_group(database, writes, deadline)).await,
             };
             self.counters.write_latency.record(env::since(started));
-            results.iter().for_each(|result| self.counters.wrote(result));
+            for result in results.iter() {
+                self.counters.wrote(result);
+            }
             let index = results.iter().map(log_index).max().unwrap_or(0);
             self.replica.memory().session_index.fetch_max(index, Ordering::SeqCst);
             results

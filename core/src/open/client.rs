@@ -38,10 +38,10 @@ pub(super) async fn open(
         return Err(error);
     }
     let settings = config.settings();
-    Ok(Node::on(
-        Backend::remote(node)
-            .with(|sql| (sql.fence, sql.settings) = (fence, settings.or(sql.settings))),
-    ))
+    Ok(Node::on(Backend::remote(node).with(|sql| {
+        sql.fence = fence;
+        sql.settings = settings.or(sql.settings);
+    })))
 }
 
 /// Fails if `config` describes another node or cluster, and warns about other differences.

@@ -147,14 +147,17 @@ impl Opening {
             Some(error) => Succession::Barred(error),
             None => Succession::Eligible,
         };
-        let (mut host, mut retry_until, mut refusals) = (None, env::now(), 0);
+        let mut host = None;
+        let mut retry_until = env::now();
+        let mut refusals = 0;
         let began = env::now();
         let mut deadline = self.deadline;
         loop {
             match &succession {
                 Succession::Eligible => match self.try_own().await {
                     Ok(Some(local)) if is_test_client(config) && !lock_file.refuses_clients() => {
-                        (host, succession) = (Some(local), Succession::Owner);
+                        host = Some(local);
+                        succession = Succession::Owner;
                         deadline = env::now() + config.timeout;
                     }
                     Ok(Some(local)) => return Ok(Node::new(local)),

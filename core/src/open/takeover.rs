@@ -52,7 +52,8 @@ struct Takeover {
 
 /// Starts the task, which does not keep the handle open.
 pub(super) fn spawn(config: Config, attachment: Arc<Attachment>, succession: Succession) {
-    let (tracker, folder) = (attachment.task.clone(), FileId::at(config.dir()).ok());
+    let tracker = attachment.task.clone();
+    let folder = FileId::at(config.dir()).ok();
     env::spawn_tracked(&tracker, Takeover { config, attachment, succession, folder }.run());
 }
 

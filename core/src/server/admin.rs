@@ -19,7 +19,8 @@ pub(super) async fn handle(
     call: AdminCall,
     timeout: Option<Duration>,
 ) -> Result<Reply> {
-    let (node, mut created) = (&client.node, 0);
+    let node = &client.node;
+    let mut created = 0;
     let body = match call.call.ok_or_else(unsupported)? {
         Call::Status(_) => Some(Body::Records(Records::of([node.status()?]))),
         Call::Metrics(_) => Some(Body::Text(node.metrics_text()?)),
@@ -60,7 +61,8 @@ impl Drop for FeedGuard {
         if self.node.core().is_ok_and(|core| core.stop_servers.is_cancelled()) {
             return;
         }
-        let (node, feed) = (Node::new(self.node.clone()), std::mem::take(&mut self.name));
+        let node = Node::new(self.node.clone());
+        let feed = std::mem::take(&mut self.name);
         self.node.runtime().spawn(async move {
             let dropped = crate::api::feed::catalog::remove(&node.backend, &feed).await;
             if let Some(error) = dropped.err().filter(|e| e.code() != ErrorCode::ConfigFeedUnknown)

@@ -127,7 +127,8 @@ impl Client {
 
     /// Releases all locks that the client may hold. It must no longer rely on any.
     pub(super) async fn release_claims(&self) {
-        let (claims, deadline) = (self.claims.to_vec(), self.local.deadline(Some(RELEASE_TIMEOUT)));
+        let claims = self.claims.to_vec();
+        let deadline = self.local.deadline(Some(RELEASE_TIMEOUT));
         let releases = claims
             .iter()
             .map(|claim| self.local.command(claim.release(), Caller::default(), deadline));

@@ -71,7 +71,8 @@ impl Server {
     /// Serves a new connection in its own task.
     pub(super) fn accept(self: &Arc<Self>, stream: Stream) {
         let Ok(permit) = self.handshake_permits.clone().try_acquire_owned() else { return };
-        let (server, tracked) = (self.clone(), self.drain.connections.token());
+        let server = self.clone();
+        let tracked = self.drain.connections.token();
         env::spawn(async move {
             let handshake = env::timeout(HANDSHAKE_TIMEOUT, server.handshake(stream));
             let outcome = server.drain.started.run_until_cancelled(handshake).await;
@@ -158,7 +159,9 @@ impl Registration {
 
     /// Answers requests until the connection ends. Returns whether the client ended it.
     async fn exchange(&mut self) -> bool {
-        let (client, stream, reader) = (&self.client, &*self.stream, &mut self.reader);
+        let client = &self.client;
+        let stream = &*self.stream;
+        let reader = &mut self.reader;
         let receiving = async move { Ok::<_, Error>(receive(client, stream, reader).await) };
         let disconnecting = async {
             client.drain.disconnecting.cancelled().await;

@@ -25,7 +25,8 @@ pub(super) async fn handle(
     call: SubscriptionCall,
     timeout: Option<Duration>,
 ) -> Result<Reply> {
-    let (node, local) = (&client.node, &client.local);
+    let node = &client.node;
+    let local = &client.local;
     let wait = local.timeout(timeout).saturating_sub(local.timeout(None).min(MAX_POLL_MARGIN));
     let body = match call.call.ok_or_else(unsupported)? {
         Call::LockHolder(name) => node.lock_holder(&name).await?.map(holder),

@@ -18,8 +18,10 @@ pub(super) async fn handle(
     call: WriteCall,
     timeout: Option<Duration>,
 ) -> Result<Reply> {
-    let (WriteCall { resent, call }, node) = (call, &client.local);
-    let (deadline, fence) = (node.deadline(timeout), client.node.backend.sql().fence);
+    let WriteCall { resent, call } = call;
+    let node = &client.local;
+    let deadline = node.deadline(timeout);
+    let fence = client.node.backend.sql().fence;
     let results = match call.ok_or_else(unsupported)? {
         Call::Group(group) if group.writes.len() > MAX_GROUP_WRITES => {
             return Err(malformed("a group of writes"));
@@ -29,8 +31,8 @@ pub(super) async fn handle(
             node.core()?.send_group(&group.database, writes.collect::<Result<_>>()?, deadline).await
         }
         Call::Command(command) => {
-            let (id, action) =
-                (decode_id(command.id, resent)?, command.action.ok_or_else(unsupported)?);
+            let id = decode_id(command.id, resent)?;
+            let action = command.action.ok_or_else(unsupported)?;
             // A replaced instance can still release its locks.
             let caller =
                 Caller { id: Some(id), fence: fence.filter(|_| claim_of(&action).is_none()) };

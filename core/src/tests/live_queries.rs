@@ -191,7 +191,8 @@ async fn a_follower_reports_remote_writes_and_waits_for_its_own() {
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
     follower.execute("CREATE TABLE a(x)", ()).await.unwrap();
-    let (eager, lazy) = (started(follower, COUNT).await, started(follower, COUNT).await);
+    let eager = started(follower, COUNT).await;
+    let lazy = started(follower, COUNT).await;
     leader.execute(INSERT, ()).await.unwrap();
     assert_eq!(next_integer(&eager).await, 1);
     let paused = follower.core_for_test().consensus.database().pause_apply();
@@ -207,7 +208,8 @@ async fn a_cancelled_or_busy_read_loses_no_change() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(Config::new(dir.path())).await;
     let reader = Node::open(Config::new(dir.path()).timeout(Duration::from_secs(1))).await.unwrap();
-    let (watch, other) = (started(&reader, COUNT).await, started(&reader, COUNT).await);
+    let watch = started(&reader, COUNT).await;
+    let other = started(&reader, COUNT).await;
     node.execute(INSERT, ()).await.unwrap();
     assert_eq!(next_integer(&other).await, 2);
     let reads = occupy_readers(&reader).await;
@@ -223,7 +225,8 @@ async fn a_cancelled_or_busy_read_loses_no_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_ends_pending_calls_and_the_last_one_stops_the_dispatcher() {
     let node = in_memory().await;
-    let (watch, other) = (started(&node, COUNT).await, started(&node, COUNT).await);
+    let watch = started(&node, COUNT).await;
+    let other = started(&node, COUNT).await;
     let mut pending = pin!(watch.next(None));
     assert!(timeout(BRIEF, &mut pending).await.is_err() && !watch.is_closed());
     watch.close();

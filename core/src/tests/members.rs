@@ -59,7 +59,8 @@ async fn stalled_peer(of: &Node, node_id: &str) -> (Server, proto::JoinRequest) 
     let cluster =
         u128::from_str_radix(&core.replica.identity.cluster_hex(), 16).unwrap().to_be_bytes();
     let instance = b"an open node    ".to_vec();
-    let (node_id, build) = (node_id.to_owned(), core.replica.identity.build());
+    let node_id = node_id.to_owned();
+    let build = core.replica.identity.build();
     let stalled_peer =
         Arc::new(StalledPeer { node_id, cluster, build, instance: instance.clone() });
     let address = free_address();

@@ -163,7 +163,8 @@ async fn a_repeated_key_waits_as_long_as_its_first_write() {
 async fn a_lagging_holder_misses_no_load() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster_with_table(&dir).await;
-    let ([leader, _, holder], file) = (&nodes, dir.path().join("empty.db"));
+    let [leader, _, holder] = &nodes;
+    let file = dir.path().join("empty.db");
     leader.backup(&file, Default::default()).await.unwrap();
     leader.execute(INSERT, ()).await.unwrap();
     assert_eq!(acquire(holder).await, 1);

@@ -36,7 +36,8 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
     let weak = at(Consistency::Weak, 120_000);
     // Its future is dropped.
     let read = tokio::spawn({
-        let (node, weak) = (follower.clone(), weak.clone());
+        let node = follower.clone();
+        let weak = weak.clone();
         async move { node.query_with(ENDLESS.into(), weak).await }
     });
     wait_for_running(leader, 1).await;
@@ -56,7 +57,8 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
     // Exceed the leader's concurrency limit: queued reads are cancelled too.
     let reads: Vec<_> = (0..300)
         .map(|_| {
-            let (node, weak) = (follower.clone(), weak.clone());
+            let node = follower.clone();
+            let weak = weak.clone();
             tokio::spawn(async move { node.query_with(ENDLESS.into(), weak).await })
         })
         .collect();
@@ -65,13 +67,16 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
         assert!(began.elapsed() < TEST_TIMEOUT, "only {} run", running(leader));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    reads.iter().for_each(|read| read.abort());
+    for read in reads.iter() {
+        read.abort();
+    }
     let one = Statement::from("SELECT 1");
     follower.query_with(one, at(Consistency::Weak, 30_000)).await.unwrap();
     wait_for_running(leader, 0).await;
     // Its handle is closed while the node keeps running.
     let read = tokio::spawn({
-        let (node, weak) = (follower.clone(), weak.clone());
+        let node = follower.clone();
+        let weak = weak.clone();
         async move { node.query_with(ENDLESS.into(), weak).await }
     });
     wait_for_running(leader, 1).await;
@@ -114,7 +119,8 @@ async fn a_linearizable_read_waits_for_the_replica() {
         leader.execute(sql, ()).await.unwrap();
         // It returns neither a stale result nor a stale error.
         let mut read = tokio::spawn({
-            let (node, statement) = (follower.clone(), Statement::from(count));
+            let node = follower.clone();
+            let statement = Statement::from(count);
             async move { node.query_with(statement, at(Consistency::Linearizable, 30_000)).await }
         });
         let early = tokio::time::timeout(Duration::from_millis(200), &mut read).await;
@@ -240,8 +246,8 @@ async fn the_session_index_covers_a_write_concurrent_with_its_read() {
     reader.query("SELECT a FROM t", ()).await.unwrap();
     let reads = tokio::task::spawn_blocking(move || {
         let session = reader.session(Default::default()).unwrap();
-        let (read, began) =
-            (Statement::from("SELECT coalesce(max(rowid), 0) FROM t"), Instant::now());
+        let read = Statement::from("SELECT coalesce(max(rowid), 0) FROM t");
+        let began = Instant::now();
         let mut first_sights = vec![(0, 0)];
         while first_sights[first_sights.len() - 1].0 < WRITES && began.elapsed() < TEST_TIMEOUT {
             let Some(rows) =
@@ -310,10 +316,12 @@ async fn a_forwarded_read_returns_an_index_that_covers_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_read_includes_writes_through_other_handles_of_its_node() {
     let dir = tempfile::tempdir().unwrap();
-    let (first, second) = (free_address(), free_address());
+    let first = free_address();
+    let second = free_address();
     let leader = member(dir.path(), "n1", &first, &[]).await;
     let open = async || member(dir.path(), "n2", &second, &[&first]).await;
-    let (writer, reader) = (open().await, open().await);
+    let writer = open().await;
+    let reader = open().await;
     reader.execute("CREATE TABLE t(a)", ()).await.unwrap();
     reader.query("SELECT a FROM t", ()).await.unwrap();
     let held = reader.core_for_test().consensus.database().pause_apply();

@@ -20,8 +20,8 @@ async fn open(dir: &Path) -> Node {
 }
 
 async fn write(node: &Node, sql: &str, id: ExternalId) -> CommandResult {
-    let (statements, caller) =
-        ([Statement::from(sql)].into(), Caller { id: Some(id), fence: None });
+    let statements = [Statement::from(sql)].into();
+    let caller = Caller { id: Some(id), fence: None };
     let write =
         Write { statements, steps: Vec::new(), key: None, origin: Origin::Application, caller };
     node.core_for_test().writes.execute("main", write, node.backend.deadline(None)).await

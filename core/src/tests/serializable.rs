@@ -34,7 +34,9 @@ async fn is_found_by_the_checker(bug: InjectedBug, read: &str) {
         let dir = tempfile::tempdir().unwrap();
         let node = Node::open(Config::new(dir.path())).await.unwrap();
         node.execute_batch(SCHEMA.iter().copied()).await.unwrap();
-        let (mut begun, mut tried, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+        let mut begun = Vec::new();
+        let mut tried = Vec::new();
+        let mut ended = Vec::new();
         for name in ["a", "b"] {
             let transaction = node.begin(TransactionOptions::default()).unwrap();
             let rows = transaction.query(read, ()).await.unwrap();

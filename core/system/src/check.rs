@@ -57,6 +57,7 @@ fn check(path: &Path) -> Result<Checked> {
     let file = File::open(path)?;
     Image::open(path, Applied::default(), Health::default())?.scan(&Cancel::new(), |_| Ok(()))?;
     file.check_structure()?;
-    let (owner, catalog) = (applied::load_owner(&file)?, catalog::load(&file)?);
+    let owner = applied::load_owner(&file)?;
+    let catalog = catalog::load(&file)?;
     Ok(Checked { applied: Database::new(path).load(file)?, owner, catalog })
 }

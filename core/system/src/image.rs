@@ -38,7 +38,8 @@ impl Image {
     pub(crate) fn open(path: &Path, applied: Applied, health: Health) -> Result<Image> {
         let failed = |e| disk_error("read", path, e);
         let file = open_above(|| File::open(path)).map_err(failed)?;
-        let (len, path) = (file.metadata().map_err(failed)?.len(), path.to_owned());
+        let len = file.metadata().map_err(failed)?.len();
+        let path = path.to_owned();
         Ok(Image(Arc::new(Pinned { file: Mutex::new(Some(file)), path, len, applied, health })))
     }
 
@@ -77,7 +78,8 @@ impl Image {
     pub fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
         let Pinned { file, path, health, .. } = &*self.0;
         let left = usize::try_from(self.len().saturating_sub(offset)).unwrap_or(usize::MAX);
-        let (mut bytes, file) = (vec![0; len.min(left)], file.lock());
+        let mut bytes = vec![0; len.min(left)];
+        let file = file.lock();
         let file = file.as_ref().ok_or_else(|| {
             let message = "the system database has changed while it was being copied: try again";
             Error::new(ErrorCode::BusyLimit, message)

@@ -58,7 +58,8 @@ impl<'a> Lookups<'a> {
     /// # Errors
     /// `REPLICA_DAMAGED`; disk errors.
     pub fn add(&mut self, receipt: &Receipt) -> Result<Lookup> {
-        let (system, key) = (self.system, Key::from_bytes(&receipt.key));
+        let system = self.system;
+        let key = Key::from_bytes(&receipt.key);
         let id = receipt.id.map(|id| (id.client(), id.sequence));
         let names = [key.map(|key| key.name.to_vec()), receipt.outbox.map(|it| it.rejection())];
         if id.is_some_and(|id| self.ids.contains(&id))

@@ -18,7 +18,8 @@ pub type CommandResult = Result<Vec<ExecuteResult>>;
 impl Receipt {
     /// Sets the outcome. Results that need more than `max_bytes` are dropped.
     pub fn set_result(&mut self, result: &CommandResult, max_bytes: usize) {
-        (self.outcome, self.is_error) = (encode(result, max_bytes), result.is_err());
+        self.outcome = encode(result, max_bytes);
+        self.is_error = result.is_err();
     }
 }
 

@@ -6,7 +6,8 @@ include!("../proto/generated.rs");
 
 impl RequestId {
     pub fn new(client: u128, sequence: u64, acked_below: u64) -> RequestId {
-        let (client_high, client_low) = ((client >> 64) as u64, client as u64);
+        let client_high = (client >> 64) as u64;
+        let client_low = client as u64;
         RequestId { client_high, client_low, sequence, acked_below }
     }
 

@@ -160,7 +160,8 @@ fn assert_no_failure(seen: &[CallSummary]) {
 /// With few rounds, only the minimum is checked.
 fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
     times.sort();
-    let (middle, most) = (times[times.len() / 2], times[times.len() - 1]);
+    let middle = times[times.len() / 2];
+    let most = times[times.len() - 1];
     println!("{what}: {middle:?} at the median of {}, {most:?} at worst", times.len());
     assert!(times[0] < bound, "{what}: {times:?}");
     assert!(
@@ -172,7 +173,8 @@ fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
 #[test]
 fn writes_resume_quickly_after_the_leader_is_killed() {
     let mut all = Processes::start(MEMBER, 3);
-    let (mut pauses, mut waits) = (Vec::new(), Vec::new());
+    let mut pauses = Vec::new();
+    let mut waits = Vec::new();
     for _ in 0..rounds() {
         let leader = all.leader();
         let since = now();

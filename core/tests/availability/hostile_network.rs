@@ -78,7 +78,8 @@ impl Target {
         let writers = writers.collect();
         let status = nodes[0].status().unwrap();
         BUILD.get_or_init(|| status.feature_version);
-        let (term, leader) = (status.term, status.leader_id);
+        let term = status.term;
+        let leader = status.leader_id;
         let mut target =
             Target { dir, form, addresses, nodes, paces, writers, stop, term, leader, memory: 0 };
         target.assert_progress("the start", 20).await;
@@ -315,7 +316,8 @@ async fn connect_and_close(addresses: &[String]) {
 
 /// Connections that start a handshake and stall.
 async fn half_open(addresses: &[String]) -> Vec<TcpStream> {
-    let (tls, frame) = (client_hello(), hello(&[], 1));
+    let tls = client_hello();
+    let frame = hello(&[], 1);
     let mut held = Vec::new();
     for address in addresses {
         for bytes in [&tls[..1], &tls[..40], &tls[..], &frame[..1], &frame[..4], &frame[..10]] {
@@ -459,7 +461,8 @@ async fn a_cluster_with_a_secret_stays_available_under_attack() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_without_tls_stays_available_under_attack() {
     let target = Target::start(plain).await;
-    let (ports, cluster_id) = (target.addresses.clone(), target.cluster_id());
+    let ports = target.addresses.clone();
+    let cluster_id = target.cluster_id();
     let mut held = half_open(&ports).await;
     target.assert_progress("half-open connections", 5).await;
     held.extend(stalled_peers(&ports, &cluster_id).await);

@@ -29,9 +29,11 @@ fn child_node() {
     let node = runtime.block_on(Node::open(Config::max_log_bytes(config, 1 << 20))).unwrap();
     let options = SessionOptions { idle_timeout: 10 * TEST_TIMEOUT, ..Default::default() };
     let session = runtime.block_on(connect_with(&node, options));
-    let (commits, is_writing) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
+    let commits = Arc::<AtomicU64>::default();
+    let is_writing = Arc::<AtomicBool>::default();
     process::serve(|command| {
-        let (sql, status) = (command[1..].join(" "), node.status().unwrap());
+        let sql = command[1..].join(" ");
+        let status = node.status().unwrap();
         match command[0] {
             "state" => return status.state.to_owned(),
             "term" => return status.term.to_string(),
@@ -107,7 +109,9 @@ impl Cluster {
         let mut all = Processes::prepare(MEMBER, 3);
         let mount = |i: &usize| FreezableDisk::mount(all.dir.path().join(format!("n{}", i + 1)));
         let disks = with_disks.iter().map(mount).collect::<Option<_>>()?;
-        (0..3).for_each(|i| all.open(i));
+        for i in 0..3 {
+            all.open(i);
+        }
         assert_eq!(all.leader(), 0);
         let mut cluster = Cluster { all, disks };
         cluster.ask(
@@ -132,7 +136,8 @@ impl Cluster {
 
     fn wait_for_commits(&mut self, members: &[usize]) {
         for &i in members {
-            let (before, began) = (self.number(i, "commits"), Instant::now());
+            let before = self.number(i, "commits");
+            let began = Instant::now();
             while self.number(i, "commits") == before {
                 assert!(began.elapsed() < TEST_TIMEOUT, "no commit: {}", self.ask(i, "status"));
                 std::thread::sleep(Duration::from_millis(10));
@@ -189,7 +194,8 @@ fn check_leader_disk(what: &str, period: Duration) {
     let Some(mut cluster) = Cluster::start(&[0]) else { return };
     cluster.start_writing();
     let before = cluster.rate([1, 2]);
-    let (frozen, began) = (cluster.disks[0].freeze(period), Instant::now());
+    let frozen = cluster.disks[0].freeze(period);
+    let began = Instant::now();
     eventually_sync("another leader", || (1..3).find(|i| cluster.ask(*i, "state") == "leader"));
     check_time(&format!("{what}: another voter leads"), began.elapsed(), Duration::from_secs(5));
     cluster.wait_for_commits(&[1, 2]);
@@ -285,7 +291,9 @@ mod slow {
         let term = cluster.ask(0, "term");
         let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(SLOW)).collect();
         cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
-        (0..2).for_each(|_| cluster.wait_for_commits(&[0, 1, 2]));
+        for _ in 0..2 {
+            cluster.wait_for_commits(&[0, 1, 2]);
+        }
         drop(frozen);
         cluster.check_recovery();
         assert_eq!(cluster.ask(0, "term"), term);
@@ -312,7 +320,8 @@ mod slow {
         for holder in [0, 2] {
             let Some(mut cluster) = Cluster::start(&[holder]) else { return };
             cluster.ask(holder, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1");
-            let (frozen, began) = (cluster.disks[0].freeze(HANGING), Instant::now());
+            let frozen = cluster.disks[0].freeze(HANGING);
+            let began = Instant::now();
             cluster.ask(1, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1; COMMIT");
             check_time("the holder's disk hangs: a writer waits", began.elapsed(), 6 * SLOW);
             drop(frozen);

@@ -94,7 +94,8 @@ async fn fresh_count(node: &Node) -> i64 {
 /// Writes through the leader until stopped. Returns the counts of acknowledged writes and of
 /// unknown outcomes.
 async fn write_until_stopped(node: Node, stop: Arc<AtomicBool>) -> (i64, i64) {
-    let (mut acknowledged, mut unknown) = (0, 0);
+    let mut acknowledged = 0;
+    let mut unknown = 0;
     while !stop.load(Ordering::Relaxed) {
         let seq = acknowledged + unknown;
         match node.execute(INSERT, params!["phone", seq, ""]).await {
@@ -117,7 +118,8 @@ struct Learner {
 
 impl Learner {
     fn start(cluster: &Cluster, log_bytes: u64) -> Learner {
-        let (dir, join) = (cluster.dir.path().display(), &cluster.addresses[1]);
+        let dir = cluster.dir.path().display();
+        let join = &cluster.addresses[1];
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
             .args(["suspended_learner::child_node", "--exact", "--nocapture", "--test-threads=1"])
             .env(CHILD, format!("{dir}|{}|{join}|{log_bytes}", free_address()))
@@ -253,9 +255,10 @@ fn suspension() -> Duration {
 /// Suspends a learner while the voters write rows of `ballast` bytes to logs of `log_bytes`. With
 /// `purged`, the entries that it misses are purged.
 async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
-    let cluster = match purged {
-        true => Cluster::start_with(|config| config.max_log_bytes(SMALL_LOG)).await,
-        false => Cluster::start().await,
+    let cluster = if purged {
+        Cluster::start_with(|config| config.max_log_bytes(SMALL_LOG)).await
+    } else {
+        Cluster::start().await
     };
     let create = "CREATE TABLE t(writer TEXT, seq INTEGER, ballast BLOB, PRIMARY KEY(writer, seq))";
     cluster.nodes[0].execute(create, ()).await.expect("a table");
@@ -307,7 +310,8 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
 
     let answer = learner.ask("stop writing");
     let (by_learner, unknown) = answer.split_once(' ').expect("two numbers");
-    let (by_learner, unknown): (i64, i64) = (by_learner.parse().unwrap(), unknown.parse().unwrap());
+    let by_learner: i64 = by_learner.parse().unwrap();
+    let unknown: i64 = unknown.parse().unwrap();
     let (acknowledged, longest, led) = others.stop().await;
     assert_eq!(led.len(), 1, "it disturbed the others: {led:?}");
     let metrics = leader.metrics_text().expect("metrics");

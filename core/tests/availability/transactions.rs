@@ -174,7 +174,8 @@ impl Work<'_> {
     /// Runs a workload that exposes isolation anomalies.
     async fn run(&mut self, random: u64) -> Result<()> {
         let name = self.tried.name.clone();
-        let (a, b) = (random >> 8 & 3, random >> 16 & 3);
+        let a = random >> 8 & 3;
+        let b = random >> 16 & 3;
         match random % 5 {
             0 => {
                 // Using several lists allows dependency cycles.
@@ -203,9 +204,10 @@ impl Work<'_> {
             2 => {
                 // Write skew: the last one must not leave.
                 let here = self.read("SELECT sum(here) FROM duty".to_owned()).await?;
-                let change = match here > 1 {
-                    true => format!("UPDATE duty SET here = 0 WHERE person = {a}"),
-                    false => "UPDATE duty SET here = 1".to_owned(),
+                let change = if here > 1 {
+                    format!("UPDATE duty SET here = 0 WHERE person = {a}")
+                } else {
+                    "UPDATE duty SET here = 1".to_owned()
                 };
                 self.write(change).await?;
             }
@@ -275,7 +277,8 @@ fn transactions_are_serializable_while_leaders_are_killed_and_suspended() {
         "SELECT * FROM booking ORDER BY room, hour, name",
     ]
     .map(|sql| Step { sql: sql.to_owned(), seen: Some(read(sql)) });
-    let (mut tried, mut ended) = (Vec::new(), Vec::new());
+    let mut tried = Vec::new();
+    let mut ended = Vec::new();
     for id in 1..=3 {
         let lines = std::fs::read_to_string(all.dir.path().join(format!("n{id}.history")));
         for line in lines.expect("a history").lines() {

@@ -45,8 +45,10 @@ impl Writers {
         let (written, longest_us) = <(Arc<AtomicU64>, Arc<AtomicU64>)>::default();
         let stop = Arc::new(AtomicBool::new(false));
         let tasks = (0..WRITERS).map(|_| {
-            let (node, stop) = (node.clone(), stop.clone());
-            let (written, longest_us) = (written.clone(), longest_us.clone());
+            let node = node.clone();
+            let stop = stop.clone();
+            let written = written.clone();
+            let longest_us = longest_us.clone();
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
                     let began = Instant::now();
@@ -119,8 +121,10 @@ impl Busy {
         for writers in &self.writers {
             writers.longest_us.store(0, Ordering::Relaxed);
         }
-        let (began, before) = (Instant::now(), self.written());
-        let (mut slowest, mut restart) = (0, Duration::ZERO);
+        let began = Instant::now();
+        let before = self.written();
+        let mut slowest = 0;
+        let mut restart = Duration::ZERO;
         for i in (0..3).cycle() {
             slowest = slowest.max(self.writers[i].longest_us.load(Ordering::Relaxed));
             restart = restart.max(self.restart(i).await);

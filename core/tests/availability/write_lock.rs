@@ -152,7 +152,8 @@ async fn a_waiter_outlasts_a_time_without_a_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restarts_of_the_leader_fail_no_transaction_on_other_nodes() {
     let mut cluster = start().await;
-    let (restarts, commits) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let restarts = AtomicUsize::new(0);
+    let commits = AtomicUsize::new(0);
     let mut sessions = Vec::new();
     for i in [1, 1, 2, 2] {
         sessions.push(connect(&cluster.nodes[i]).await);
@@ -186,7 +187,8 @@ async fn named_locks_and_the_lease_are_renewed_during_a_long_transaction() {
     let holder = connect(&cluster.nodes[1]).await;
     run(&holder, "BEGIN; INSERT INTO t VALUES (1)").await;
     let waiter = spawn_waiter(&cluster.nodes[2], &insert(2)).await;
-    let (ttl, mut locks) = (Duration::from_secs(2), Vec::new());
+    let ttl = Duration::from_secs(2);
+    let mut locks = Vec::new();
     for (node, name) in cluster.nodes.iter().zip(["a", "b", "c"]) {
         let options = LockOptions { ttl: Some(ttl), timeout: Some(TEST_TIMEOUT) };
         locks.push(node.lock(name, options).await.unwrap());
@@ -261,7 +263,8 @@ fn the_death_of_the_leader_does_not_fail_the_holder() {
     // The followers campaign in a fixed order, so the holder and the waiter each get to lead.
     for (holder, waiter) in [(1, 2), (2, 1)] {
         let (mut all, nodes) = start_processes();
-        let (holder, waiter) = (nodes[holder], nodes[waiter]);
+        let holder = nodes[holder];
+        let waiter = nodes[waiter];
         ask(&mut all, holder, "run BEGIN; INSERT INTO t VALUES (1)");
         ask(&mut all, waiter, &format!("wait {}", insert(3)));
         all.kill(nodes[0]);

@@ -133,7 +133,8 @@ mod leases {
         let ahead = if config.dir().with_extension("ahead").exists() { AHEAD_US } else { 0 };
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let node = runtime.block_on(Node::open(config.pretended_clock_us(ahead))).unwrap();
-        let (mut locks, mut feeds) = (Vec::new(), Vec::new());
+        let mut locks = Vec::new();
+        let mut feeds = Vec::new();
         let options = |seconds: &str| LockOptions {
             ttl: Some(Duration::from_secs(seconds.parse().unwrap())),
             timeout: Some(TEST_TIMEOUT),

@@ -43,7 +43,9 @@ fn flip(file: &Path) {
     let places: Vec<_> =
         (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"sentinel ")).collect();
     assert!(!places.is_empty());
-    places.into_iter().for_each(|at| flip_bit(file, at + 9, 0));
+    for at in places {
+        flip_bit(file, at + 9, 0);
+    }
 }
 
 async fn damage(cluster: &mut Cluster, i: usize, file: &str) {
@@ -124,7 +126,8 @@ async fn a_damaged_system_database_gives_no_wrong_result_and_is_repaired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_copy_is_refused_and_kept_until_the_right_file_is_back() {
     let dir = tempfile::tempdir().unwrap();
-    let (config, file) = (Config::new(dir.path()), dir.path().join(MAIN));
+    let config = Config::new(dir.path());
+    let file = dir.path().join(MAIN);
     let node = Node::open(config.clone()).await.unwrap();
     fill(&node).await;
     node.close().await.unwrap();

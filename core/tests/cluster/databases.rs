@@ -18,8 +18,8 @@ async fn create(node: &Node, name: &str) -> Node {
 }
 
 async fn count(node: &Node, name: &str, table: &str) -> i64 {
-    let (database, sql) =
-        (node.database(name).await.unwrap(), format!("SELECT count(*) FROM {table}"));
+    let database = node.database(name).await.unwrap();
+    let sql = format!("SELECT count(*) FROM {table}");
     integer(&query(&database, &sql, Consistency::Linearizable).await.unwrap())
 }
 
@@ -60,7 +60,8 @@ async fn keys_and_feeds_belong_to_one_database_and_end_with_it() {
         let options = WriteOptions { key: Some("first".into()), ..Default::default() };
         database.execute_with("INSERT INTO t VALUES (1)".into(), options).await
     };
-    let (ann, bob) = (create(&node, "ann").await, create(&node, "bob").await);
+    let ann = create(&node, "ann").await;
+    let bob = create(&node, "bob").await;
     for database in [&ann, &bob] {
         database.create_feed("audit", FeedOptions::default()).await.unwrap();
         write(database).await.unwrap();
@@ -127,7 +128,8 @@ async fn migrating_many_continues_after_a_failure() {
 async fn open_transactions_and_their_waiters_delay_only_their_own_database() {
     let cluster = Cluster::start().await;
     create(&cluster.nodes[0], "free").await;
-    let (mut holders, mut waiters) = (Vec::new(), Vec::new());
+    let mut holders = Vec::new();
+    let mut waiters = Vec::new();
     for (i, node) in cluster.nodes.iter().enumerate() {
         let holder = connect(&create(node, &format!("busy/{i}")).await).await;
         run(&holder, "BEGIN IMMEDIATE; INSERT INTO t VALUES (1)").await;
@@ -175,8 +177,8 @@ async fn a_damaged_file_without_a_copy_stops_only_its_own_database() {
         }
     }
     let node = Node::open(config).await.unwrap();
-    let (damaged, sound) =
-        (node.database("damaged").await.unwrap(), node.database("sound").await.unwrap());
+    let damaged = node.database("damaged").await.unwrap();
+    let sound = node.database("sound").await.unwrap();
     let error = damaged.query("SELECT * FROM t", ()).await.unwrap_err();
     assert_eq!(error.kind(), quorumlite::ErrorKind::Corruption, "{error}");
     assert!(damaged.execute("INSERT INTO t VALUES (1)", ()).await.is_err());

@@ -60,7 +60,9 @@ async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> Ackno
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_never_apply_twice_and_sessions_hold_while_leadership_moves() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut proxies, mut configs, mut nodes) = (Vec::<Proxy>::new(), Vec::new(), Vec::new());
+    let mut proxies = Vec::<Proxy>::new();
+    let mut configs = Vec::new();
+    let mut nodes = Vec::new();
     for i in 0..3 {
         let listen = free_address();
         let proxy = Proxy::start(listen.clone()).await;

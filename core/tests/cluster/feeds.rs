@@ -126,9 +126,11 @@ async fn a_transaction_larger_than_the_prefetch_arrives_in_chunks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_takes_over_and_effects_apply_exactly_once() {
     let cluster = Cluster::start().await;
-    let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let a = &cluster.nodes[0];
+    let b = &cluster.nodes[1];
     create(a).await;
-    let (active, standby) = (a.feed("f").await.unwrap(), b.feed("f").await.unwrap());
+    let active = a.feed("f").await.unwrap();
+    let standby = b.feed("f").await.unwrap();
     for v in 1..=3 {
         insert(a, v).await;
     }
@@ -136,7 +138,8 @@ async fn a_standby_takes_over_and_effects_apply_exactly_once() {
         let insert = format!("INSERT INTO effect VALUES ({})", inserted(commit)[0]);
         [Statement::new(insert, ()), feed.ack_statement(commit.position).unwrap()]
     };
-    let (first, second) = (next(&active).await, next(&active).await);
+    let first = next(&active).await;
+    let second = next(&active).await;
     assert_eq!(standby.next(BRIEFLY).await.unwrap(), None);
     assert_eq!(code(standby.ack(first.position).await), "CONFLICT_FEED");
     a.execute_batch(effect(&active, &first)).await.unwrap();

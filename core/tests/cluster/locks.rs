@@ -251,7 +251,8 @@ async fn locks_are_not_database_content_and_survive_a_load() {
 async fn crash_with(dir: &Path, locks: &[(&str, Duration)], ahead_us: i64) {
     let running = tempfile::tempdir().expect("a directory");
     let config = Config::new(running.path()).socket(false).pretended_clock_us(ahead_us);
-    let (node, mut held) = (Node::open(config).await.expect("it opens"), Vec::new());
+    let node = Node::open(config).await.expect("it opens");
+    let mut held = Vec::new();
     for (name, time) in locks {
         held.push(node.lock(name, ttl(*time)).await.expect("the lock"));
     }

@@ -65,8 +65,10 @@ async fn a_directory_that_was_replaced_does_not_count_for_its_successor() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-    let (dir, aside) = (cluster.data_dir(2), |name| cluster.dir.path().join(name));
-    let (old, new) = (aside("old"), aside("new"));
+    let dir = cluster.data_dir(2);
+    let aside = |name| cluster.dir.path().join(name);
+    let old = aside("old");
+    let new = aside("new");
     cluster.nodes[2].close().await.unwrap();
     std::fs::rename(&dir, &old).unwrap();
     cluster.open(2).await.unwrap().close().await.unwrap();
@@ -113,7 +115,8 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let leader = cluster.leader().await;
-    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let away = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     cluster.nodes[away].close().await.unwrap();
     let node = cluster.nodes[leader].clone();
     for refused in [
@@ -129,7 +132,8 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     // A forced change completes once a quorum is available.
     let removal = {
-        let (node, other) = (node.clone(), name(other));
+        let node = node.clone();
+        let other = name(other);
         tokio::spawn(async move { node.remove_member(&other, true, None).await })
     };
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -148,7 +152,8 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
 async fn a_transfer_to_an_ineligible_member_fails_immediately() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
-    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let away = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let node = &cluster.nodes[other];
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     node.demote(&name(away), false, None).await.unwrap();

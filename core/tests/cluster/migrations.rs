@@ -178,7 +178,8 @@ async fn migrations_load_from_a_folder_and_backups_keep_their_history() {
     write("10-row.up.sql", "INSERT INTO t VALUES ('a;b'); PRAGMA user_version = 10 -- the end");
     write("10-row.down.sql", "DELETE FROM t");
     write("README.md", "Not SQL.");
-    let (node, restored) = (standalone().await, standalone().await);
+    let node = standalone().await;
+    let restored = standalone().await;
     let folder = async |node: &Node| node.migrate(dir.path(), MigrateOptions::default()).await;
     assert_eq!(folder(&node).await.expect("it migrates").applied, [9, 10]);
     assert_eq!(number(&node, "PRAGMA user_version").await, 10);

@@ -83,7 +83,8 @@ async fn status_reports_member_health_and_why_a_node_is_not_serving() {
 async fn events_report_leadership_membership_and_reachability() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
-    let (next, watching) = ((leader + 1) % 3, (leader + 2) % 3);
+    let next = (leader + 1) % 3;
+    let watching = (leader + 2) % 3;
     let id = |i: usize| format!("n{}", i + 1);
     let watcher = cluster.nodes[watching].clone();
     let events = watcher.events().unwrap();
@@ -155,7 +156,8 @@ fn metric(text: &str, name: &str) -> f64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_commit_is_counted_once_on_the_node_of_its_caller() {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
     let leader = Node::open(member(dir.path(), "n1", &address, &[])).await.unwrap();
     let config = member(dir.path(), "n2", &free_address(), &[&address]);
     let owner = Node::open(config.clone()).await.unwrap();

@@ -8,7 +8,8 @@ const DAY_US: i64 = 24 * 3600 * 1_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outcomes_survive_a_lost_acknowledgement_and_thirty_days_offline() {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
     let server_after = |days: i64| {
         let config = member(&dir.path().join("server"), "n1", &address, &[]);
         Node::open(config.pretended_clock_us(days * DAY_US))

@@ -35,7 +35,8 @@ async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_writes_arrive_once_and_in_order_while_leadership_moves() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut proxies, mut nodes) = (Vec::<Proxy>::new(), Vec::new());
+    let mut proxies = Vec::<Proxy>::new();
+    let mut nodes = Vec::new();
     for i in 0..3 {
         let listen = free_address();
         let proxy = Proxy::start(listen.clone()).await;

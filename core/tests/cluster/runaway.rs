@@ -40,7 +40,8 @@ async fn a_runaway_write_holds_the_lock_until_its_timeout_and_no_longer() {
     let [leader, second, third] = &cluster.nodes[..] else { panic!("three nodes") };
     leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let session = second.session(SessionOptions { timeout: Some(TIMEOUT), ..Default::default() });
-    let (session, other) = (session.unwrap(), connect(third).await);
+    let session = session.unwrap();
+    let other = connect(third).await;
     for (rows, holder) in [(2, leader), (4, second)] {
         let begun = Instant::now();
         let runaway = async {

@@ -80,7 +80,8 @@ async fn status_reports_the_build() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_another_build_may_not_join() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (a, b) = (free_address(), free_address());
+    let a = free_address();
+    let b = free_address();
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.expect("it opens");
     for (feature_version, advice) in [(0, "upgrade \"n2\""), (u32::MAX, "upgrade \"n1\"")] {
         let other = member(dir.path(), "n2", &b, &[&a]);

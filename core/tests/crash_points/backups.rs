@@ -33,7 +33,8 @@ fn crash_states(watch: Watch, dir: &Path) -> impl Iterator<Item = CrashState> + 
     let all =
         points.into_iter().flat_map(|at| [Loss::None, Loss::All, Loss::Random].map(|l| (at, l)));
     all.map(move |(at, loss)| {
-        let (dir, disk): (_, Disk) = (temporary(), after(&begin, &ops[..at]));
+        let dir = temporary();
+        let disk: Disk = after(&begin, &ops[..at]);
         disk.after_power_cut(loss, &mut random, dir.path());
         let state = format!("{loss:?} at operation {at} of {}", ops.len());
         CrashState { dir, progress: Progress::of(&ops[..at]), state }
@@ -75,7 +76,8 @@ async fn sent(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_file_is_replaced_atomically() {
-    let (dir, node) = (temporary(), filled(5, |config| config).await);
+    let dir = temporary();
+    let node = filled(5, |config| config).await;
     let file = dir.path().join("copy.db");
     let options = BackupOptions { overwrite: true, vacuum: true, ..BackupOptions::default() };
     node.backup(&file, options.clone()).await.expect("a backup");
@@ -99,8 +101,10 @@ async fn a_backup_file_is_replaced_atomically() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_load_is_atomic() {
-    let (dir, beside) = (temporary(), temporary());
-    let (file, other) = (beside.path().join("other.db"), filled(7, |config| config).await);
+    let dir = temporary();
+    let beside = temporary();
+    let file = beside.path().join("other.db");
+    let other = filled(7, |config| config).await;
     other.backup(&file, BackupOptions::default()).await.expect("a backup");
     let new = rows(&other).await;
     other.close().await.expect("closed");
@@ -153,7 +157,8 @@ async fn a_store_restores_everything_reported_as_uploaded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_restore_is_never_treated_as_complete() {
-    let (store, dir) = (temporary(), temporary());
+    let store = temporary();
+    let dir = temporary();
     let node = filled(5, |config| config.backups(sending_to(store.path()))).await;
     sent(&node).await;
     node.execute("INSERT INTO ledger(seq) VALUES (NULL)", ()).await.expect("written");

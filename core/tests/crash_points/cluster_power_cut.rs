@@ -169,10 +169,8 @@ async fn verify_cluster(
         }
     }
     // A member being removed may no longer receive updates.
-    let members: Vec<&Node> = match progress.removing {
-        true => nodes.iter().take(2).collect(),
-        false => nodes.iter().collect(),
-    };
+    let members: Vec<&Node> =
+        if progress.removing { nodes.iter().take(2).collect() } else { nodes.iter().collect() };
     for node in &members {
         match ledger::verify(node, Consistency::Linearizable, progress, Some(expected_rows)).await {
             Ok(_) => {
@@ -212,7 +210,8 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
     let together = number("QUORUMLITE_FAULT_ROUNDS").map_or(points.div_ceil(RESTARTS), |_| 1);
     let mut disk: Disk = begin;
     let mut progress = Progress::default();
-    let (mut point, mut restarts) = (0, 0);
+    let mut point = 0;
+    let mut restarts = 0;
     for (at, op) in ops.iter().enumerate() {
         if op.is_sync_point() || matches!(op, Op::Mark(Mark::Acknowledged(_))) {
             point += usize::from(op.is_sync_point());
@@ -279,7 +278,9 @@ async fn a_recovery_may_be_interrupted_anywhere() {
     let (mut disk, ops) = watch.recorded();
     drop(watch);
     let mut random = Random(seed);
-    let (mut untouched, mut marked, mut done) = (0, 0, 0);
+    let mut untouched = 0;
+    let mut marked = 0;
+    let mut done = 0;
     for at in 0..=ops.len() {
         for loss in [Loss::All, Loss::LastWriteTorn, Loss::Random, Loss::None] {
             let root = temporary();

@@ -140,11 +140,13 @@ fn empty(dir: &Path) {
 async fn the_cluster_continues_without_a_member_whose_disk_fails() {
     let seed = seed();
     let rounds = 1 + number("QUORUMLITE_FAULT_ROUNDS").unwrap_or(0);
-    let (told, silent) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let told = Arc::new(AtomicUsize::new(0));
+    let silent = Arc::new(AtomicUsize::new(0));
     let mut running = JoinSet::new();
     for victim in [Victim::Leader, Victim::Follower] {
         for (fault, numbers) in FAULTS {
-            let (told, silent) = (told.clone(), silent.clone());
+            let told = told.clone();
+            let silent = silent.clone();
             running.spawn(async move {
                 let mut random = Random(seed);
                 let mut cluster = Cluster::start_with(|c| c.max_log_bytes(1024 * 1024)).await;
@@ -171,7 +173,8 @@ async fn the_cluster_continues_without_a_member_whose_disk_fails() {
         }
     }
     running.join_all().await;
-    let (told, silent) = (told.load(Ordering::Relaxed), silent.load(Ordering::Relaxed));
+    let told = told.load(Ordering::Relaxed);
+    let silent = silent.load(Ordering::Relaxed);
     println!("a disk failed under a member {} times, {silent} times silently", told + silent);
     // Only a fault of the log or the system database stops a node.
     assert!(told > 0);

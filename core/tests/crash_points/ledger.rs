@@ -122,7 +122,9 @@ impl Progress {
 
     pub fn of(ops: &[Op]) -> Progress {
         let mut progress = Progress::default();
-        ops.iter().for_each(|op| progress.note(op));
+        for op in ops.iter() {
+            progress.note(op);
+        }
         progress
     }
 }

@@ -99,7 +99,9 @@ async fn survive(
     let syncs: Vec<usize> = (0..ops.len()).filter(|at| ops[*at].is_sync_point()).collect();
     let Some(at) = syncs.get(random.below(syncs.len().max(1) as u64) as usize) else { return };
     let (done, _) = ops.split_at(at + random.below(2) as usize);
-    done.iter().for_each(|op| disk.perform(op));
+    for op in done.iter() {
+        disk.perform(op);
+    }
     let second = temporary();
     disk.after_power_cut(Loss::Random, &mut random, second.path());
     let progress = Progress::of(done);
@@ -176,7 +178,9 @@ async fn cut_power(one_in: u64) {
     let (mut disk, ops) = watch.recorded();
     drop(watch);
     let mut whole = disk.clone();
-    ops.iter().for_each(|op| whole.perform(op));
+    for op in ops.iter() {
+        whole.perform(op);
+    }
     assert_eq!(whole.difference(dir.path()), None, "something was done that was not recorded");
 
     let mut random = Random(seed);
@@ -184,7 +188,8 @@ async fn cut_power(one_in: u64) {
     let permits = Arc::new(Semaphore::new(BATCH_SIZE));
     let mut running = JoinSet::new();
     let mut progress = Progress::default();
-    let (mut points, mut states) = (0, 0);
+    let mut points = 0;
+    let mut states = 0;
     for (at, op) in ops.iter().enumerate() {
         points += usize::from(op.is_sync_point());
         let tried = match op {
@@ -236,6 +241,8 @@ fn losses(rounds: u64) -> Vec<Loss> {
 /// The disk of a recording after all of `ops`.
 pub fn after(begin: &Disk, ops: &[Op]) -> Disk {
     let mut disk = begin.clone();
-    ops.iter().for_each(|op| disk.perform(op));
+    for op in ops.iter() {
+        disk.perform(op);
+    }
     disk
 }

@@ -22,8 +22,8 @@ fn check_below(dir: &Path, wanted: &[&str]) {
         // The running node may have deleted a log segment or the received snapshot meanwhile.
         let Ok(found) = fs::metadata(&path) else { continue };
         left.extend(fs::read_dir(&path).into_iter().flatten().map(|e| e.expect("a name").path()));
-        let (mode, right) =
-            (found.permissions().mode() & 0o777, if found.is_dir() { 0o700 } else { 0o600 });
+        let mode = found.permissions().mode() & 0o777;
+        let right = if found.is_dir() { 0o700 } else { 0o600 };
         let name = path.strip_prefix(dir).expect("below it").display().to_string();
         assert_eq!(mode, right, "{name}: {mode:o}");
         seen.push(name);

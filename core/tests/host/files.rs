@@ -153,7 +153,8 @@ fn assert_replaced(error: &Error) {
 #[test]
 fn a_system_database_that_is_removed_is_reported_and_nothing_is_missing_once_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
-    let (data, aside) = (dir.path().join("data"), dir.path().join("aside"));
+    let data = dir.path().join("data");
+    let aside = dir.path().join("aside");
     let (error, acknowledged) =
         error_after_damage(dir.path(), |_| fs::rename(data.join(SYSTEM), &aside).unwrap());
     assert!(format!("{error:?}").contains("STORAGE_REPLACED"), "{error:?}");
@@ -195,7 +196,8 @@ fn segments(data: &Path) -> Vec<PathBuf> {
 fn a_log_segment_that_is_removed_or_replaced_stops_the_node_and_nothing_is_missing() {
     for replaced in [false, true] {
         let dir = tempfile::tempdir().unwrap();
-        let (data, aside) = (dir.path().join("data"), dir.path().join("aside"));
+        let data = dir.path().join("data");
+        let aside = dir.path().join("aside");
         let mut before = Vec::new();
         let (error, acknowledged) = error_after_damage(dir.path(), |data| {
             before = segments(data);
@@ -229,7 +231,9 @@ fn an_open_node_survives_the_removal_of_old_log_segments() {
     let there = segments(dir.path());
     let [old @ .., _] = &there[..] else { panic!("{there:?}") };
     assert!(!old.is_empty());
-    old.iter().for_each(|segment| fs::remove_file(segment).unwrap());
+    for segment in old.iter() {
+        fs::remove_file(segment).unwrap();
+    }
     eventually_sync("it lets go of what they held", || {
         let status = node.status().unwrap();
         // No more than ten rows are in one.
@@ -320,7 +324,9 @@ fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
 fn a_redirected_descriptor_loses_no_data() {
     run_in_subprocess("files::a_redirected_descriptor_loses_no_data", || {
         let runtime = runtime();
-        let (mut place, mut errors, mut last) = (0, Vec::new(), false);
+        let mut place = 0;
+        let mut errors = Vec::new();
+        let mut last = false;
         while !last {
             let dir = tempfile::tempdir().unwrap();
             let data = fs::canonicalize(dir.path()).unwrap().join("data");

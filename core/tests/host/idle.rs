@@ -35,7 +35,9 @@ fn used() -> u64 {
 async fn wake_ups() -> f64 {
     // Until then the last write is synced and checkpointed, and its thread waits for another.
     tokio::time::sleep(Duration::from_secs(7)).await;
-    let (before, used_before, begun) = (waits(), used(), Instant::now());
+    let before = waits();
+    let used_before = used();
+    let begun = Instant::now();
     tokio::time::sleep(Duration::from_secs(5)).await;
     let seconds = begun.elapsed().as_secs_f64();
     // A spinning thread has no wake-ups, so check CPU time too.

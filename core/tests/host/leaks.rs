@@ -52,7 +52,8 @@ impl LeakCheck {
     }
 
     fn end(self) {
-        let (warm, end) = (self.warm.expect("a third"), measure());
+        let warm = self.warm.expect("a third");
+        let end = measure();
         let LeakCheck { name, count, began, .. } = self;
         println!(
             "{name}: {count} in {:.1} s; warm {warm:?}; end {end:?}",
@@ -160,7 +161,8 @@ async fn abandoned_transactions_leave_nothing_behind() {
         let mut callers = tokio::task::JoinSet::new();
         let (begun, mut begins) = tokio::sync::mpsc::channel(CONCURRENCY);
         for j in 0..CONCURRENCY {
-            let (node, begun) = (node.clone(), begun.clone());
+            let node = node.clone();
+            let begun = begun.clone();
             let mode = match j {
                 0 => TransactionMode::Immediate,
                 _ => TransactionMode::Optimistic,

@@ -91,7 +91,8 @@ fn thread_exhaustion_is_reported_and_leaks_nothing() {
         if !drop_root() {
             return;
         }
-        let (there, open) = (threads().len(), descriptors());
+        let there = threads().len();
+        let open = descriptors();
         let mut refused = 0;
         let runtime = loop {
             allow(there + refused);

@@ -67,9 +67,10 @@ impl Call {
                 let params: Vec<Value> = list(&s["params"]).iter().map(value_from_json).collect();
                 let name = |name: &Json| name.as_str().expect("a name").to_owned();
                 let names: Vec<String> = list(&s["names"]).iter().map(name).collect();
-                let params = match names.is_empty() {
-                    true => Params::Positional(params),
-                    false => Params::Named(names.into_iter().zip(params).collect()),
+                let params = if names.is_empty() {
+                    Params::Positional(params)
+                } else {
+                    Params::Named(names.into_iter().zip(params).collect())
                 };
                 Statement::new(s["sql"].as_str().expect("SQL"), params)
             })

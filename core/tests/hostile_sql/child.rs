@@ -87,7 +87,8 @@ async fn handle_command(dir: &Path) {
             }
             "end" => break,
             call => {
-                let (call, http) = (Call::from_line(call), HTTP.get().expect("a server"));
+                let call = Call::from_line(call);
+                let http = HTTP.get().expect("a server");
                 run([&first, http, &other][call.sender], &call).await
             }
         };

@@ -19,7 +19,8 @@ pub struct Generator {
 
 impl Generator {
     pub fn new(seed: u64) -> Generator {
-        let (random, seeds) = (Random::new(seed), Seeds::load());
+        let random = Random::new(seed);
+        let seeds = Seeds::load();
         Generator { random, seeds, place: (0, 0), waiting: VecDeque::new() }
     }
 
@@ -53,7 +54,9 @@ impl Generator {
             }
         }
         let sender = self.random.below(SENDERS.len());
-        self.waiting.iter_mut().for_each(|call| call.sender = sender);
+        for call in self.waiting.iter_mut() {
+            call.sender = sender;
+        }
         self.waiting.pop_front().expect("a call")
     }
 

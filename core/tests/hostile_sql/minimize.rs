@@ -32,7 +32,8 @@ pub fn minimize(history: &[Call], text: &str) -> (Vec<Call>, String) {
     let tail = kept.len().saturating_sub(1);
     for from in [tail, tail.saturating_sub(8)] {
         if let Some((text, made)) = fails(&history[from..]) {
-            (kept, last) = (history[from..from + made].to_vec(), text);
+            kept = history[from..from + made].to_vec();
+            last = text;
             break;
         }
     }
@@ -45,7 +46,8 @@ pub fn minimize(history: &[Call], text: &str) -> (Vec<Call>, String) {
             match fails(&fewer) {
                 Some((text, made)) => {
                     fewer.truncate(made.max(1));
-                    (kept, last) = (fewer, text);
+                    kept = fewer;
+                    last = text;
                 }
                 None => at += size,
             }

@@ -243,7 +243,8 @@ pub fn mutate(random: &mut Random, sql: &str, other: &str) -> String {
             parts.insert(0, format!("CREATE TABLE IF NOT EXISTS n{} AS ", random.below(9)));
         }
         4 => {
-            let (i, event) = (random.below(9), random.pick(&["INSERT", "UPDATE", "DELETE"]));
+            let i = random.below(9);
+            let event = random.pick(&["INSERT", "UPDATE", "DELETE"]);
             parts.insert(0, format!("CREATE TRIGGER IF NOT EXISTS h{i} AFTER {event} ON a BEGIN "));
             parts.push("; END".into());
         }

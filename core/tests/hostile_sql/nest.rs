@@ -20,9 +20,10 @@ pub fn calls(random: &mut Random) -> Vec<Call> {
     }
     let (sql, params) = statement(random);
     let kind = if is_write(&sql) || random.one_in(4) { Kind::Execute } else { Kind::Query };
-    let statement = match !params.is_empty() && random.one_in(2) {
-        true => named(&sql, params),
-        false => Statement::new(sql, params),
+    let statement = if !params.is_empty() && random.one_in(2) {
+        named(&sql, params)
+    } else {
+        Statement::new(sql, params)
     };
     vec![Call { kind, sender: 0, statements: vec![statement] }]
 }

@@ -13,7 +13,8 @@ const WRITERS: i64 = 10;
 
 /// Three nodes, each of which the others reach through a proxy.
 async fn open(dir: &tempfile::TempDir, round_trip: Duration) -> (Vec<Node>, Vec<Proxy>) {
-    let (mut nodes, mut proxies) = (Vec::new(), Vec::<Proxy>::new());
+    let mut nodes = Vec::new();
+    let mut proxies = Vec::<Proxy>::new();
     for i in 1..=3 {
         let listen = free_address();
         let proxy = Proxy::far(listen.clone(), round_trip).await;

@@ -15,7 +15,8 @@ const RATE: u32 = 1_000_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_write_reaches_nodes_behind_a_slow_link() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut proxies, mut nodes) = (Vec::<Proxy>::new(), Vec::<Node>::new());
+    let mut proxies = Vec::<Proxy>::new();
+    let mut nodes = Vec::<Node>::new();
     for id in ["n1", "n2", "n3"] {
         let listen = free_address();
         let proxy = Proxy::slow(listen.clone(), RATE).await;

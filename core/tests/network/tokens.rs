@@ -38,7 +38,8 @@ async fn rotate(dir: &std::path::Path, secure: impl Fn(Config, Stage) -> Config)
         config
     };
     let node = open(Stage::Old).await;
-    let (present, absent) = (device(&node, "present").await, device(&node, "absent").await);
+    let present = device(&node, "present").await;
+    let absent = device(&node, "absent").await;
     node.close().await.unwrap();
 
     let node = open(Stage::Both).await;
@@ -72,7 +73,9 @@ async fn a_device_follows_a_rotation_of_the_secret() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_follows_a_rotation_of_the_authority_and_checks_host_names() {
     let dir = tempfile::tempdir().unwrap();
-    let (old, new, both) = (Authority::new("old"), Authority::new("new"), dir.path().join("ca"));
+    let old = Authority::new("old");
+    let new = Authority::new("new");
+    let both = dir.path().join("ca");
     std::fs::write(&both, [&old, &new].map(|a| std::fs::read(a.ca()).unwrap()).concat()).unwrap();
     let secure = |config: Config, stage| {
         let (ca, [cert, key]) = match stage {
@@ -93,7 +96,8 @@ async fn a_device_follows_a_rotation_of_the_authority_and_checks_host_names() {
 /// A device that ignores its own checks meets those of the member, which the crate's unit tests cover.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
     let server = Node::open(member(dir.path(), "n1", &address, &[])).await.unwrap();
     server.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let token = server.issue_token("phone", Rights::Write, None, None).await.unwrap();

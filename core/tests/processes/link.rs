@@ -18,7 +18,8 @@ async fn a_client_reads_without_its_suspended_owner_and_other_calls_time_out_wit
     assert_eq!(read().await, 7);
     owner.suspend();
     assert_eq!(read().await, 7);
-    let (timeout, consistency) = (Some(Duration::from_millis(50)), Some(Consistency::Strong));
+    let timeout = Some(Duration::from_millis(50));
+    let consistency = Some(Consistency::Strong);
     let strong = node
         .query_with("SELECT 1".into(), ReadOptions { timeout, consistency, ..Default::default() });
     let write = node.execute_with("SELECT 1".into(), WriteOptions { timeout, key: None });

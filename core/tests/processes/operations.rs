@@ -42,7 +42,8 @@ async fn status_and_events_follow_the_owner() {
     let dir = tempfile::tempdir().unwrap();
     let first = Child::open(dir.path());
     let node = attach(dir.path()).await;
-    let (status, events) = (node.status().unwrap(), node.events().unwrap());
+    let status = node.status().unwrap();
+    let events = node.events().unwrap();
     assert_eq!((status.owner_pid, status.not_serving), (first.pid(), None));
     assert!(node.metrics_text().unwrap().contains("quorumlite_applied_index"));
     assert_eq!(next_leader(&events).await.node_id, Some(status.node_id.clone()));
@@ -101,7 +102,8 @@ async fn a_command_is_not_repeated_after_its_owner_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_makes_and_loads_backups() {
     let home = tempfile::tempdir().unwrap();
-    let (node, file) = (client_of(&home.path().join("data")).await, home.path().join("copy.db"));
+    let node = client_of(&home.path().join("data")).await;
+    let file = home.path().join("copy.db");
     fill(&node).await;
     let made = node.backup(&file, BackupOptions::default()).await.unwrap();
     assert_eq!(made.bytes, std::fs::metadata(&file).unwrap().len());
@@ -120,7 +122,8 @@ async fn a_client_makes_and_loads_backups() {
     script.write(b"CREATE TABLE u(a); INSERT INTO u VALUES (1), (2);".to_vec()).await.unwrap();
     assert!(!script.is_database().await.unwrap());
     assert_eq!(script.run(WriteOptions::default()).await.unwrap().rows_affected, 2);
-    let (format, tables) = (BackupFormat::Sql, vec!["u".to_owned()]);
+    let format = BackupFormat::Sql;
+    let tables = vec!["u".to_owned()];
     let options = BackupOptions { format, tables, overwrite: true, ..BackupOptions::default() };
     node.backup(&file, options).await.unwrap();
     let dump = std::fs::read_to_string(&file).unwrap();
@@ -130,11 +133,14 @@ async fn a_client_makes_and_loads_backups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_and_a_load_continue_across_a_takeover() {
-    let (dir, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let target = tempfile::tempdir().unwrap();
     let owner = Child::open(dir.path());
-    let (node, file) = (client_of(dir.path()).await, target.path().join("copy.db"));
+    let node = client_of(dir.path()).await;
+    let file = target.path().join("copy.db");
     fill(&node).await;
-    let (upload, bytes) = (node.begin_load(), node.serialize().await.unwrap());
+    let upload = node.begin_load();
+    let bytes = node.serialize().await.unwrap();
     upload.write(bytes[..100_000].to_vec()).await.unwrap();
     node.execute("UPDATE t SET a = 1", ()).await.unwrap();
     let backup = node.begin_backup(Some(file.clone()), BackupOptions::default());
@@ -152,7 +158,8 @@ async fn a_backup_and_a_load_continue_across_a_takeover() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_temporary_feed_survives_a_handover() {
     let dir = tempfile::tempdir().unwrap();
-    let (first, _second) = (Child::open(dir.path()), Child::open(dir.path()));
+    let first = Child::open(dir.path());
+    let _second = Child::open(dir.path());
     let node = attach(dir.path()).await;
     let feed = node.temporary_feed().await.unwrap();
     node.create_feed(&feed.name, Default::default()).await.unwrap();

@@ -85,8 +85,9 @@ async fn settings_counters_functions_and_temporary_tables_outlive_the_owner() {
 async fn a_killed_owner_fails_no_transaction_that_lacks_the_write_lock() {
     for takes_over in [false, true] {
         let (dir, owner, node) = owner_and_client(takes_over).await;
-        let (begun, reader, optimistic) =
-            (connect(&node).await, connect(&node).await, connect(&node).await);
+        let begun = connect(&node).await;
+        let reader = connect(&node).await;
+        let optimistic = connect(&node).await;
         run(&begun, "BEGIN").await;
         run(&reader, "BEGIN; SELECT * FROM t").await;
         run(&optimistic, "BEGIN CONCURRENT; INSERT INTO t(v) VALUES (3)").await;
@@ -122,10 +123,12 @@ async fn no_part_of_a_transaction_with_the_write_lock_outlives_a_killed_owner() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_with_a_closure_is_retried_after_a_kill() {
     let (_dir, owner, node) = owner_and_client(true).await;
-    let (mut owner, mut attempts) = (Some(owner), 0);
+    let mut owner = Some(owner);
+    let mut attempts = 0;
     let committed = node.transaction(|transaction| {
         attempts += 1;
-        let (owner, node) = (owner.take(), node.clone());
+        let owner = owner.take();
+        let node = node.clone();
         async move {
             transaction.execute("INSERT INTO t(v) VALUES (1)", ()).await?;
             transaction.query(VALUES, ()).await?;
@@ -225,7 +228,8 @@ mod slow {
 
     /// Returns the rows that were acknowledged. A repeated insert would violate the constraint.
     async fn insert_until(stop: Arc<AtomicBool>, node: Node, way: i64) -> Vec<(i64, i64)> {
-        let (session, mut rows) = (connect(&node).await, Vec::new());
+        let session = connect(&node).await;
+        let mut rows = Vec::new();
         define_twice(&session).await;
         while !stop.load(Ordering::Relaxed) {
             let value = 10 * rows.len() as i64 + way;

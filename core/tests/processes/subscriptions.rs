@@ -136,7 +136,8 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_client_renews_its_lock_before_and_after_a_takeover() {
-        let (dir, ttl) = (tempfile::tempdir().unwrap(), Duration::from_secs(4));
+        let dir = tempfile::tempdir().unwrap();
+        let ttl = Duration::from_secs(4);
         let owner = Child::open(dir.path());
         let node = Node::open(config(dir.path())).await.unwrap();
         let lock = node.lock("job", LockOptions { ttl: Some(ttl), timeout: None }).await.unwrap();

@@ -38,7 +38,9 @@ fn simultaneous_first_opens_share_one_node() {
     });
     assert_eq!(children.iter_mut().map(|child| u32::from(child.is_owner())).sum::<u32>(), 1);
     children[0].execute("CREATE TABLE t(a)");
-    children.iter_mut().for_each(|child| child.execute("INSERT INTO t VALUES (1)"));
+    for child in children.iter_mut() {
+        child.execute("INSERT INTO t VALUES (1)");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +69,8 @@ async fn an_idle_client_takes_over_the_data_and_both_addresses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_options_apply_at_takeover() {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
     let owner = Child::open(dir.path());
     let node = Node::open(config(dir.path()).listen(&address)).await.unwrap();
     assert_eq!(node.status().unwrap().address, None);
@@ -124,7 +127,8 @@ async fn a_client_that_cannot_own_says_why_and_waits_for_another_owner() {
 async fn a_client_without_the_address_takes_over_only_for_a_call() {
     let dir = tempfile::tempdir().unwrap();
     let server = || Child::open_with(dir.path(), &[("listen", ANY_PORT)]);
-    let (first, shell) = (server(), Node::open(config(dir.path())).await.unwrap());
+    let first = server();
+    let shell = Node::open(config(dir.path())).await.unwrap();
     first.close();
     tokio::time::sleep(Duration::from_millis(600)).await;
     let mut restarted = server();

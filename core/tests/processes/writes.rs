@@ -17,7 +17,8 @@ async fn numbers(node: &Node) -> Vec<i64> {
 
 /// Inserts 1, 2, 3 and so on until `stop` is set, and returns the last number.
 async fn insert_until(node: Node, is_queued: bool, stop: Arc<AtomicBool>) -> i64 {
-    let (mut last, mut queued) = (0, std::collections::VecDeque::new());
+    let mut last = 0;
+    let mut queued = std::collections::VecDeque::new();
     while !stop.load(Ordering::Relaxed) {
         last += 1;
         if !is_queued {
@@ -102,7 +103,8 @@ async fn grouped_writes_fail_independently_and_closing_drains_the_queue() {
     let dir = tempfile::tempdir().unwrap();
     let node = client_of(dir.path()).await;
     node.execute("CREATE TABLE t(n UNIQUE)", ()).await.unwrap();
-    let (insert, key) = (|n: i64| Statement::new(INSERT, params![n]), Some("first".to_owned()));
+    let insert = |n: i64| Statement::new(INSERT, params![n]);
+    let key = Some("first".to_owned());
     node.execute_with(insert(1), WriteOptions { timeout: None, key: key.clone() }).await.unwrap();
     let writes = vec![(insert(1), key), (insert(1), None), (insert(2), None)];
     let results = node.execute_each(writes, None).await.unwrap();

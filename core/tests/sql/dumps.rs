@@ -70,7 +70,8 @@ async fn a_dump_adds_its_source_to_the_database() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn our_own_dump_boots_a_node_and_runs_in_a_client() {
-    let (dir, node) = (tempfile::tempdir().unwrap(), in_memory().await);
+    let dir = tempfile::tempdir().unwrap();
+    let node = in_memory().await;
     // It is replaced.
     node.execute("CREATE TABLE parent(old)", ()).await.unwrap();
     node.load_from(Cursor::new(PYTHON_VIRTUAL), LoadOptions::default()).await.unwrap();
@@ -90,7 +91,8 @@ async fn our_own_dump_boots_a_node_and_runs_in_a_client() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_keys_hold_for_all_but_the_rows_of_a_dump() {
-    let (node, dump) = (in_memory().await, include_str!("dumps/python_plain.sql"));
+    let node = in_memory().await;
+    let dump = include_str!("dumps/python_plain.sql");
     let script = dump.replace("COMMIT;", r#"INSERT INTO "child" VALUES(3); COMMIT;"#);
     let error = node.execute_script(script, WriteOptions::default()).await.unwrap_err();
     assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_FOREIGNKEY", "{error}");
@@ -142,7 +144,8 @@ async fn a_dump_may_set_a_sequence_before_it_creates_the_table() {
     let dump = r#"PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;
         DELETE FROM "sqlite_sequence"; INSERT INTO "sqlite_sequence" VALUES('users',9);
         CREATE TABLE users(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO "users" VALUES(3); COMMIT;"#;
-    let (scripted, loaded) = (in_memory().await, in_memory().await);
+    let scripted = in_memory().await;
+    let loaded = in_memory().await;
     scripted.execute_script(dump, WriteOptions::default()).await.unwrap();
     loaded.load_from(Cursor::new(dump), LoadOptions::default()).await.unwrap();
     for node in [scripted, loaded] {
@@ -157,7 +160,8 @@ async fn a_dump_may_set_a_sequence_before_it_creates_the_table() {
 /// The backups of version 0.2 reserve bytes in each page.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_of_any_layout_replaces_the_database_under_open_connections() {
-    let (dir, node) = (tempfile::tempdir().unwrap(), in_memory().await);
+    let dir = tempfile::tempdir().unwrap();
+    let node = in_memory().await;
     node.execute("CREATE TABLE t AS SELECT 0 AS a", ()).await.unwrap();
     node.create_feed("all", Default::default()).await.unwrap();
     let session = node.session(Default::default()).unwrap();
@@ -166,8 +170,8 @@ async fn a_file_of_any_layout_replaces_the_database_under_open_connections() {
     {
         let file = dir.path().join(format!("{case}.db"));
         let plain = rusqlite::Connection::open(&file).unwrap();
-        let (operation, bytes) =
-            (rusqlite::ffi::SQLITE_FCNTL_RESERVE_BYTES, (&raw mut reserved).cast::<i32>());
+        let operation = rusqlite::ffi::SQLITE_FCNTL_RESERVE_BYTES;
+        let bytes = (&raw mut reserved).cast::<i32>();
         // SAFETY: the connection is open, and the operation takes an integer.
         unsafe {
             rusqlite::ffi::sqlite3_file_control(

@@ -118,7 +118,8 @@ async fn a_backup_neither_waits_for_an_open_transaction_nor_ends_it() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = [open(&dir).await, Node::open(Config::new(":memory:")).await.unwrap()];
     for (i, node) in nodes.iter().enumerate() {
-        let (session, copy) = (connect(node).await, dir.path().join(format!("{i}.db")));
+        let session = connect(node).await;
+        let copy = dir.path().join(format!("{i}.db"));
         run(&session, &format!("{TABLE}; {}; BEGIN; {}", fill(300), fill(1))).await;
         node.backup(&copy, BackupOptions::default()).await.unwrap();
         run(&session, &format!("{}; COMMIT", fill(1))).await;
@@ -181,7 +182,8 @@ mod slow {
     async fn schema_changes_and_full_text_in_early_chunks_reach_every_node() {
         let mut cluster = Cluster::start().await;
         let leader = cluster.leader().await;
-        let (here, away) = ((leader + 1) % 3, (leader + 2) % 3);
+        let here = (leader + 1) % 3;
+        let away = (leader + 2) % 3;
         cluster.nodes[away].close().await.unwrap();
         let session = connect(&cluster.nodes[here]).await;
         run(&session, "BEGIN").await;
@@ -213,7 +215,8 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_large_optimistic_transaction_commits_beside_other_writes() {
         let (_dir, node, session) = standalone().await;
-        let (other, done) = (connect(&node).await, AtomicBool::new(false));
+        let other = connect(&node).await;
+        let done = AtomicBool::new(false);
         run(&session, "CREATE TABLE other(a); BEGIN CONCURRENT; SELECT count(*) FROM t").await;
         run(&other, "INSERT INTO other VALUES (0)").await;
         let large = async {
@@ -263,7 +266,8 @@ mod slow {
         let (_dir, _node, session) = standalone().await;
         run(&session, &format!("BEGIN; {}", fill(24_000))).await;
         let (first, rest) = session.execute_streaming("SELECT id, v FROM t", ()).await.unwrap();
-        let (mut batch, rest) = (Some(first.rows().clone()), rest.expect("a stream"));
+        let mut batch = Some(first.rows().clone());
+        let rest = rest.expect("a stream");
         let mut id = 0_i64;
         while let Some(rows) = batch {
             for row in rows.values() {

@@ -73,7 +73,9 @@ async fn cancel_many_reads(name: &str) {
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(200)).await;
-        reads.iter().for_each(|read| read.abort());
+        for read in reads.iter() {
+            read.abort();
+        }
         // Cancelled reads must not delay new ones.
         let read = node.query("SELECT 1", ()).await;
         read.unwrap_or_else(|e| panic!("{round}: {e}"));
@@ -102,7 +104,8 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
             ..Default::default()
         };
         let read = tokio::spawn({
-            let (node, options) = (node.clone(), options.clone());
+            let node = node.clone();
+            let options = options.clone();
             async move { node.query_with(ENDLESS.into(), options).await }
         });
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -157,7 +160,8 @@ async fn closing_a_handle_fails_its_reads_as_closed() {
     let ended = Arc::new(AtomicU32::new(0));
     let mut reads = Vec::new();
     for _ in 0..40 {
-        let (node, ended) = (node.clone(), ended.clone());
+        let node = node.clone();
+        let ended = ended.clone();
         reads.push(tokio::spawn(async move {
             let result = node.query_with(ENDLESS.into(), local(TEST_TIMEOUT * 2)).await;
             ended.fetch_add(1, Ordering::SeqCst);
@@ -204,7 +208,8 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
     let options = ReadOptions { cancel: Some(cancel.clone()), ..local(TEST_TIMEOUT * 2) };
     let hogs: Vec<_> = (0..200)
         .map(|_| {
-            let (node, options) = (node.clone(), options.clone());
+            let node = node.clone();
+            let options = options.clone();
             tokio::spawn(async move { node.query_with(ENDLESS.into(), options).await })
         })
         .collect();
@@ -233,7 +238,8 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
 }
 
 async fn sum(stream: &RowStream, max: usize) -> Result<(i64, i64), Error> {
-    let (mut rows, mut sum) = (0, 0);
+    let mut rows = 0;
+    let mut sum = 0;
     while let Some(batch) = stream.next_rows(max).await? {
         assert!(!batch.is_empty() && batch.len() <= max.max(1), "{}", batch.len());
         assert_eq!(batch.columns(), stream.columns());
@@ -302,7 +308,8 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     let stream = Arc::new(node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap());
     let threads: Vec<_> = (0..4)
         .map(|i| {
-            let (stream, runtime) = (stream.clone(), tokio::runtime::Handle::current());
+            let stream = stream.clone();
+            let runtime = tokio::runtime::Handle::current();
             std::thread::spawn(move || runtime.block_on(sum(&stream, 7 + i)).unwrap())
         })
         .collect();
@@ -478,9 +485,11 @@ async fn the_added_functions_give_a_value_or_an_error_for_extreme_arguments() {
     let node = open(&dir).await;
     let added = "SELECT DISTINCT name, narg FROM pragma_function_list WHERE NOT builtin AND narg > 0 \
                  AND name NOT GLOB 'vec*' AND name NOT GLOB 'fts*' AND name NOT GLOB 'rtree*'";
-    let (functions, mut succeeded) = (node.query(added, ()).await.unwrap(), 0);
+    let functions = node.query(added, ()).await.unwrap();
+    let mut succeeded = 0;
     for function in functions.iter() {
-        let (name, count) = (function[0].as_str().unwrap(), function[1].as_i64().unwrap() as u32);
+        let name = function[0].as_str().unwrap();
+        let count = function[1].as_i64().unwrap() as u32;
         for choice in 0..VALUES.len().pow(count.min(3)) {
             let value = |at| VALUES[choice / VALUES.len().pow(at) % VALUES.len()];
             let arguments = (0..count).map(value).collect::<Vec<_>>().join(", ");

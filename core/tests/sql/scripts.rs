@@ -121,7 +121,8 @@ async fn a_dump_of_sqlite3_loads_unchanged() {
 #[ignore = "needs QUORUMLITE_SCRIPTS, a folder with scripts"]
 async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
     let folder = std::env::var("QUORUMLITE_SCRIPTS").expect("QUORUMLITE_SCRIPTS names a folder");
-    let (mut scripts, mut folders) = (Vec::new(), vec![std::path::PathBuf::from(folder)]);
+    let mut scripts = Vec::new();
+    let mut folders = vec![std::path::PathBuf::from(folder)];
     while let Some(folder) = folders.pop() {
         for entry in
             std::fs::read_dir(&folder).expect("a folder").map(|entry| entry.unwrap().path())

@@ -35,10 +35,8 @@ fn verdict(all: &[Attempt], ends: &[(&str, u64, bool)], order: &[&str]) -> Resul
 }
 
 fn increment(name: &str, begun: u64, from: i64) -> Attempt {
-    let (read, write) = (
-        format!("SELECT n FROM counter => {from}"),
-        format!("UPDATE counter SET n = {}", from + 1),
-    );
+    let read = format!("SELECT n FROM counter => {from}");
+    let write = format!("UPDATE counter SET n = {}", from + 1);
     attempt(name, begun, &[&read, &write])
 }
 

@@ -128,7 +128,8 @@ async fn an_optimistic_transaction_forgets_only_the_guards_that_it_rolls_back() 
 async fn an_acknowledgement_commits_without_any_page() {
     let node = with_table("CREATE TABLE t(v)").await;
     node.create_feed("all", Default::default()).await.unwrap();
-    let (feed, session) = (node.feed("all").await.unwrap(), connect(&node).await);
+    let feed = node.feed("all").await.unwrap();
+    let session = connect(&node).await;
     for form in ["ACK", "BEGIN IMMEDIATE; ACK; COMMIT", "BEGIN CONCURRENT; ACK; COMMIT"] {
         node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
         let position = feed.next(Some(TEST_TIMEOUT)).await.unwrap().expect("a commit").position;

@@ -61,7 +61,8 @@ async fn an_optimistic_transaction_keeps_an_existing_temporary_index_from_the_le
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_tables_work_and_belong_to_one_session() {
     let node = Node::open(Config::new(":memory:")).await.unwrap();
-    let (session, other) = (open(&node), open(&node));
+    let session = open(&node);
+    let other = open(&node);
     run(&session, "CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)").await;
     let before = node.content_hash().await.unwrap();
     let create = "CREATE TEMP TABLE x(id INTEGER PRIMARY KEY AUTOINCREMENT, a INT)";

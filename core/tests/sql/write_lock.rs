@@ -126,7 +126,8 @@ async fn native_writes_wait_for_the_holder() {
 async fn a_cancelled_waiter_leaves_the_queue() {
     let (_dir, node, holder) = standalone().await;
     run(&holder, "BEGIN IMMEDIATE").await;
-    let (dropped, closed) = (connect(&node).await, connect(&node).await);
+    let dropped = connect(&node).await;
+    let closed = connect(&node).await;
     assert_waits(dropped.execute("BEGIN IMMEDIATE", ())).await;
     assert_waits(node.execute("INSERT INTO t VALUES (1)", ())).await;
     let mut waiting = pin!(closed.execute("BEGIN IMMEDIATE", ()));

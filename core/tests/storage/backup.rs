@@ -53,7 +53,8 @@ async fn concurrent_backups_end_exactly_at_their_index() {
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..9)
         .map(|writer| {
-            let (node, stop) = (cluster.nodes[writer % 3].clone(), stop.clone());
+            let node = cluster.nodes[writer % 3].clone();
+            let stop = stop.clone();
             tokio::spawn(async move {
                 let mut written = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
@@ -68,7 +69,8 @@ async fn concurrent_backups_end_exactly_at_their_index() {
         .collect();
     let mut made = Vec::new();
     for i in 0..9 {
-        let (node, path) = (&cluster.nodes[i % 3], cluster.dir.path().join(format!("{i}.db")));
+        let node = &cluster.nodes[i % 3];
+        let path = cluster.dir.path().join(format!("{i}.db"));
         let seen =
             node.execute("INSERT INTO t(a) VALUES (?)", params![-1 - i as i64]).await.unwrap();
         let vacuum = i % 2 == 1;

@@ -78,7 +78,8 @@ async fn a_backup_reports_progress_and_waits_for_its_index() {
     let after = node.status().unwrap().applied_index + 1;
     let options = BackupOptions { vacuum: true, after, ..compressed(BackupFormat::Sqlite) };
     let backup = node.begin_backup(None, options);
-    let (mut reports, mut bytes) = (Vec::new(), Vec::new());
+    let mut reports = Vec::new();
+    let mut bytes = Vec::new();
     let steps = async {
         loop {
             match backup.next().await.unwrap() {
@@ -111,10 +112,12 @@ async fn backups_made_while_64_write_have_the_content_of_their_index() {
     const WRITE: &str = "INSERT INTO t VALUES (?, ?) ON CONFLICT DO UPDATE SET b = b + excluded.b";
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute(TABLE, ()).await.unwrap();
-    let (stop, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let count = Arc::new(AtomicUsize::new(0));
     let writers = (0..64).map(|writer: i64| {
-        let (node, stop, count) =
-            (cluster.nodes[writer as usize % 3].clone(), stop.clone(), count.clone());
+        let node = cluster.nodes[writer as usize % 3].clone();
+        let stop = stop.clone();
+        let count = count.clone();
         tokio::spawn(async move {
             let mut written = Vec::new();
             while !stop.load(Ordering::Relaxed) {
@@ -126,7 +129,8 @@ async fn backups_made_while_64_write_have_the_content_of_their_index() {
             written
         })
     });
-    let (writers, mut made): (Vec<_>, _) = (writers.collect(), Vec::new());
+    let writers: Vec<_> = writers.collect();
+    let mut made = Vec::new();
     for (i, node) in cluster.nodes.iter().enumerate() {
         let before = count.load(Ordering::Relaxed);
         eventually("they write", async || {

@@ -27,7 +27,8 @@ fn flip(path: &Path, choose: impl FnOnce(usize) -> usize) {
 
 /// Damages the first node, which has no `join` option and so needs its list of members.
 async fn survive_flips(flips: usize) {
-    let (mut cluster, mut random) = (Cluster::start().await, fastrand::Rng::with_seed(46));
+    let mut cluster = Cluster::start().await;
+    let mut random = fastrand::Rng::with_seed(46);
     let sound = cluster.nodes[1].clone();
     sound.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)", ()).await.unwrap();
     for round in 0..flips {

@@ -167,7 +167,8 @@ async fn a_node_that_never_joined_counts_as_empty() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_boots_from_a_dump_or_a_file_in_another_encoding() {
     let dir = tempfile::tempdir().unwrap();
-    let (sql, text) = ("CREATE TABLE t AS SELECT 'é' AS a;", dir.path().join("dump.sql"));
+    let sql = "CREATE TABLE t AS SELECT 'é' AS a;";
+    let text = dir.path().join("dump.sql");
     // rqlite's dumps fill this table before any statement has created it.
     fs::write(&text, format!("DELETE FROM sqlite_sequence; {sql}")).unwrap();
     for from in [text, file(dir.path(), "utf16.db", "PRAGMA encoding = 'UTF-16'", sql)] {

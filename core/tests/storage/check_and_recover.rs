@@ -157,7 +157,8 @@ async fn a_database_that_the_log_does_not_follow_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_refuses_a_database_that_does_not_match_the_log() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, at) = (dir.path().join("node"), |time: &str| dir.path().join(time));
+    let path = dir.path().join("node");
+    let at = |time: &str| dir.path().join(time);
     Node::open(Config::new(&path)).await.unwrap().close().await.unwrap();
     copy_directory(&path, &at("empty"));
     standalone(&path).await;
@@ -331,9 +332,12 @@ async fn an_interrupted_recovery_is_repeated() {
     let new_id = "0123456789abcdef0123456789abcdef";
     let lines: Vec<String> = text
         .lines()
-        .map(|line| match line.starts_with("cluster_id ") {
-            true => format!("cluster_id {new_id}"),
-            false => line.to_owned(),
+        .map(|line| {
+            if line.starts_with("cluster_id ") {
+                format!("cluster_id {new_id}")
+            } else {
+                line.to_owned()
+            }
         })
         .collect();
     fs::write(&identity, format!("{}\nrecovering\n", lines.join("\n"))).unwrap();

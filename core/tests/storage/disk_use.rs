@@ -60,7 +60,8 @@ struct Largest {
 impl Largest {
     fn watch(size: impl Fn() -> u64 + Send + 'static) -> Largest {
         let largest = Largest { seen: Arc::default(), stop: Arc::default() };
-        let (seen, stop) = (largest.seen.clone(), largest.stop.clone());
+        let seen = largest.seen.clone();
+        let stop = largest.stop.clone();
         std::thread::spawn(move || {
             while !stop.load(Ordering::Relaxed) {
                 seen.fetch_max(size(), Ordering::Relaxed);
@@ -144,7 +145,8 @@ async fn log_and_write_ahead_log_use_bounded_space() {
         .map_or(200, |text| text.parse().expect("a number of megabytes"));
     let all = dir.path().to_owned();
     let during = Largest::watch(move || overhead_bytes(&all));
-    let (mut rows, mut at_rest) = (0, 0);
+    let mut rows = 0;
+    let mut at_rest = 0;
     while ROW * rows < megabytes as i64 * 1_000_000 {
         for _ in 0..ROWS {
             // It travels through the Raft log.

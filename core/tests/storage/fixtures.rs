@@ -117,7 +117,8 @@ async fn old_encrypted_archives_restore() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_device_sends_its_outbox_to_the_application_file_of_an_old_member() {
     for dir in fixtures() {
-        let (dir, address) = (dir.path(), free_address());
+        let dir = dir.path();
+        let address = free_address();
         let member = open_member(dir, &address).await;
         let lock = member.lock("job", LockOptions::default()).await.unwrap();
         let (device, notes) = open_device(dir, &address).await;
@@ -138,8 +139,9 @@ async fn an_old_device_sends_its_outbox_to_the_application_file_of_an_old_member
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_way_out() {
     let dir = copy_of(&root().join(REFUSED));
-    let (data, new, before) =
-        (dir.path().join("node"), tempfile::tempdir().unwrap(), contents(dir.path()));
+    let data = dir.path().join("node");
+    let new = tempfile::tempdir().unwrap();
+    let before = contents(dir.path());
     let restore = Restore { key: Some(KEY.into()), ..Restore::new(url(dir.path())) };
     for error in [
         Node::open(patient(&data)).await.unwrap_err(),

@@ -129,7 +129,9 @@ async fn cluster(
     dir: &Path,
     megabytes: &[u32],
 ) -> Option<(Vec<SmallDisk>, Vec<Config>, Vec<Node>)> {
-    let (mut disks, mut configs, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut disks = Vec::new();
+    let mut configs = Vec::new();
+    let mut nodes = Vec::new();
     let first = free_address();
     for (i, size) in megabytes.iter().enumerate() {
         let place = dir.join(i.to_string());
@@ -291,7 +293,9 @@ mod slow {
         else {
             return;
         };
-        (0..3).for_each(|i| all.open(i));
+        for i in 0..3 {
+            all.open(i);
+        }
         let ask = |all: &mut Processes, order| all.members[2].as_mut().unwrap().ask(order);
         ask(&mut all, "add");
         // The writes before the first large one fit.
@@ -308,7 +312,9 @@ mod slow {
             (ask(&mut all, "index") == before).then_some(())
         });
         all.kill(2);
-        disks.iter().for_each(|disk| disk.set("size=200m", 0).unwrap());
+        for disk in disks.iter() {
+            disk.set("size=200m", 0).unwrap();
+        }
         all.open(2);
         assert_eq!(ask(&mut all, "finish"), "200 rows in order");
         assert_eq!(ask(&mut all, "count"), "0 pending, 0 rejected");

@@ -140,7 +140,8 @@ fn child_node() {
     process::serve(|order| match order {
         ["state"] => node.status().expect("a status").state.to_owned(),
         ["load", path] => {
-            let (node, path) = (node.clone(), PathBuf::from(path));
+            let node = node.clone();
+            let path = PathBuf::from(path);
             runtime.spawn(async move { node.load(path, LoadOptions::default()).await });
             String::new()
         }

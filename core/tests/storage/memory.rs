@@ -75,7 +75,8 @@ async fn a_name_is_free_as_soon_as_its_last_handle_is_dropped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_in_memory_node_cannot_join_a_cluster() {
-    let (memory, address) = (|| Config::new(":memory:"), free_address());
+    let memory = || Config::new(":memory:");
+    let address = free_address();
     for config in [
         memory().listen(&address),
         memory().join([&address]),

@@ -105,7 +105,8 @@ impl Process {
         let stdout = child.stdout.take().expect("its output");
         {
             let mut output = output.lock().expect("no panic");
-            (output.open, output.ended) = (false, false);
+            output.open = false;
+            output.ended = false;
         }
         let shared = output.clone();
         thread::spawn(move || {
@@ -221,7 +222,8 @@ const CHECK_EVERY: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
-    let (kills, mut random) = (kills(), Random::new());
+    let kills = kills();
+    let mut random = Random::new();
     let dir = tempfile::tempdir().expect("a directory");
     let output = Arc::new(Mutex::new(ChildOutput::default()));
     let started = Instant::now();
@@ -254,14 +256,16 @@ async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
-    let (kills, mut random) = (kills(), Random::new());
+    let kills = kills();
+    let mut random = Random::new();
     let dir = tempfile::tempdir().expect("a directory");
     let addresses: Vec<String> = (0..3).map(|_| free_address()).collect();
     let output: Vec<_> = (0..3).map(|_| Arc::new(Mutex::new(ChildOutput::default()))).collect();
     let start = |i: usize| {
         let first = output[i].lock().expect("no panic").highest + 1;
         let join = if i == 0 { "" } else { &addresses[0] };
-        let (dir, address) = (dir.path().display(), &addresses[i]);
+        let dir = dir.path().display();
+        let address = &addresses[i];
         let setup = format!("{dir}|n{}|{address}|{join}|{first}", i + 1);
         Process::start(&setup, output[i].clone())
     };
@@ -272,7 +276,8 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
         living.push(Some(process));
     }
     let started = Instant::now();
-    let (mut killed, mut next_check) = (0, CHECK_EVERY.min(kills));
+    let mut killed = 0;
+    let mut next_check = CHECK_EVERY.min(kills);
     while killed < kills {
         thread::sleep(random.life());
         // Any of the seven ways to choose at least one.
@@ -293,7 +298,9 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
         }
         if killed >= next_check.min(kills) {
             next_check = killed + CHECK_EVERY;
-            living.iter_mut().for_each(|member| member.take().into_iter().for_each(Process::kill));
+            for member in living.iter_mut() {
+                member.take().into_iter().for_each(Process::kill);
+            }
             let opening = (0..3).map(|i| {
                 let report = quorumlite::check(dir.path().join(format!("n{}", i + 1)));
                 assert!(report.as_ref().is_ok_and(|report| report.ok), "{report:?}");

@@ -23,7 +23,8 @@ async fn written(config: Config, rows: usize) {
 
 /// Replaces `part` of the directory `to` with that of `from`.
 fn replace(part: &str, from: &Path, to: &Path) {
-    let (from, to) = (from.join(part), to.join(part));
+    let from = from.join(part);
+    let to = to.join(part);
     if from.is_dir() {
         fs::remove_dir_all(&to).unwrap();
         copy_directory(&from, &to);
@@ -156,7 +157,8 @@ async fn a_follower_restored_from_an_older_copy_catches_up() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    let (path, copy) = (cluster.data_dir(follower), cluster.dir.path().join("copy"));
+    let path = cluster.data_dir(follower);
+    let copy = cluster.dir.path().join("copy");
     cluster.nodes[leader].execute("CREATE TABLE t(x)", ()).await.unwrap();
     cluster.nodes[follower].close().await.unwrap();
     copy_directory(&path, &copy);
@@ -211,7 +213,8 @@ async fn a_member_never_discards_applied_entries() {
     restore(&copy, &cluster.data_dir(second));
 
     let (a, b) = tokio::join!(cluster.open(second), cluster.open(third));
-    (cluster.nodes[second], cluster.nodes[third]) = (a.unwrap(), b.unwrap());
+    cluster.nodes[second] = a.unwrap();
+    cluster.nodes[third] = b.unwrap();
     insert(&cluster.nodes[second], 5).await;
     stops(&cluster, first).await;
     insert(&cluster.nodes[third], 5).await;

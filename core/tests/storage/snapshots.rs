@@ -92,7 +92,8 @@ async fn a_follower_that_missed_the_purge_receives_a_snapshot_during_writes() {
     let mut cluster = Cluster::start_with(small_log).await;
     cluster.nodes[0].execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b BLOB)", ()).await.unwrap();
     let leader = cluster.leader().await;
-    let (writer, absent) = ((leader + 1) % 3, (leader + 2) % 3);
+    let writer = (leader + 1) % 3;
+    let absent = (leader + 2) % 3;
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     let seen = cluster.nodes[absent].status().unwrap().last_log_index;
     cluster.nodes[absent].close().await.unwrap();

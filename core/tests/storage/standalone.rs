@@ -215,8 +215,8 @@ async fn the_database_is_a_plain_file_that_other_programs_read_but_cannot_write(
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(standalone(&dir)).await.unwrap();
     node.execute("CREATE TABLE t AS SELECT 7 AS a", ()).await.unwrap();
-    let (path, vfs) =
-        (standalone(&dir).dir().join(MAIN), if cfg!(windows) { "win32" } else { "unix" });
+    let path = standalone(&dir).dir().join(MAIN);
+    let vfs = if cfg!(windows) { "win32" } else { "unix" };
     let plain =
         rusqlite::Connection::open_with_flags_and_vfs(path, Default::default(), vfs).unwrap();
     plain.busy_timeout(Duration::ZERO).unwrap();

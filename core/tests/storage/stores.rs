@@ -105,7 +105,9 @@ async fn every_index_and_time_is_restored_as_it_was() {
     let node = Node::open(config).await.unwrap();
     let end = backed_up(&node).await.index;
     node.close().await.unwrap();
-    objects(dir, "base-")[1..].iter().for_each(|later| std::fs::remove_file(later).unwrap());
+    for later in objects(dir, "base-")[1..].iter() {
+        std::fs::remove_file(later).unwrap();
+    }
 
     let latest = Restore { key: Some(KEY.into()), ..Restore::new(url(dir)) };
     for (state, time) in &states {

@@ -78,10 +78,12 @@ async fn a_lost_or_truncated_segment_is_reported_and_replaced_by_a_base() {
         backed_up(&node).await;
         let segment = objects(dir, "log-").pop().unwrap();
         run(&node, &format!("CREATE TABLE b_{truncates}(a)")).await;
-        let (content, events) = (backed_up(&node).await, node.events().unwrap());
-        match truncates {
-            true => std::fs::write(segment, "QLBACKUP").unwrap(),
-            false => std::fs::remove_file(segment).unwrap(),
+        let content = backed_up(&node).await;
+        let events = node.events().unwrap();
+        if truncates {
+            std::fs::write(segment, "QLBACKUP").unwrap()
+        } else {
+            std::fs::remove_file(segment).unwrap()
         }
         for kind in [EventKind::BackupFailed, EventKind::BackupMade] {
             let seen = async { while events.next().await.unwrap().kind != kind {} };
@@ -315,9 +317,10 @@ async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
     };
     if let Some(path) = std::env::var_os(VICTIM) {
         let (path, dir) = (Path::new(&path), Path::new(&path).parent().unwrap());
-        let config = match path.ends_with("node") {
-            true => patient(path).backups(often(dir)),
-            false => patient(path).restore(Restore::new(url(dir))),
+        let config = if path.ends_with("node") {
+            patient(path).backups(often(dir))
+        } else {
+            patient(path).restore(Restore::new(url(dir)))
         };
         let _node = Node::open(config).await.unwrap();
         _ = std::io::stdin().read_line(&mut String::new());

@@ -69,7 +69,8 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn backups_to_rclone_are_restored() {
-        let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+        let dir = tempfile::tempdir().unwrap();
+        let address = free_address();
         std::fs::create_dir_all(dir.path().join("root/bucket/app/photos")).unwrap();
         let arguments = format!("serve s3 root --addr {address} --auth-key key,secret");
         let Some(_server) = Program::start(dir.path(), "rclone", &arguments) else { return };

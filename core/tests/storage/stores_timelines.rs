@@ -31,7 +31,8 @@ async fn a_copy_does_not_hide_the_backups_of_the_original() {
     let dir = dir.path();
     original(dir).await.close().await.unwrap();
     copy_directory(&dir.join("node"), &dir.join("copy"));
-    let (config, before) = (patient(dir.join("copy")).backups(quick(dir)), objects(dir, ""));
+    let config = patient(dir.join("copy")).backups(quick(dir));
+    let before = objects(dir, "");
     Node::open(config.clone()).await.unwrap().close().await.unwrap();
     assert_eq!(objects(dir, ""), before, "a copy without writes uploads nothing");
 
@@ -55,8 +56,8 @@ async fn a_restored_node_stores_its_marker_before_it_accepts_writes() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     original(dir).await.close().await.unwrap();
-    let (old, config) =
-        (objects(dir, "base-"), patient(dir.join("new")).restore(Restore::new(url(dir))));
+    let old = objects(dir, "base-");
+    let config = patient(dir.join("new")).restore(Restore::new(url(dir)));
     std::fs::write(dir.join("file"), "").unwrap();
     let unusable = config.clone().backups(quick(&dir.join("file")));
     assert_eq!(Node::open(unusable).await.unwrap_err().code().as_str(), "BACKUP_FAILED");
@@ -102,7 +103,8 @@ async fn backups_continue_after_a_lost_quorum_is_recovered() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node = original(dir).await;
-    let (before, time) = (write(&node).await, SystemTime::now());
+    let before = write(&node).await;
+    let time = SystemTime::now();
     node.close().await.unwrap();
     quorumlite::recover_lost_quorum(dir.join("node")).unwrap();
     let node = open(dir, quick(dir)).await;

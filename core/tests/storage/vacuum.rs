@@ -44,7 +44,8 @@ async fn vacuum_shrinks_every_replica_and_keeps_its_content() {
 #[tokio::test(flavor = "multi_thread")]
 async fn vacuum_waits_for_transactions_and_reports_sqlite_errors() {
     let node = Node::open(Config::new(":memory:")).await.unwrap();
-    let (holder, other) = (connect(&node).await, connect(&node).await);
+    let holder = connect(&node).await;
+    let other = connect(&node).await;
     holder.execute("BEGIN IMMEDIATE", ()).await.unwrap();
     holder.execute("CREATE TABLE t AS SELECT 7", ()).await.unwrap();
     let error = holder.execute("VACUUM", ()).await.map(drop).unwrap_err();

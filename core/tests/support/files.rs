@@ -43,9 +43,12 @@ pub fn flip_bit(path: &Path, offset: usize, bit: usize) {
 /// The path and the bytes of every file below `dir`, in order.
 pub fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let entries = fs::read_dir(dir).expect("a folder").map(|it| it.expect("an entry").path());
-    let of = |path: PathBuf| match path.is_dir() {
-        true => contents(&path),
-        false => vec![(path.clone(), fs::read(path).expect("a file"))],
+    let of = |path: PathBuf| {
+        if path.is_dir() {
+            contents(&path)
+        } else {
+            vec![(path.clone(), fs::read(path).expect("a file"))]
+        }
     };
     let mut files: Vec<_> = entries.flat_map(of).collect();
     files.sort();

@@ -40,7 +40,8 @@ impl FreezableDisk {
 
     /// Blocks all writes, and lets the waiting ones through once in each `period`.
     pub fn freeze(&self, period: Duration) -> Freeze {
-        let (path, (stop, stopped)) = (self.path.clone(), channel());
+        let path = self.path.clone();
+        let (stop, stopped) = channel();
         assert!(run("fsfreeze", &["--freeze"], &path));
         let thread = std::thread::spawn(move || {
             loop {

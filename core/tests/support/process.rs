@@ -123,7 +123,9 @@ pub struct Processes {
 impl Processes {
     pub fn start(test: &'static str, count: usize) -> Processes {
         let mut all = Processes::prepare(test, count);
-        (0..count).for_each(|i| all.open(i));
+        for i in 0..count {
+            all.open(i);
+        }
         all
     }
 

@@ -53,7 +53,8 @@ impl Proxy {
         let (silences, silence) = watch::channel(());
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
-                let (target, mut cut) = (target.clone(), cut.clone());
+                let target = target.clone();
+                let mut cut = cut.clone();
                 if *cut.borrow_and_update() {
                     continue;
                 }

@@ -47,7 +47,8 @@ pub async fn assert_waits(future: impl Future) {
 
 /// Starts `statements` in a new session, and checks that they wait.
 pub async fn spawn_waiter(node: &Node, statements: &str) -> JoinHandle<()> {
-    let (session, statements) = (connect(node).await, statements.to_owned());
+    let session = connect(node).await;
+    let statements = statements.to_owned();
     let mut task = tokio::spawn(async move { run(&session, &statements).await });
     assert_waits(&mut task).await;
     task

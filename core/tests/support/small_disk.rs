@@ -42,7 +42,8 @@ fn c_string(bytes: &[u8]) -> CString {
 }
 
 fn mount(path: &Path, options: &str, flags: libc::c_ulong) -> std::io::Result<()> {
-    let (path, options) = (c_string(path.as_os_str().as_bytes()), c_string(options.as_bytes()));
+    let path = c_string(path.as_os_str().as_bytes());
+    let options = c_string(options.as_bytes());
     let tmpfs = c"tmpfs".as_ptr();
     // SAFETY: all are C strings that live until the call returns; tmpfs takes its options as one.
     let done = unsafe { libc::mount(tmpfs, path.as_ptr(), tmpfs, flags, options.as_ptr().cast()) };

@@ -85,7 +85,8 @@ pub fn run() {
     let _inside = runtime.enter();
     let mut pace = interval(Duration::from_secs(1) / dials.parse::<u32>().expect("a number"));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (pace, connections) = (Arc::new(Mutex::new(pace)), Arc::new(AtomicU64::new(0)));
+    let pace = Arc::new(Mutex::new(pace));
+    let connections = Arc::new(AtomicU64::new(0));
     let addresses: Vec<&str> = addresses.split(',').collect();
     let words = nonsense();
     for i in 0..silent + talking {

@@ -40,7 +40,8 @@ impl fmt::Display for Build {
 /// The check that both sides make: both builds must support the feature version of the cluster.
 pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     let ours = local.build();
-    let (me, node) = (local.node_id(), &peer.node_id);
+    let me = local.node_id();
+    let node = &peer.node_id;
     let Some(advice) = advice((&me, &ours), (node, &peer.build)) else { return Ok(()) };
     let refusal = Error::new(
         ErrorCode::ForbiddenVersion,
@@ -59,9 +60,10 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
 
 /// Repeats [`check_compatible`] for an accepted peer, since the cluster's feature version may have risen.
 pub fn recheck_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
-    match peer.build.supports(local.feature_version()) {
-        true => Ok(()),
-        false => check_compatible(local, peer),
+    if peer.build.supports(local.feature_version()) {
+        Ok(())
+    } else {
+        check_compatible(local, peer)
     }
 }
 

@@ -220,7 +220,8 @@ impl Client {
     /// # Errors
     /// `Forbidden` if either side refuses, otherwise `Unavailable`.
     pub async fn link(&self, address: &str) -> Result<Link, Error> {
-        let (pool, limits) = (&self.pool, self.pool.limits.on(Lane::Replica));
+        let pool = &self.pool;
+        let limits = self.pool.limits.on(Lane::Replica);
         let dialling = dial(address, None, pool.tls.as_deref(), &*pool.local, Lane::Replica);
         let dialled = env::timeout(limits.connect, dialling).await;
         let established = dialled.unwrap_or_else(|_| Err(connect_timeout(address)))?;
@@ -292,7 +293,8 @@ impl Client {
         expect: Option<&str>,
         timeout: Duration,
     ) -> Result<Peer, CallError> {
-        let (tls, local) = (self.pool.tls.as_deref(), &*self.pool.local);
+        let tls = self.pool.tls.as_deref();
+        let local = &*self.pool.local;
         let dialling = dial(address, expect, tls, local, Lane::Control);
         let hello = tokio::select! {
             biased;
@@ -316,7 +318,9 @@ impl Client {
     /// Allows connections again, and resets all backoffs.
     pub fn resume(&self) {
         self.pool.suspended.send_replace(false);
-        self.pool.slots.lock().values().for_each(|slot| slot.reset_backoff());
+        for slot in self.pool.slots.lock().values() {
+            slot.reset_backoff();
+        }
     }
 
     pub fn is_suspended(&self) -> bool {
@@ -354,7 +358,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 impl Pool {
     /// Waits for that state. Returns false after a shutdown.
     fn until_suspended(&self, is_suspended: bool) -> impl Future<Output = bool> + Send + use<> {
-        let (mut state, stop) = (self.suspended.subscribe(), self.stop.clone());
+        let mut state = self.suspended.subscribe();
+        let stop = self.stop.clone();
         async move {
             let reached = state.wait_for(|now| *now == is_suspended);
             matches!(stop.run_until_cancelled(reached).await, Some(Ok(_)))
@@ -422,7 +427,9 @@ impl Pool {
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
         state.phase = Phase::Connecting(attempt.clone(), env::now());
         // A separate task, so that the attempt continues if its first caller times out.
-        let (pool, slot, address) = (self.clone(), slot.clone(), address.clone());
+        let pool = self.clone();
+        let slot = slot.clone();
+        let address = address.clone();
         let expect = expect.map(str::to_owned);
         env::spawn_tracked(&self.tasks, async move {
             let result = tokio::select! {

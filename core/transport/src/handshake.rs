@@ -339,7 +339,8 @@ fn check(
 }
 
 fn feature_versions(build: &Build) -> FeatureVersions {
-    let (oldest, newest) = (build.oldest_feature_version, build.newest_feature_version);
+    let oldest = build.oldest_feature_version;
+    let newest = build.newest_feature_version;
     FeatureVersions { oldest, newest, current: build.feature_version }
 }
 

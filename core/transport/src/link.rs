@@ -35,7 +35,8 @@ impl Link {
         closed: CancellationToken,
         tasks: &TaskTracker,
     ) -> Link {
-        let ((send_queue, queue), calls) = (SendQueue::new(&limits), Arc::<Calls>::default());
+        let (send_queue, queue) = SendQueue::new(&limits);
+        let calls = Arc::<Calls>::default();
         let interrupted = closed.clone().cancelled_owned().map(|()| Error::closed());
         let running =
             run(limits, interrupted, address.clone(), calls.clone(), reader, writer, queue);

@@ -170,7 +170,8 @@ pub(super) async fn accept_loop<F, S>(
         }
         match accept().await {
             Ok((tcp, address)) => {
-                (pause, aborted) = (MIN_PAUSE, 0);
+                pause = MIN_PAUSE;
+                aborted = 0;
                 serve(tcp, address);
             }
             // The peer disconnected before it was accepted.

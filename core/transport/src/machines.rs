@@ -52,9 +52,10 @@ pub async fn resolve_service(address: String) -> Vec<String> {
         return vec![address];
     }
     let look_up = async {
-        match is_local_network(&address) {
-            true => local_network::nodes().await,
-            false => srv::nodes(&address).await,
+        if is_local_network(&address) {
+            local_network::nodes().await
+        } else {
+            srv::nodes(&address).await
         }
     };
     // Leave the caller time for the handshakes.
@@ -91,7 +92,8 @@ fn interleave_families(found: impl Iterator<Item = SocketAddr>) -> VecDeque<Sock
     let found: Vec<_> = found.collect();
     let is_first = |at: &SocketAddr| at.is_ipv4() == found[0].is_ipv4();
     let (first, second): (Vec<_>, Vec<_>) = found.iter().copied().partition(is_first);
-    let (mut first, mut second) = (first.into_iter(), second.into_iter());
+    let mut first = first.into_iter();
+    let mut second = second.into_iter();
     let mut ordered = VecDeque::with_capacity(found.len());
     while ordered.len() < found.len() {
         ordered.extend(first.next());

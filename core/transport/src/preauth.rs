@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn a_valid_token_requires_the_secret() {
-        let (ours, theirs) = (TokenKey::new("s"), TokenKey::new("S"));
+        let ours = TokenKey::new("s");
+        let theirs = TokenKey::new("S");
         let token = ours.issue().unwrap();
         assert!(TokenKey::new("s").accepts(&token));
         assert_ne!(ours.issue().unwrap(), token);

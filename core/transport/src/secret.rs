@@ -34,7 +34,9 @@ pub(super) fn configs(secret: &str, accepted: &[String]) -> Result<Configs> {
     };
     let leaf_key = KeyPair::generate_for(&PKCS_ED25519).map_err(|e| failed(&e))?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(leaf_key.serialize_der()));
-    let (mut roots, mut own, mut devices) = (RootCertStore::empty(), None, Vec::new());
+    let mut roots = RootCertStore::empty();
+    let mut own = None;
+    let mut devices = Vec::new();
     for secret in [secret].into_iter().chain(accepted.iter().map(String::as_str)) {
         let signer = authority_key(secret).map_err(|e| failed(&e))?;
         let authority = authority_params().self_signed(&signer).map_err(|e| failed(&e))?;

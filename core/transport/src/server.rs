@@ -243,7 +243,8 @@ impl Shared {
         let (Some(device), Some(tls)) = (&peer.device, &self.tls) else {
             return std::future::pending().await;
         };
-        let (known, mut ended) = (tls.authorities(), self.handler.access_ended(device));
+        let known = tls.authorities();
+        let mut ended = self.handler.access_ended(device);
         while env::timeout(env::coalesced_delay(CHECK_AUTHORITIES), &mut ended).await.is_err()
             && tls.authorities() == known
         {}
@@ -255,7 +256,8 @@ impl Shared {
         address: SocketAddr,
         first_permit: Permit,
     ) -> std::result::Result<(Established, OwnedSemaphorePermit), Rejected> {
-        let (name, tls) = (address.to_string(), self.tls.as_deref());
+        let name = address.to_string();
+        let tls = self.tls.as_deref();
         let opened = first_permit.hold(open(tcp, &name, tls)).await?;
         let permit = self.opened.enter(address.ip());
         permit
@@ -361,8 +363,11 @@ impl Requests {
     }
 
     async fn start(&self, frame: Frame, slot: Option<Slot>) {
-        let (id, method, body) = (frame.id, frame.method, frame.body);
-        let (handler, peer) = (self.shared.handler.clone(), self.peer.clone());
+        let id = frame.id;
+        let method = frame.method;
+        let body = frame.body;
+        let handler = self.shared.handler.clone();
+        let peer = self.peer.clone();
         let max_body = peer.lane.max_body();
         let needs_caller = peer.device.is_some() || handler.cancels_on_disconnect(method);
         let answer = async move { handler.handle(&peer, method, body).await };

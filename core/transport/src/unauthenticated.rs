@@ -201,7 +201,8 @@ mod tests {
     async fn eviction_aborts_unfinished_work() {
         let unauthenticated = Unauthenticated::new(1);
         let mut permits = enter(&unauthenticated, &["10.0.0.1", "10.0.0.1"]);
-        let (second, first) = (permits.pop().unwrap(), permits.pop().unwrap());
+        let second = permits.pop().unwrap();
+        let first = permits.pop().unwrap();
         let ended = first.hold(std::future::pending::<io::Result<()>>()).await;
         assert_eq!(ended.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
         let _third = enter(&unauthenticated, &["10.0.0.1"]);

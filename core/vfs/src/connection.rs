@@ -260,11 +260,13 @@ impl Connection {
 
     fn begin(&mut self, consistency: Consistency, writes: bool) -> Result<()> {
         self.leave_parent();
-        let (mut attempts, mut deadline) = (0, None);
+        let mut attempts = 0;
+        let mut deadline = None;
         loop {
             let begun = self.try_begin(consistency, writes && attempts < EARLY_ATTEMPTS);
             if let Ok(true) = begun {
-                (self.version, self.is_settled) = (self.snapshot.state.version, false);
+                self.version = self.snapshot.state.version;
+                self.is_settled = false;
                 return Ok(());
             }
             self.end_read();
@@ -444,7 +446,8 @@ impl Connection {
         let begun = self.snapshot.begin(self.id, false);
         if self.snapshot.state.version != self.version {
             self.snapshot.end();
-            (self.snapshot.state, self.has_lost_snapshot) = (state, true);
+            self.snapshot.state = state;
+            self.has_lost_snapshot = true;
             begun?;
             return Err(Error::new(
                 ErrorCode::SnapshotLost,
@@ -596,7 +599,8 @@ impl Connection {
         }
         if self.version != self.snapshot.state.version {
             // The cache is valid, but `PRAGMA data_version` must change, which it does when that is dropped.
-            (self.version, self.cache.version) = (self.snapshot.state.version, None);
+            self.version = self.snapshot.state.version;
+            self.cache.version = None;
         }
         self.is_settled = false;
         Ok(true)

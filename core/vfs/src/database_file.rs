@@ -130,9 +130,10 @@ impl DatabaseFile {
             });
             self.check(read, ffi::SQLITE_IOERR_READ)?;
         }
-        match offset + buffer.len() as u64 <= self.size() {
-            true => Ok(()),
-            false => Err(ffi::SQLITE_IOERR_SHORT_READ),
+        if offset + buffer.len() as u64 <= self.size() {
+            Ok(())
+        } else {
+            Err(ffi::SQLITE_IOERR_SHORT_READ)
         }
     }
 
@@ -222,7 +223,8 @@ impl DatabaseFile {
         self.has_committed = true;
         let committed = self.connection.commit(shape, numbers, read, caller.keeps_reading());
         self.check(committed, ffi::SQLITE_IOERR_WRITE)?;
-        (self.shows_wal, self.change_counter) = (header[18] == 2, word(&header, 24));
+        self.shows_wal = header[18] == 2;
+        self.change_counter = word(&header, 24);
         Ok(())
     }
 
@@ -251,7 +253,8 @@ impl DatabaseFile {
         self.end_read();
         self.connection.invalidate_cache();
         // SQLite has also incremented the counter in its cache.
-        (self.wal, self.change_counter) = (None, self.change_counter.wrapping_add(1 << 31));
+        self.wal = None;
+        self.change_counter = self.change_counter.wrapping_add(1 << 31);
     }
 
     pub(crate) fn wal(&mut self) -> std::result::Result<&mut PrivateWal, c_int> {
@@ -280,8 +283,8 @@ impl DatabaseFile {
             // After a spill, SQLite writes the headers of the frames again.
             let Some(frames) = frames.filter(|_| !self.has_committed) else { return Ok(()) };
             self.has_committed = true;
-            let (shape, offsets) =
-                (Shape { page_size, page_count: frames.page_count }, &frames.offsets);
+            let shape = Shape { page_size, page_count: frames.page_count };
+            let offsets = &frames.offsets;
             let read = |number, page: &mut [u8]| wal.read(offsets[&number], page).map(drop);
             self.connection.commit(shape, offsets.keys().copied(), read, caller.keeps_reading())?;
             self.last_frame = frames.last;
@@ -292,8 +295,8 @@ impl DatabaseFile {
 
     /// Takes or releases a lock of the WAL's index, of which `flags` has the kind.
     pub(crate) fn lock_index(&mut self, lock: c_int, flags: c_int, caller: &impl Caller) -> Status {
-        let (takes, is_shared) =
-            (flags & ffi::SQLITE_SHM_LOCK != 0, flags & ffi::SQLITE_SHM_SHARED != 0);
+        let takes = flags & ffi::SQLITE_SHM_LOCK != 0;
+        let is_shared = flags & ffi::SQLITE_SHM_SHARED != 0;
         match lock {
             // A writer changes its read mark when it starts the WAL again.
             FIRST_READ_LOCK..
@@ -358,7 +361,8 @@ impl DatabaseFile {
             // A failed commit has incremented the counter in SQLite's cache.
             self.change_counter = self.change_counter.wrapping_add(2);
         }
-        (self.is_reading, self.prediction) = (true, prediction);
+        self.is_reading = true;
+        self.prediction = prediction;
         Ok(is_stale)
     }
 
@@ -437,7 +441,8 @@ impl DatabaseFile {
 /// Puts a connection's own values into the part of the header that `buffer` has from `offset` on
 /// (<https://www.sqlite.org/fileformat2.html#the_database_header>).
 fn personalize(offset: u64, buffer: &mut [u8], shape: Shape, shows_wal: bool, counter: u32) {
-    let (mode, counter) = ([1 + u8::from(shows_wal); 2], counter.to_be_bytes());
+    let mode = [1 + u8::from(shows_wal); 2];
+    let counter = counter.to_be_bytes();
     let fields: [(usize, &[u8]); 4] =
         [(18, &mode), (24, &counter), (28, &shape.page_count.to_be_bytes()), (92, &counter)];
     for (at, value) in fields.into_iter().flat_map(|(start, values)| (start..).zip(values)) {

@@ -92,8 +92,8 @@ pub(crate) fn split(
     let mut done = 0;
     std::iter::from_fn(move || {
         let at = (done < len).then_some(offset + done as u64)?;
-        let (number, within) =
-            ((at / page_size as u64) as u32 + 1, (at % page_size as u64) as usize);
+        let number = (at / page_size as u64) as u32 + 1;
+        let within = (at % page_size as u64) as usize;
         let start = done;
         done = len.min(start + page_size - within);
         Some((number, within, start..done))

@@ -49,7 +49,8 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     if capture(error) {
         return code;
     }
-    let (path, message) = (path.display().to_string(), error.message());
+    let path = path.display().to_string();
+    let message = error.message();
     let subject = if message.contains(&path) { String::new() } else { format!("{path}: ") };
     print(format!("quorumlite: error: {subject}{message} ({})\n", error.code()));
     code

@@ -37,7 +37,8 @@ const GRACE_TIME: Duration = Duration::from_millis(500);
 
 /// Connects to the process that owns the data directory `dir`.
 pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
-    let (stream, dir) = (connect(dir)?, dir.to_owned());
+    let stream = connect(dir)?;
+    let dir = dir.to_owned();
     Ok(Box::new(Socket { stream, dir, received: Vec::new(), timeout: Duration::ZERO }))
 }
 
@@ -94,7 +95,8 @@ impl Link for Socket {
         if request.timeout_ms > 0 {
             self.timeout = Duration::from_millis(request.timeout_ms);
         }
-        let (frame, mut sent) = (frame(&request), 0);
+        let frame = frame(&request);
+        let mut sent = 0;
         while sent < frame.len() {
             sent += self.wait_for(|it| it.stream.write(&frame[sent..]))?;
         }

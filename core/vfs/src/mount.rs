@@ -143,7 +143,8 @@ impl Mount {
             .and_then(|text| text.parse::<Options>().ok())
             .map(|options| OnceLock::from(options.overridden_by(environment)))
             .unwrap_or_default();
-        let (others, cache) = (RwLock::new(BTreeMap::new()), PerProcess::new());
+        let others = RwLock::new(BTreeMap::new());
+        let cache = PerProcess::new();
         let linked = RwLock::new(BTreeMap::new());
         let mount = Arc::new(Mount {
             places,
@@ -210,7 +211,8 @@ impl Mount {
 
     /// The path at which the VFS opens the database `name`.
     pub fn path(&self, name: &str) -> PathBuf {
-        let (path, _no_fork) = (self.places.paths(name).database, ForkGuard::new());
+        let path = self.places.paths(name).database;
+        let _no_fork = ForkGuard::new();
         if self.places.name_of(&path).is_none() && !self.others.read().contains_key(&path) {
             self.others.write().insert(path.clone(), name.to_owned());
         }
@@ -247,7 +249,8 @@ impl Mount {
     /// Decides which nodes the extension serves: that of the environment and those of this process, or
     /// else any that it [discovers](Mount::discover).
     pub(crate) fn prepare_extension() -> Result<()> {
-        let (named, _no_fork) = (Mount::from_environment()?, ForkGuard::new());
+        let named = Mount::from_environment()?;
+        let _no_fork = ForkGuard::new();
         SEARCHES.fetch_or(MOUNTS.read().iter().all(|mount| mount.strong_count() == 0), SeqCst);
         std::mem::forget(named);
         Ok(())

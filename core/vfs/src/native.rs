@@ -72,7 +72,8 @@ impl Native {
     /// cached, which saves most reads two system calls. [`Native::end_lazily`] must follow.
     pub fn begin_lazily(&mut self) {
         let connection = self.connection();
-        (connection.is_lazy, connection.has_lost_snapshot) = (true, false);
+        connection.is_lazy = true;
+        connection.has_lost_snapshot = false;
     }
 
     /// Returns false if a commit came before that lock. The result of the statement is then invalid even if it
@@ -86,7 +87,8 @@ impl Native {
     /// Sets the receipts of the next commit. If they `are_required`, it goes to the log even without pages.
     pub fn attach(&mut self, receipts: Bytes, are_required: bool) {
         let attachment = &mut self.connection().attachment;
-        (attachment.receipts, attachment.is_required) = (receipts, are_required);
+        attachment.receipts = receipts;
+        attachment.is_required = are_required;
     }
 
     /// Lets the open write transaction end like a read if it has changed nothing.

@@ -42,7 +42,9 @@ impl Prediction {
         let counter = is_in_transaction.then(|| {
             // Without its digits, a statement with literal values is recognized again.
             let mut hasher = DefaultHasher::new();
-            sql.split(u8::is_ascii_digit).for_each(|part| hasher.write(part));
+            for part in sql.split(u8::is_ascii_digit) {
+                hasher.write(part);
+            }
             &COUNTERS[hasher.finish() as usize % COUNTERS.len()]
         });
         let writes = counter.is_some_and(|counter| counter.load(Relaxed) >= WRITE_WEIGHT);

@@ -86,11 +86,14 @@ impl PrivateWal {
         let header = empty_index_header(words[CHANGE].load(Relaxed).wrapping_add(1));
         // The two copies of the header are followed by the number of checkpointed frames.
         let values = header.into_iter().chain(header).chain([0]);
-        words.iter().zip(values).for_each(|(word, value)| word.store(value, Relaxed));
+        for (word, value) in words.iter().zip(values) {
+            word.store(value, Relaxed);
+        }
     }
 
     pub(crate) fn begin_write(&mut self) {
-        (self.earlier_frames, self.last_write) = (self.last_frame() as usize, None);
+        self.earlier_frames = self.last_frame() as usize;
+        self.last_write = None;
     }
 
     /// Discards the frames, as a checkpoint would. SQLite keeps its cache.
@@ -160,7 +163,8 @@ impl PrivateWal {
             return Ok(None);
         };
         let frame_size = frame_size(page_size);
-        let (frame, is_header) = ((offset / frame_size) as usize, offset % frame_size == 0);
+        let frame = (offset / frame_size) as usize;
+        let is_header = offset % frame_size == 0;
         if let (true, [number, page_count, ..]) = (is_header, bytes.as_chunks().0) {
             self.numbers.resize(self.numbers.len().max(frame + 1), 0);
             self.numbers[frame] = u32::from_be_bytes(*number);

@@ -25,7 +25,9 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// Uses other files from now on, which ends the snapshot.
     pub(crate) fn set_files(&mut self, shared: Option<Arc<Reader>>) -> Result<()> {
-        (self.reader, self.is_pinned, self.kept) = (None, false, None);
+        self.reader = None;
+        self.is_pinned = false;
+        self.kept = None;
         self.reader =
             shared.map(|shared| shared.try_clone().map(|own| (own, shared))).transpose()?;
         Ok(())
@@ -43,7 +45,8 @@ impl Snapshot {
     /// was also the previous snapshot, the caller must begin again before it reads a page.
     pub(crate) fn begin(&mut self, id: u64, is_lazy: bool) -> Result<()> {
         self.pending.clear();
-        (self.state, self.kept) = (State::default(), None);
+        self.state = State::default();
+        self.kept = None;
         let mut unchanged = None;
         if let Some((reader, _)) = &mut self.reader {
             unchanged = (is_lazy && !self.is_pinned).then(|| reader.unchanged_position()).flatten();
@@ -67,8 +70,8 @@ impl Snapshot {
     /// Adds the commits up to the head of `grant`. Returns false if they do not continue the snapshot.
     pub(crate) fn overlay(&mut self, mut grant: Grant) -> bool {
         let Some(first) = first_missing(&grant, self.state.version) else { return false };
-        (self.state, self.pending) =
-            (grant.head.unwrap_or_default(), grant.pending.split_off(first));
+        self.state = grant.head.unwrap_or_default();
+        self.pending = grant.pending.split_off(first);
         self.kept = Some(Vec::new());
         true
     }
@@ -159,9 +162,10 @@ impl Pages for Snapshot {
             return Ok(());
         }
         let (reader, _) = self.reader.as_mut().ok_or(Error::NotOpen)?;
-        match number <= reader.shape().page_count {
-            true => reader.read(number, page)?,
-            false => page.fill(0),
+        if number <= reader.shape().page_count {
+            reader.read(number, page)?
+        } else {
+            page.fill(0)
         }
         for change in &self.pending {
             if number > change.result().page_count {

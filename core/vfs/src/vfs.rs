@@ -353,9 +353,12 @@ fn open_database(
         return Err(ffi::SQLITE_CANTOPEN);
     }
     let is_private = path.starts_with(&dir);
-    let create = || match is_private {
-        true => private::create_file(&path, Existing::Keep),
-        false => std::fs::File::create_new(&path),
+    let create = || {
+        if is_private {
+            private::create_file(&path, Existing::Keep)
+        } else {
+            std::fs::File::create_new(&path)
+        }
     };
     let connection = Connection::new(mount, name);
     let must_exist = connection.must_exist;
@@ -385,9 +388,10 @@ fn open_database(
 unsafe extern "C" fn delete(vfs: *mut sqlite3_vfs, name: *const c_char, syncs: c_int) -> c_int {
     // SAFETY: see the top of the file.
     unsafe {
-        match is_private(name) {
-            true => ffi::SQLITE_OK,
-            false => next!(vfs, xDelete(name, syncs), ffi::SQLITE_IOERR_DELETE),
+        if is_private(name) {
+            ffi::SQLITE_OK
+        } else {
+            next!(vfs, xDelete(name, syncs), ffi::SQLITE_IOERR_DELETE)
         }
     }
 }
@@ -401,9 +405,10 @@ unsafe extern "C" fn access(
     // SAFETY: see the top of the file.
     unsafe {
         *result = 0;
-        match is_private(name) {
-            true => ffi::SQLITE_OK,
-            false => next!(vfs, xAccess(name, flags, result), ffi::SQLITE_IOERR_ACCESS),
+        if is_private(name) {
+            ffi::SQLITE_OK
+        } else {
+            next!(vfs, xAccess(name, flags, result), ffi::SQLITE_IOERR_ACCESS)
         }
     }
 }

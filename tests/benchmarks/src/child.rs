@@ -182,12 +182,14 @@ pub fn warm(dir: &Path) {
 /// Waits until a directory's size is stable and returns it.
 pub fn settled_disk_bytes(dir: &Path, timeout: Duration) -> u64 {
     let begin = Instant::now();
-    let (mut size, mut since) = (disk_bytes(dir), Instant::now());
+    let mut size = disk_bytes(dir);
+    let mut since = Instant::now();
     while since.elapsed() < Duration::from_secs(2) && begin.elapsed() < timeout {
         std::thread::sleep(Duration::from_millis(200));
         let now = disk_bytes(dir);
         if now != size {
-            (size, since) = (now, Instant::now());
+            size = now;
+            since = Instant::now();
         }
     }
     size

@@ -174,7 +174,9 @@ impl Connection {
         let mut members = self.ask(CLUSTER, Body::default().word(1)).await?;
         let mut voters = 0;
         for _ in 0..members.word()? {
-            let (_id, _address, role) = (members.word()?, members.text()?, members.word()?);
+            let _id = members.word()?;
+            let _address = members.text()?;
+            let role = members.word()?;
             voters += usize::from(role == VOTER);
         }
         Ok(voters)
@@ -252,7 +254,9 @@ impl Response {
 
     /// Seeks to the value of a one-column result, which must have this type.
     fn first_value(mut self, kind: u8) -> Result<Response> {
-        let (_columns, _name, types) = (self.word()?, self.text()?, self.word()?);
+        let _columns = self.word()?;
+        let _name = self.text()?;
+        let types = self.word()?;
         if types == u64::from(kind) { Ok(self) } else { Err("a row is missing".into()) }
     }
 }

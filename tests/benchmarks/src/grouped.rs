@@ -29,7 +29,8 @@ impl Grouped {
     /// Makes or opens the database in `dir`, with `synchronous=FULL`.
     pub fn open(dir: &Path) -> Result<Grouped> {
         let plain = Plain::open(dir, "full")?;
-        let (writer, (queue, writes)) = (plain.writer()?, mpsc::channel());
+        let writer = plain.writer()?;
+        let (queue, writes) = mpsc::channel();
         std::thread::spawn(move || write(writer, &writes).inspect_err(|e| eprintln!("{e}")));
         Ok(Grouped { plain, queue: Queue(queue) })
     }

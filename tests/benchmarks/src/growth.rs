@@ -73,7 +73,8 @@ pub fn run(words: impl Iterator<Item = String>) -> Result<()> {
     let machine = machine::describe(root.path())?;
     let file = arguments.get("json", String::from("growth.json"))?;
     let all = !AXES.iter().any(|(name, _)| arguments.has(name));
-    let (mut results, begin) = (Results::default(), Instant::now());
+    let mut results = Results::default();
+    let begin = Instant::now();
     for (axis, usual) in AXES.into_iter().filter(|(name, _)| all || arguments.has(name)) {
         let given: Vec<u64> = arguments.list(axis)?;
         let points = if given.is_empty() { usual } else { &given };
@@ -106,7 +107,8 @@ impl Growth {
     }
 
     fn point(&self, axis: &str, at: u64, kept: &mut Option<Instance>) -> Result<Value> {
-        let (one, count) = (System::standalone(1), at as usize);
+        let one = System::standalone(1);
+        let count = at as usize;
         let write = json!({"do": "write", "callers": CALLERS, "leads": true});
         let (system, command) = match axis {
             "ordered" | "random" => return self.size(at, axis == "random", kept),

@@ -201,7 +201,8 @@ impl Caller for One {
     }
 
     async fn stay_open(&mut self, counter: i64) -> Result<()> {
-        let (idle_timeout, total_timeout) = (Duration::from_secs(600), Duration::from_secs(600));
+        let idle_timeout = Duration::from_secs(600);
+        let total_timeout = Duration::from_secs(600);
         let transaction = self.0.begin(TransactionOptions {
             idle_timeout,
             total_timeout,

@@ -124,7 +124,8 @@ impl Results {
         for median in self.medians() {
             let Value::Object(all) = &median else { continue };
             let hidden = |name: &str| ["operations", "whole_seconds"].contains(&name);
-            let (mut what, mut values) = (String::new(), String::new());
+            let mut what = String::new();
+            let mut values = String::new();
             for (name, value) in all {
                 match value {
                     Value::Number(n) if n.is_f64() && !hidden(name) => {

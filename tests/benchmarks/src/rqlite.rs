@@ -45,7 +45,8 @@ impl Rqlite {
         way: &str,
         webhook: Option<&str>,
     ) -> Result<Rqlite> {
-        let (mut servers, mut addresses) = (Servers::default(), Vec::new());
+        let mut servers = Servers::default();
+        let mut addresses = Vec::new();
         for (number, pair) in ports.chunks_exact(2).enumerate() {
             let address = format!("127.0.0.1:{}", pair[0]);
             let mut command = Command::new(program);
@@ -91,7 +92,9 @@ async fn gather(mut http: Http, waiting: Arc<Mutex<mpsc::UnboundedReceiver<Waiti
         }
         let (statements, callers): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
         let result = http.execute(&statements).await.map_err(|e| e.to_string());
-        callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
+        for caller in callers {
+            drop(caller.send(result.clone()));
+        }
     }
 }
 
@@ -192,7 +195,8 @@ impl Http {
 /// Reads the start line and body of an HTTP/1.1 message (RFC 9112, sections 6 and 7.1).
 pub async fn read_message(stream: &mut BufReader<TcpStream>) -> Result<(String, Vec<u8>)> {
     let start_line = read_line(stream).await?;
-    let (mut length, mut chunked) = (0, false);
+    let mut length = 0;
+    let mut chunked = false;
     loop {
         let line = read_line(stream).await?.to_ascii_lowercase();
         match line.split_once(':') {

@@ -71,7 +71,8 @@ pub async fn handle_command(nodes: &[Node], command: &Value) -> Result<Value> {
             Ok(closed_loop(callers, &[], duration, act).await?.report(1))
         }
         "insert" => {
-            let (rows, bytes) = (number("rows", 1).max(1), number("bytes", ROW_BYTES as u64));
+            let rows = number("rows", 1).max(1);
+            let bytes = number("bytes", ROW_BYTES as u64);
             let sql: Arc<str> = format!("{INSERT}{}", ", (?)".repeat(rows - 1)).into();
             let act = move |node: Node, turn: u64| {
                 let values = (0..rows as u64).map(|n| row(bytes, turn * rows as u64 + n).into());

@@ -55,7 +55,8 @@ fn generate(folder: &str) -> Result<String, Box<dyn Error>> {
 fn main() -> Result<(), Box<dyn Error>> {
     let check = std::env::args().any(|argument| argument == "--check");
     for (folder, ..) in FOLDERS {
-        let (path, code) = (format!("{folder}/generated.rs"), generate(folder)?);
+        let path = format!("{folder}/generated.rs");
+        let code = generate(folder)?;
         if fs::read_to_string(&path).is_ok_and(|current| current == code) {
             continue;
         }

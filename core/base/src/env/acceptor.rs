@@ -79,7 +79,9 @@ impl Acceptor {
         let is_taken =
             self.wake_socket.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse);
         let mut bind_attempts = if is_taken { BIND_ATTEMPTS } else { 0 };
-        let (mut until, mut paused_until, mut has_tried) = (env::now(), env::now(), is_taken);
+        let mut until = env::now();
+        let mut paused_until = env::now();
+        let mut has_tried = is_taken;
         loop {
             // The socket closes only when no connection or wake-up is waiting.
             tokio::select! {
@@ -155,8 +157,9 @@ impl Acceptor {
 
 /// Changes the data directory without stopping the node's other tasks if the disk hangs.
 fn may_block(change: impl FnOnce()) {
-    match env::Spawner::current().is_single_threaded() {
-        true => change(),
-        false => tokio::task::block_in_place(change),
+    if env::Spawner::current().is_single_threaded() {
+        change()
+    } else {
+        tokio::task::block_in_place(change)
     }
 }

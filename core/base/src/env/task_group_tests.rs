@@ -35,8 +35,9 @@ async fn the_runtime_runs_the_tasks_that_an_ending_thread_wakes() {
     }
     thread_local!(static LAST: Cell<Option<HelpsOnDrop>> = const { Cell::new(None) });
 
-    let (group, (wake, woken), (done, is_done)) =
-        (TaskGroup::new(), oneshot::channel(), oneshot::channel());
+    let group = TaskGroup::new();
+    let (wake, woken) = oneshot::channel();
+    let (done, is_done) = oneshot::channel();
     group.spawn(async move { done.send(woken.await.is_err()).unwrap() });
     let work = move || {
         // Destructors run in reverse order, so this one comes after those that helping needs.

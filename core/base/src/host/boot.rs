@@ -9,7 +9,8 @@ pub fn id() -> Vec<u8> {
 #[cfg(target_vendor = "apple")]
 pub fn id() -> Vec<u8> {
     let mut id = vec![0_u8; 64];
-    let (name, mut length) = (c"kern.bootsessionuuid".as_ptr(), id.len());
+    let name = c"kern.bootsessionuuid".as_ptr();
+    let mut length = id.len();
     // SAFETY: the name is terminated, the buffer holds `length` bytes, and nothing is set.
     let code = unsafe {
         libc::sysctlbyname(name, id.as_mut_ptr().cast(), &raw mut length, std::ptr::null_mut(), 0)
@@ -29,8 +30,10 @@ pub fn id() -> Vec<u8> {
     let key = w!(
         r"SYSTEM\CurrentControlSet\Control\Session Manager\Memory Management\PrefetchParameters"
     );
-    let (mut id, mut length) = (0_u32, 4);
-    let (place, no_type) = ((&raw mut id).cast(), std::ptr::null_mut());
+    let mut id = 0_u32;
+    let mut length = 4;
+    let place = (&raw mut id).cast();
+    let no_type = std::ptr::null_mut();
     // SAFETY: the names are terminated, and the buffer holds `length` bytes.
     let code = unsafe {
         RegGetValueW(

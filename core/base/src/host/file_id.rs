@@ -55,7 +55,8 @@ impl FileId {
         const { assert!(size_of::<rustix::fs::Statx>() == 256) };
         // SAFETY: all fields of this structure may be 0.
         let mut found: rustix::fs::Statx = unsafe { std::mem::zeroed() };
-        let (flags, wanted) = (libc::AT_EMPTY_PATH, rustix::fs::StatxFlags::INO.bits());
+        let flags = libc::AT_EMPTY_PATH;
+        let wanted = rustix::fs::StatxFlags::INO.bits();
         // SAFETY: as for `fstat`; the name is NUL-terminated. This is a raw system call because old
         // C libraries have no wrapper.
         let code = unsafe {

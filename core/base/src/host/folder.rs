@@ -223,7 +223,8 @@ mod tests {
     #[test]
     fn names_resolve_in_the_directory_that_was_opened() {
         let dir = tempfile::tempdir().unwrap();
-        let (old, moved) = (dir.path().join("data"), dir.path().join("moved"));
+        let old = dir.path().join("data");
+        let moved = dir.path().join("moved");
         fs::create_dir(&old).unwrap();
         let folder = Folder::open(&old).unwrap();
         folder.create_file("a").unwrap().write_all(b"ours").unwrap();

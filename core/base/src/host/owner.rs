@@ -17,7 +17,8 @@ use rustix::process::geteuid;
 
 /// Opens the parent of `path`, if this process is root and the parent is another user's.
 pub(super) fn foreign_parent(path: &Path) -> Option<(File, &OsStr)> {
-    let (parent, name) = (path.parent()?, path.file_name()?);
+    let parent = path.parent()?;
+    let name = path.file_name()?;
     if !geteuid().is_root() || parent.metadata().ok()?.uid() == 0 {
         return None;
     }

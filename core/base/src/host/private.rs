@@ -65,7 +65,8 @@ fn builder() -> DirBuilder {
 
 /// Opens a file to read and write, and creates it if it is missing.
 pub fn create_file(path: &Path, existing: Existing) -> io::Result<File> {
-    let (truncates, is_new) = (existing == Existing::Truncate, existing == Existing::Refuse);
+    let truncates = existing == Existing::Truncate;
+    let is_new = existing == Existing::Refuse;
     #[cfg(unix)]
     if let Some((parent, name)) = owner::foreign_parent(path) {
         let mut flags = OFlags::RDWR | OFlags::CREATE;

@@ -100,8 +100,9 @@ impl PacedWriteBack {
 fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<()> {
     use std::os::fd::AsRawFd;
     let wait = if waits { libc::SYNC_FILE_RANGE_WAIT_AFTER } else { 0 };
-    let (from, bytes, flags) =
-        (from.cast_signed(), bytes.cast_signed(), libc::SYNC_FILE_RANGE_WRITE | wait);
+    let from = from.cast_signed();
+    let bytes = bytes.cast_signed();
+    let flags = libc::SYNC_FILE_RANGE_WRITE | wait;
     // SAFETY: the descriptor is open and the call takes no pointers.
     let call = |flags| unsafe { libc::sync_file_range(file.as_raw_fd(), from, bytes, flags) } == 0;
     if call(flags) {

@@ -58,7 +58,9 @@ impl Exporter {
     pub fn export(&mut self, samples: &[Sample]) {
         let before = std::mem::take(&mut self.gauges);
         with_recorder(|recorder| {
-            samples.iter().for_each(|sample| self.export_one(recorder, sample));
+            for sample in samples.iter() {
+                self.export_one(recorder, sample);
+            }
             for (name, labels) in before.difference(&self.gauges) {
                 recorder.register_gauge(&key(name, labels), &METADATA).set(f64::NAN);
             }

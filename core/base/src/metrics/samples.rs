@@ -114,7 +114,8 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         gauge(status.waiting_entries),
     );
 
-    let (help, held) = ("Age of the oldest write lock on this node.", status.write_lock_held_us);
+    let help = "Age of the oldest write lock on this node.";
+    let held = status.write_lock_held_us;
     add("quorumlite_write_lock_held_seconds", help, seconds(held.unwrap_or(0)));
     let help = "Connections that wait on this node for a write lock.";
     add("quorumlite_write_lock_waiters", help, gauge(status.write_lock_waiters));

@@ -9,9 +9,10 @@ pub fn unquote(token: &str) -> Cow<'_, str> {
         [b'[', .., b']'] => inner().into(),
         [open @ (b'"' | b'`' | b'\''), body @ .., close] if open == close => {
             let quote = &token[..1];
-            match body.contains(open) {
-                true => inner().replace(&quote.repeat(2), quote).into(),
-                false => inner().into(),
+            if body.contains(open) {
+                inner().replace(&quote.repeat(2), quote).into()
+            } else {
+                inner().into()
             }
         }
         _ => token.into(),

@@ -91,7 +91,8 @@ pub fn run(name: &str, mut case: impl FnMut(&mut Random)) {
     let time = number("QUORUMLITE_FUZZ_SECONDS").map_or(DEFAULT_DURATION, Duration::from_secs);
     let only = number("QUORUMLITE_FUZZ_SEED");
     let mut seed = only.unwrap_or_else(|| getrandom::u64().unwrap());
-    let (started, mut cases) = (Instant::now(), 0_u64);
+    let started = Instant::now();
+    let mut cases = 0_u64;
     while started.elapsed() < time {
         let result = catch_unwind(AssertUnwindSafe(|| case(&mut Random(seed))));
         if let Err(panic) = result {

@@ -24,14 +24,17 @@ fn schema(action: &str) -> String {
 fn generated_commits_replay_with_every_action() {
     with_seeds(24, |rng| {
         let mut source = Source::new(&schema(pick(rng, &ACTIONS)));
-        let (replica, mut count) = (Replica::of(&mut source, true), 0);
+        let replica = Replica::of(&mut source, true);
+        let mut count = 0;
         for _ in 0..40 {
             source.conn.execute_batch("BEGIN").unwrap();
             for _ in 0..pick(rng, &[2, 10, 40]) {
                 // The ids of parents are new but not ascending. Mails only decrease and teams keep
                 // their depth, so every cycle includes a post.
                 count += 1;
-                let (id, n, m) = (rng.u32(..100) * 10_000 + count, rng.u8(..20), rng.u8(..20));
+                let id = rng.u32(..100) * 10_000 + count;
+                let n = rng.u8(..20);
+                let m = rng.u8(..20);
                 let mut any = |table: &str| {
                     format!("(SELECT id FROM {table} ORDER BY id * {} % 101 LIMIT 1)", rng.u8(1..))
                 };

@@ -38,7 +38,8 @@ fn columns(conn: &Connection, table: &str) -> (Vec<String>, Vec<String>) {
 
 fn rows(conn: &Connection, table: &str) -> Rows {
     let (all, key) = columns(conn, table);
-    let (all, key) = (all.join(", "), key.join(", "));
+    let all = all.join(", ");
+    let key = key.join(", ");
     query(conn, &format!("SELECT {all} FROM {table} NOT INDEXED ORDER BY {key}"), [])
 }
 
@@ -76,7 +77,8 @@ impl Statements {
         let generated = texts(conn, "SELECT name FROM pragma_table_xinfo(?) WHERE hidden", [table]);
         let fields = (1..).zip(&all).filter(|(_, name)| !generated.contains(name));
         let (marks, names): (Vec<_>, Vec<_>) = fields.map(|(n, c)| (format!("?{n}"), &**c)).unzip();
-        let (marks, names) = (marks.join(", "), names.join(", "));
+        let marks = marks.join(", ");
+        let names = names.join(", ");
         let tests = (all.len() + 1..).zip(&key).map(|(n, name)| format!("{name} = ?{n}"));
         let test = tests.collect::<Vec<_>>().join(" AND ");
         Statements {
@@ -107,14 +109,16 @@ impl Replica {
         conn.pragma_update(None, "foreign_keys", foreign_keys).unwrap();
         let encoding = texts(&source.conn, "PRAGMA encoding", []);
         conn.pragma_update(None, "encoding", &encoding[0]).unwrap();
-        let (replica, changes) = (Replica(conn), source.snapshot());
+        let replica = Replica(conn);
+        let changes = source.snapshot();
         replica.apply(&changes, source);
         replica
     }
 
     /// Checks each old row against its own, and in the end everything against `source`.
     pub fn apply(&self, changes: &[Change], source: &Source) {
-        let (conn, mut tables) = (&self.0, BTreeMap::new());
+        let conn = &self.0;
+        let mut tables = BTreeMap::new();
         for change in changes {
             if let Some(sql) = &change.sql {
                 conn.execute_batch(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
@@ -161,7 +165,8 @@ impl Replica {
         }
         let schema = "SELECT name, sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite%' ORDER BY 1";
         assert_eq!(query(conn, schema, []), query(&source.conn, schema, []));
-        let (own, expected) = (content(conn, "table"), content(&source.conn, "table"));
+        let own = content(conn, "table");
+        let expected = content(&source.conn, "table");
         for (table, rows) in own {
             assert!(rows == expected[&table], "the rows of {table} differ");
         }

@@ -11,7 +11,8 @@ const PAGE: usize = 512;
 
 /// Follows the commits to `new` and back again.
 fn follow(old: &Image, new: &Image, memory: usize) -> Result<()> {
-    let (mut old, mut new) = (old.clone(), new.clone());
+    let mut old = old.clone();
+    let mut new = new.clone();
     let mut map = TableMap::scan(&mut old)?;
     for _ in 0..2 {
         let written = new.written_since(&old);
@@ -29,9 +30,12 @@ fn mutated_pages_give_a_result_or_an_error() {
     with_seeds(6, |rng| {
         let mut source = generate(rng, PAGE);
         source.run("CREATE UNIQUE INDEX i ON parent(lower(w), k DESC) WHERE v IS NULL AND k = 1");
-        (0..25).for_each(|_| change_rows(&source.conn, rng, PAGE));
+        for _ in 0..25 {
+            change_rows(&source.conn, rng, PAGE);
+        }
         source.run("SAVEPOINT s; COMMIT; ALTER TABLE a ADD x INT DEFAULT 1");
-        let (old, mut errors) = (source.image, 0);
+        let old = source.image;
+        let mut errors = 0;
         let count = old.bytes.len() / PAGE;
         for _ in 0..150 {
             let mut new = old.clone();

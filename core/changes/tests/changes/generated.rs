@@ -56,7 +56,9 @@ fn value(rng: &mut Rng, longest: usize) -> Sql {
 }
 
 fn change_schema(conn: &Connection, rng: &mut Rng) {
-    let (t, u, x) = (pick(rng, &TABLES), pick(rng, &TABLES), pick(rng, &["x", "y"]));
+    let t = pick(rng, &TABLES);
+    let u = pick(rng, &TABLES);
+    let x = pick(rng, &["x", "y"]);
     let definition = pick(rng, &DEFINITIONS);
     let script = match rng.u8(..20) {
         0 => format!("DROP TABLE {t}; CREATE TABLE {t}{definition}"),
@@ -95,8 +97,10 @@ fn change_schema(conn: &Connection, rng: &mut Rng) {
 
 /// Many of the statements fail, which is ignored.
 pub fn change_rows(conn: &Connection, rng: &mut Rng, page_size: usize) {
-    let (t, u) = (pick(rng, &["a", "b", "c", "a", "b", "c", "d", "parent"]), pick(rng, &TABLES));
-    let (first, count) = (rng.i64(..150), pick(rng, &[1, 1, 4, 20, 100]));
+    let t = pick(rng, &["a", "b", "c", "a", "b", "c", "d", "parent"]);
+    let u = pick(rng, &TABLES);
+    let first = rng.i64(..150);
+    let count = pick(rng, &[1, 1, 4, 20, 100]);
     let longest = (page_size * 3).min(page_size * 12 / count as usize).min(70_000);
     let some = format!("k + 0 BETWEEN {first} AND {}", first + count);
     let sql = match rng.u8(..24) {
@@ -175,18 +179,22 @@ fn changes_and_written_tables_agree_with_sql() {
             let schema = "SELECT sql FROM sqlite_schema WHERE sql NOTNULL ORDER BY 1";
             (content(conn, "table shadow internal"), texts(conn, schema, []), owners(conn))
         };
-        let (mut seen, mut pages, mut is_ordinary) = (state(&source.conn), BTreeSet::new(), true);
+        let mut seen = state(&source.conn);
+        let mut pages = BTreeSet::new();
+        let mut is_ordinary = true;
         for _ in 0..60 {
-            let (conn, changes_schema) = (&source.conn, rng.u8(..4) == 0);
+            let conn = &source.conn;
+            let changes_schema = rng.u8(..4) == 0;
             if changes_schema && rng.u8(..8) == 0 {
                 let size = pick(rng, &[page_size, page_size, 1024]);
                 conn.execute_batch(&format!("PRAGMA page_size = {size}; VACUUM")).unwrap();
             } else {
                 conn.execute_batch("BEGIN; SAVEPOINT s").unwrap();
                 for _ in 0..pick(rng, &[1, 2, 4, 8]) {
-                    match changes_schema && rng.bool() {
-                        true => change_schema(conn, rng),
-                        false => change_rows(conn, rng, page_size),
+                    if changes_schema && rng.bool() {
+                        change_schema(conn, rng)
+                    } else {
+                        change_rows(conn, rng, page_size)
                     }
                 }
                 conn.execute_batch("COMMIT").unwrap();
@@ -204,8 +212,8 @@ fn changes_and_written_tables_agree_with_sql() {
             if rng.bool() {
                 continue;
             }
-            let (written, now) =
-                (map.update(&mut source.image, &pages).unwrap(), state(&source.conn));
+            let written = map.update(&mut source.image, &pages).unwrap();
+            let now = state(&source.conn);
             assert_eq!(written.schema, seen.1 != now.1);
             for table in seen.0.keys().chain(now.0.keys()) {
                 let owner = if table.starts_with("text_") { "text" } else { table };
@@ -216,7 +224,9 @@ fn changes_and_written_tables_agree_with_sql() {
                 let mut owners = pages.iter().flat_map(|page| [seen.2.get(page), now.2.get(page)]);
                 assert!(owners.any(|owner| owner == Some(table)), "{table} was not written");
             }
-            (seen, pages, is_ordinary) = (now, BTreeSet::new(), true);
+            seen = now;
+            pages = BTreeSet::new();
+            is_ordinary = true;
         }
         Replica::of(&mut source, false);
     });

@@ -66,7 +66,8 @@ pub fn with_startup_folder(
     variables.push((EXTENSION, extension.into()));
     let folder = write_startup_folder(dir, &stored(&variables))?;
     let quoted = |text: String| OsString::from(serde_json::json!(text).to_string());
-    let (preload, library) = (folder.join(PRELOAD).display().to_string(), extension.display());
+    let preload = folder.join(PRELOAD).display().to_string();
+    let library = extension.display();
     // Unlike --import, --require also runs in workers that evaluate a string.
     let node = [OsStr::new("--require"), &quoted(preload.clone())].join(OsStr::new(" "));
     let mut additions = vec![

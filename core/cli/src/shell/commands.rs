@@ -239,8 +239,8 @@ impl Shell {
     }
 
     fn list_databases(&mut self) -> Result<(), Failure> {
-        let (mut names, current) =
-            (self.wait(self.node.stored_databases())?, self.database.as_deref());
+        let mut names = self.wait(self.node.stored_databases())?;
+        let current = self.database.as_deref();
         // It exists only after its first commit.
         if names.is_empty() {
             names.push(MAIN.to_owned());
@@ -272,7 +272,9 @@ impl Shell {
         if self.session.in_transaction() {
             return Err(Failure::usage("this cannot change within a transaction: end it first"));
         }
-        (self.session, self.node, self.options) = (node.session(options.clone())?, node, options);
+        self.session = node.session(options.clone())?;
+        self.node = node;
+        self.options = options;
         Ok(())
     }
 

@@ -10,7 +10,8 @@ pub fn normalize(arguments: Vec<OsString>) -> Vec<OsString> {
     if command.is_none_or(|command| command != "shell") {
         return arguments;
     }
-    let (mut ours, mut options_ended) = (Vec::new(), false);
+    let mut ours = Vec::new();
+    let mut options_ended = false;
     for argument in arguments {
         options_ended |= argument == "--";
         let is_value =

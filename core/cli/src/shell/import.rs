@@ -18,15 +18,19 @@ const BYTES: usize = 8 << 20;
 impl Shell {
     /// Runs `.import [--csv] [--skip N] FILE TABLE`, atomically.
     pub fn import(&mut self, arguments: &[&str]) -> Result<(), Failure> {
-        let (mut is_csv, mut skip) = (false, 0);
+        let mut is_csv = false;
+        let mut skip = 0;
         let mut rest = arguments;
         let (name, table) = loop {
             match rest {
-                ["--csv", others @ ..] => (is_csv, rest) = (true, others),
+                ["--csv", others @ ..] => {
+                    is_csv = true;
+                    rest = others;
+                }
                 ["--skip", count, others @ ..] => {
                     let count = count.parse();
-                    (skip, rest) =
-                        (count.map_err(|_| Failure::usage("--skip takes a number"))?, others);
+                    skip = count.map_err(|_| Failure::usage("--skip takes a number"))?;
+                    rest = others;
                 }
                 [file, table] => break (*file, *table),
                 _ => return Err(Failure::usage("usage: .import [--csv] [--skip N] FILE TABLE")),
@@ -70,7 +74,8 @@ impl Shell {
         let insert = format!("INSERT INTO {} VALUES({marks})", identifier(table));
         let mut uneven = 0;
         loop {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             while batch.len() < ROWS
                 && bytes < BYTES
                 && let Some(row) = next()?

@@ -55,7 +55,8 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     style.column_separator = args.separator.unwrap_or(style.column_separator);
     style.row_separator = args.newline.unwrap_or(style.row_separator);
     style.null = args.nullvalue.unwrap_or_default();
-    let (consistency, timeout) = (args.node.consistency, args.node.timeout);
+    let consistency = args.node.consistency;
+    let timeout = args.node.timeout;
     let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
     if args.database.name.is_some() && args.node.flags.join.is_none() {
         require_database(&args.dir)?;
@@ -90,10 +91,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     };
     let chosen = args.database.name.map_or(Ok(()), |name| shell.use_database(&name));
     let ended = chosen.and_then(|()| shell.run_first(args.init, args.cmd)).and_then(|()| {
-        match is_interactive {
-            true => shell.greet_and_run(),
-            false => shell.run_all(args.commands),
-        }
+        if is_interactive { shell.greet_and_run() } else { shell.run_all(args.commands) }
     });
     let errors = shell.errors;
     let ended = ended.and(shell.output.settle().map_err(Failure::from));
@@ -135,7 +133,8 @@ struct Shell {
 
 impl Shell {
     fn show_version(&mut self) -> io::Result<()> {
-        let (version, sqlite) = (env!("CARGO_PKG_VERSION"), quorumlite::sqlite_version());
+        let version = env!("CARGO_PKG_VERSION");
+        let sqlite = quorumlite::sqlite_version();
         writeln!(self.output, "Quorumlite {version} (SQLite {sqlite})")
     }
 
@@ -184,12 +183,15 @@ impl Shell {
     /// Runs all of `input`, reporting and counting errors. As in `sqlite3`, a command line argument
     /// stops at its first error, since later statements may depend on it.
     fn run(&mut self, mut input: Input) -> Result<(), Failure> {
-        let (errors, is_terminal) = (self.errors, input.is_terminal());
+        let errors = self.errors;
+        let is_terminal = input.is_terminal();
         let is_argument = matches!(input, Input::Argument(_));
         let stops =
             |shell: &Shell| (shell.bail || is_argument) && shell.errors > errors && !is_terminal;
-        let (mut text, mut is_text) = (String::new(), true);
-        let (mut line_number, mut begin) = (0_u64, 0);
+        let mut text = String::new();
+        let mut is_text = true;
+        let mut line_number = 0_u64;
+        let mut begin = 0;
         while !stops(self) {
             let line = match input.next(!text.is_empty(), &self.node)? {
                 Next::Line { text: line, is_text: whole } => {
@@ -346,7 +348,8 @@ impl Shell {
             return Ok(());
         }
         if self.changes {
-            let (changes, total) = (self.session.changes(), self.session.total_changes());
+            let changes = self.session.changes();
+            let total = self.session.total_changes();
             writeln!(self.output, "changes: {changes}   total_changes: {total}")?;
         }
         if self.timer {

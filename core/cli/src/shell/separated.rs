@@ -42,7 +42,8 @@ impl<R: Read> Separated<R> {
             return Ok(None);
         }
         self.taken = 0;
-        let (begin, mut row) = (self.line, Vec::new());
+        let begin = self.line;
+        let mut row = Vec::new();
         loop {
             let (value, has_more) = self.value()?;
             let value = String::from_utf8(value)

@@ -36,7 +36,8 @@ pub async fn bind(address: Option<&str>) -> Result<Option<TcpListener>> {
 
 /// Serves `/active` and `/metrics` until the process exits.
 pub fn serve(listener: TcpListener, node: Node, monitor: &Monitor) {
-    let (intent, condition) = (monitor.intent.subscribe(), monitor.condition.clone());
+    let intent = monitor.intent.subscribe();
+    let condition = monitor.condition.clone();
     let answer = move |path: &str| match path {
         "/active" => match condition.borrow().unfit(&intent.borrow()) {
             None => (StatusCode::OK, "active\n".to_owned()),

@@ -42,7 +42,8 @@ impl HeldNode {
         log_warnings()?;
         let variables = Variables::read()?;
         let replication = Replication::prepare(args, &variables)?;
-        let (dir, listens) = (replication.dir(), variables.node.flags.listen.is_some());
+        let dir = replication.dir();
+        let listens = variables.node.flags.listen.is_some();
         let is_new = !paths::is_data_directory(dir);
         // Opening can take long, and a `run` that starts meanwhile must not become the supervisor.
         let early = listens.then(|| Duty::choose(dir, args, true, port_error)).transpose()?;

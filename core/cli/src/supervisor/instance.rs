@@ -135,7 +135,9 @@ impl Running {
         writers: &mut WriterWatch,
     ) -> End {
         let is_supervised = held.instances().is_some();
-        let (mut is_terminated, mut has_noticed, mut has_killed) = (false, false, false);
+        let mut is_terminated = false;
+        let mut has_noticed = false;
+        let mut has_killed = false;
         loop {
             tokio::select! {
                 exited = self.tree.next() => {

@@ -133,9 +133,10 @@ impl Supervisor<'_> {
 
     async fn run_active(&mut self, is_alone: bool) -> Result<End, Failure> {
         let node_id = self.monitor.condition.borrow().node_id.clone();
-        say(match is_alone {
-            true => format!("active: the command starts on {node_id}"),
-            false => format!("active: the command starts on {node_id}, as on the other machines"),
+        say(if is_alone {
+            format!("active: the command starts on {node_id}")
+        } else {
+            format!("active: the command starts on {node_id}, as on the other machines")
         })
         .await;
         match run_hook("--on-active", &self.args.on_active).await {
@@ -155,9 +156,10 @@ impl Supervisor<'_> {
         if let Some(line) = &self.args.before {
             // The active instance's lock already keeps the other machines out.
             let needs_lock = self.monitor.intent.borrow().fence.is_none();
-            let acquired = match needs_lock {
-                true => self.wait_for_lock(Some(BEFORE_LOCK), Instant::now()).await?,
-                false => Some(None),
+            let acquired = if needs_lock {
+                self.wait_for_lock(Some(BEFORE_LOCK), Instant::now()).await?
+            } else {
+                Some(None)
             };
             let Some(acquired) = acquired else { return Ok(End::Stopped(None)) };
             let end = self.run_command(shell(line), Kind::Before).await;
@@ -237,11 +239,14 @@ impl Backoff {
     /// Records an attempt that has ended for `reason` after `ran`, and says what happens next.
     async fn record(&mut self, reason: &str, ran: Duration) {
         if ran >= STABLE_TIME {
-            (self.failures, self.has_hinted) = (0, false);
+            self.failures = 0;
+            self.has_hinted = false;
         }
         let pause = RETRY_PAUSES[1].min(RETRY_PAUSES[0] * (1 << self.failures.min(16)));
-        (self.until, self.failures) = (Instant::now() + pause, self.failures + 1);
-        let (ran, pause) = (ran.as_secs_f64(), pause.as_secs());
+        self.until = Instant::now() + pause;
+        self.failures += 1;
+        let ran = ran.as_secs_f64();
+        let pause = pause.as_secs();
         say(format!("standby: {reason} after {ran:.1} s; it may run here again in {pause} s"))
             .await;
         if self.failures > 1 && !std::mem::replace(&mut self.has_hinted, true) {

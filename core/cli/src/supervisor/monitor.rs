@@ -84,7 +84,8 @@ impl Monitor {
             file: held.supervisor_file().cloned(),
             next_transfer: (Instant::now(), TRANSFER_PAUSES[0]),
         };
-        let (mut task, mut current) = (JoinSet::new(), intent.subscribe());
+        let mut task = JoinSet::new();
+        let mut current = intent.subscribe();
         task.spawn(async move {
             loop {
                 let (intent, last) = (current.borrow_and_update().clone(), sender.borrow().clone());
@@ -176,7 +177,8 @@ impl Checker {
 
     /// Fills in `now`, and returns why the node cannot serve, if it cannot.
     async fn check_node(&mut self, intent: &Intent, now: &mut Condition) -> Option<String> {
-        let (node, fence) = (&self.node, intent.fence);
+        let node = &self.node;
+        let fence = intent.fence;
         let unlocked = if intent.is_serving { Activity::Unfenced } else { Activity::Standby };
         let activity = fence
             .map(Activity::Fenced)
@@ -233,7 +235,8 @@ impl Checker {
             return;
         }
         self.next_transfer = (Instant::now() + pause, TRANSFER_PAUSES[1].min(pause * 2));
-        let (node, node_id) = (self.node.clone(), status.node_id.clone());
+        let node = self.node.clone();
+        let node_id = status.node_id.clone();
         tokio::spawn(async move { node.transfer_leadership(&node_id, Some(pause)).await });
     }
 }

@@ -25,7 +25,8 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
     require_database(dir)?;
     let target = NodeConnection::open(Config::new(dir).client_only(true))?.once(async |node| {
         let target = choose_target(node, member).await?;
-        let (request, began) = (supervision::request_move(node, &target).await?, Instant::now());
+        let request = supervision::request_move(node, &target).await?;
+        let began = Instant::now();
         while node.status()?.active_node.as_ref() != Some(&target) {
             if began.elapsed() > TIMEOUT {
                 let message =
@@ -44,15 +45,17 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
         }
         Ok(target)
     })?;
-    let text = match json {
-        true => json!({ "active_node": target }).to_string(),
-        false => format!("the application is now active on {target}"),
+    let text = if json {
+        json!({ "active_node": target }).to_string()
+    } else {
+        format!("the application is now active on {target}")
     };
     Ok(writeln!(io::stdout(), "{text}")?)
 }
 
 async fn choose_target(node: &Node, wanted: Option<String>) -> Result<String, Failure> {
-    let (members, status) = (node.members().await?, node.status()?);
+    let members = node.members().await?;
+    let status = node.status()?;
     if let Some(reason) = status.not_serving {
         return Err(Error::new(ErrorCode::NotReady, reason).into());
     }

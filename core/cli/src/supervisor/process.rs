@@ -84,8 +84,8 @@ extern "C" fn on_signal(signal: i32, info: *mut libc::siginfo_t, _: *mut libc::c
     let (sender, code) = unsafe { ((*info).si_pid(), (*info).si_code) };
     // On Linux, a sender outside the container also has the ID 0, but not a positive code.
     let is_from_kernel = sender == 0 && (code > 0 || !cfg!(target_os = "linux"));
-    let (byte, errno) =
-        (signal as u8 | if is_from_kernel { FROM_TERMINAL } else { 0 }, Errno::last());
+    let byte = signal as u8 | if is_from_kernel { FROM_TERMINAL } else { 0 };
+    let errno = Errno::last();
     // SAFETY: the buffer is one valid byte.
     unsafe { libc::write(SIGNAL_SOCKET.load(Relaxed), (&raw const byte).cast(), 1) };
     errno.set();
@@ -116,8 +116,8 @@ impl ProcessTree {
     pub fn spawn(command: &mut Command) -> io::Result<ProcessTree> {
         let (requests, theirs) = UnixStream::pair()?;
         requests.set_nonblocking(true)?;
-        let (replies, socket) =
-            (tokio::net::UnixStream::from_std(requests.try_clone()?)?, theirs.as_raw_fd());
+        let replies = tokio::net::UnixStream::from_std(requests.try_clone()?)?;
+        let socket = theirs.as_raw_fd();
         // SAFETY: it runs between `fork` and `exec`, while `theirs` is open.
         unsafe { command.pre_exec(move || subreaper::fork(socket)) };
         Ok(ProcessTree { subreaper: Some(spawn(command)?), requests, replies, kept_alive: None })

@@ -50,7 +50,8 @@ impl Replication {
             return Err(Error::new(ErrorCode::ConfigDatabases, message));
         };
         // These checks come first, so that a refusal leaves nothing behind.
-        let (places, extension) = (Places::parse(&all)?, hooks::find_extension()?);
+        let places = Places::parse(&all)?;
+        let extension = hooks::find_extension()?;
         variables.config(places.dir(), true)?.validate()?;
         let named = all.iter().flat_map(|place| paths::directories_at(place));
         named.chain(places.directories_beside()).try_for_each(|dir| refuse_older(&dir))?;
@@ -125,10 +126,12 @@ impl Replication {
     /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.
     /// The new files of a command that `is_brief` are adopted at its end.
     pub async fn watch_writers(&self, locks: bool, is_brief: bool) -> WriterWatch {
-        let ((stop, stopped), (failed, failure)) = (mpsc::channel(), oneshot::channel());
+        let (stop, stopped) = mpsc::channel();
+        let (failed, failure) = oneshot::channel();
         #[cfg(target_os = "linux")]
         {
-            let (mount, options) = (self.mount.clone(), self.options);
+            let mount = self.mount.clone();
+            let options = self.options;
             if let Ok(watcher) =
                 spawn_blocking(move || super::unreplicated::Watcher::new(mount, options)).await
             {

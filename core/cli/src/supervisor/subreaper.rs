@@ -73,13 +73,17 @@ fn close_other_descriptors() {
 }
 
 fn serve(command: pid_t) -> ! {
-    let (mut command, mut deadline, mut is_killing) = (Some(command), None, false);
+    let mut command = Some(command);
+    let mut deadline = None;
+    let mut is_killing = false;
     loop {
         reap(&mut command);
         is_killing |= deadline.is_some_and(|deadline| Instant::now() >= deadline);
         if is_killing {
             // Their children are adopted next, so this works its way down the tree.
-            command.into_iter().for_each(|command| send(command, libc::SIGKILL));
+            for command in command {
+                send(command, libc::SIGKILL);
+            }
             for_each_child(|child| send(child, libc::SIGKILL));
             wait(false, Some(KILL_INTERVAL));
         } else if wait(
@@ -130,7 +134,8 @@ fn wait(listens: bool, timeout: Option<Duration>) -> bool {
             libc::FD_SET(SOCKET, &mut readable);
         }
         let time = timeout.map_or(ptr::null(), |timeout| {
-            (time.tv_sec, time.tv_nsec) = (timeout.as_secs() as _, timeout.subsec_nanos() as _);
+            time.tv_sec = timeout.as_secs() as _;
+            time.tv_nsec = timeout.subsec_nanos() as _;
             &raw const time
         });
         let none = ptr::null_mut();
@@ -146,7 +151,8 @@ fn send(child: pid_t, signal: i32) {
 
 /// Reads the list in <https://man7.org/linux/man-pages/man5/proc_tid_children.5.html>, if it exists.
 fn for_each_child(action: impl Fn(pid_t)) {
-    let (mut buffer, mut child) = ([0u8; 4096], 0);
+    let mut buffer = [0u8; 4096];
+    let mut child = 0;
     // SAFETY: the path ends with NUL, and the length is that of the buffer.
     unsafe {
         let file = libc::open(c"/proc/thread-self/children".as_ptr(), libc::O_RDONLY);

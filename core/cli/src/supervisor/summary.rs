@@ -14,7 +14,9 @@ pub async fn print(
     has_peers: bool,
 ) -> Result<()> {
     let status = node.status()?;
-    let (name, role, dir) = (&status.node_id, status.role.as_str(), replication.dir().display());
+    let name = &status.node_id;
+    let role = status.role.as_str();
+    let dir = replication.dir().display();
     let note = match &status.address {
         _ if !node.is_owner() => format!(" (shared with process {})", status.owner_pid),
         _ if status.failures_tolerated.is_none() => " (dial-out replica)".to_owned(),

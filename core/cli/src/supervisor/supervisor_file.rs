@@ -51,7 +51,8 @@ impl SupervisorFile {
     /// Call this as soon as `run` is told to stop, so that the next one becomes the supervisor.
     pub fn release(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        (state.is_locked, state.is_released) = (false, true);
+        state.is_locked = false;
+        state.is_released = true;
         _ = unlock(&self.file);
     }
 

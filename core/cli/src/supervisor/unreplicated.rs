@@ -73,7 +73,9 @@ impl Watcher {
             kept: None,
         };
         let folders = mount.places().existing_folders().take(MAX_FOLDERS);
-        [mount.dir().join(FOLDER)].into_iter().chain(folders).for_each(|it| watcher.watch(it));
+        for it in [mount.dir().join(FOLDER)].into_iter().chain(folders) {
+            watcher.watch(it);
+        }
         watcher
     }
 
@@ -84,7 +86,8 @@ impl Watcher {
     /// # Errors
     /// Why a file that such a program has written cannot be replicated.
     pub fn run(mut self, locks: bool, is_brief: bool, stop: &Receiver<()>) -> Result<(), String> {
-        let (mut held, mut next_search) = (BTreeMap::new(), Instant::now());
+        let mut held = BTreeMap::new();
+        let mut next_search = Instant::now();
         while stop.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let known = self.reported.len();
             self.read_events(false);
@@ -164,7 +167,8 @@ impl Watcher {
 
     /// The node closes a WAL and its checksums a moment apart, so a count is judged one call later.
     fn read_events(&mut self, is_last: bool) {
-        let (mut buffer, mut events) = ([MaybeUninit::uninit(); 4096], Vec::new());
+        let mut buffer = [MaybeUninit::uninit(); 4096];
+        let mut events = Vec::new();
         let Some(mut reader) =
             self.inotify.as_ref().map(|it| inotify::Reader::new(it, &mut buffer))
         else {
@@ -181,7 +185,8 @@ impl Watcher {
                 _ => {}
             }
         }
-        let (mount, mut touched) = (self.mount.clone(), BTreeSet::new());
+        let mount = self.mount.clone();
+        let mut touched = BTreeSet::new();
         let places = mount.places();
         let owner =
             |path: &Path, suffix| places.name_of(Path::new(path.to_str()?.strip_suffix(suffix)?));
@@ -251,7 +256,8 @@ impl Watcher {
                 list(process.join("task")).map(|it| read(it.path().join("children"))).collect();
             lists.split_whitespace().map(|child| Path::new("/proc").join(child)).collect()
         };
-        let (mut processes, mut found) = (children(Path::new("/proc/self")), Vec::new());
+        let mut processes = children(Path::new("/proc/self"));
+        let mut found = Vec::new();
         while let Some(process) = processes.pop() {
             processes.extend(children(&process));
             for descriptor in list(process.join("fd")) {

@@ -72,7 +72,8 @@ impl ProcessTree {
             }
             let mut limits: JOBOBJECT_EXTENDED_LIMIT_INFORMATION = mem::zeroed();
             limits.BasicLimitInformation.LimitFlags = JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE;
-            let (class, size) = (JobObjectExtendedLimitInformation, size_of_val(&limits) as u32);
+            let class = JobObjectExtendedLimitInformation;
+            let size = size_of_val(&limits) as u32;
             SetInformationJobObject(job, class, (&raw const limits).cast(), size);
             OwnedHandle::from_raw_handle(job)
         };
@@ -100,7 +101,8 @@ impl ProcessTree {
         // SAFETY: the handle is open, zeros are a valid result, and the size is its own.
         unsafe {
             let mut found: JOBOBJECT_BASIC_ACCOUNTING_INFORMATION = mem::zeroed();
-            let (class, size) = (JobObjectBasicAccountingInformation, size_of_val(&found) as u32);
+            let class = JobObjectBasicAccountingInformation;
+            let size = size_of_val(&found) as u32;
             let job = self.job.as_raw_handle();
             QueryInformationJobObject(job, class, (&raw mut found).cast(), size, ptr::null_mut());
             found.ActiveProcesses

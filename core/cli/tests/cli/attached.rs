@@ -30,7 +30,8 @@ fn shell(dir: &Path, script: &str) -> (Child, ChildStdin) {
 }
 
 fn wait_for(dir: &Path, field: &str, wanted: impl Into<Value>) {
-    let (begun, wanted) = (Instant::now(), wanted.into());
+    let begun = Instant::now();
+    let wanted = wanted.into();
     while json(on("status --json", dir, ""))[field] != wanted {
         assert!(begun.elapsed() < TEST_TIMEOUT, "{field} is not {wanted}");
     }

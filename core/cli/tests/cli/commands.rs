@@ -57,7 +57,8 @@ fn export_and_import_round_trip() {
     assert_eq!(ask(&third, "SELECT count(*) FROM t"), "2\n");
 
     // A new directory needs no --replace, even after a rejected file.
-    let (fourth, damaged) = (home.path().join("fourth"), home.path().join("damaged.db"));
+    let fourth = home.path().join("fourth");
+    let damaged = home.path().join("damaged.db");
     std::fs::write(&damaged, b"SQLite format 3\0 and nothing else").expect("a file");
     let (status, _, err) = outcome(&run(on("load", &fourth, &damaged.display().to_string()), ""));
     assert_eq!(status, Some(2), "{err}");
@@ -115,7 +116,8 @@ fn a_dump_ends_by_ctrl_c() {
 #[test]
 fn a_replicated_file_or_its_folder_is_refused_with_the_right_path() {
     let project = tempfile::tempdir().expect("a directory");
-    let (file, data) = (project.path().join("app.db"), project.path().join("app.db.quorumlite"));
+    let file = project.path().join("app.db");
+    let data = project.path().join("app.db.quorumlite");
     std::fs::write(&file, "").expect("a file");
     ask(&data, "CREATE TABLE t(a)");
     for command in ["shell", "status"] {

@@ -116,7 +116,8 @@ fn a_single_file_is_the_main_database_and_check_reads_it() {
 #[test]
 fn run_refuses_a_directory_of_version_0_2_unchanged() {
     let folder = plain_files();
-    let (home, old) = (folder.path(), folder.path().join("data/b.db.quorumlite"));
+    let home = folder.path();
+    let old = folder.path().join("data/b.db.quorumlite");
     fs::create_dir(&old).expect("a directory");
     fs::write(old.join("node"), "quorumlite 1\nnode n1\n").expect("a file");
     for places in ["data/b.db", "data/a.db --database data/b.db", "data/"] {
@@ -133,7 +134,8 @@ fn run_refuses_a_directory_of_version_0_2_unchanged() {
 #[test]
 fn run_finds_a_directory_of_version_0_2_anywhere_in_its_places() {
     let folder = plain_files();
-    let (home, old) = (folder.path(), folder.path().join("data/b.db.quorumlite"));
+    let home = folder.path();
+    let old = folder.path().join("data/b.db.quorumlite");
     fs::create_dir(&old).expect("a directory");
     fs::write(old.join("node"), "quorumlite 1\nnode n1\n").expect("a file");
     for place in ["./", "data/*.db", "**/b.db"] {

@@ -46,7 +46,8 @@ pub fn http_url(served: &mut Served) -> String {
 #[test]
 fn serve_reads_the_environment_and_accepts_a_hashed_password() {
     let home = tempfile::tempdir().expect("a directory");
-    let (data, users) = (home.path().join("data"), home.path().join("users.json"));
+    let data = home.path().join("data");
+    let users = home.path().join("users.json");
     assert_eq!(run(quorumlite("hash-password"), "\n").status.code(), Some(2));
     let (_, hash, err) = outcome(&run(quorumlite("hash-password"), "secret\n"));
     assert!(hash.starts_with('$') && !hash.contains("secret"), "{hash}{err}");

@@ -27,9 +27,11 @@ fn server(home: &Path, users: &[&str]) -> Command {
 
 /// The whole response, with its head.
 fn request(url: &str, credentials: &str, route: &str, body: &str) -> String {
-    let (credentials, length) = (BASE64_STANDARD.encode(credentials), body.len());
+    let credentials = BASE64_STANDARD.encode(credentials);
+    let length = body.len();
     let headers = format!("Authorization: Basic {credentials}\r\nContent-Length: {length}\r\n");
-    let (mut stream, mut response) = (send(url, route, &headers), Vec::new());
+    let mut stream = send(url, route, &headers);
+    let mut response = Vec::new();
     stream.write_all(body.as_bytes()).expect("it reads");
     stream.read_to_end(&mut response).expect("a response");
     String::from_utf8_lossy(&response).into_owned()
@@ -63,7 +65,8 @@ fn only_a_user_with_all_permissions_sees_the_url_of_a_webhook() {
 fn wrong_passwords_are_limited_logged_and_counted_without_a_lockout() {
     let home = tempfile::tempdir().expect("a directory");
     let (log, writer) = std::io::pipe().expect("a pipe");
-    let (log, mut command) = (Lines::of(log), server(home.path(), &["query", "status"]));
+    let log = Lines::of(log);
+    let mut command = server(home.path(), &["query", "status"]);
     command.stderr(writer);
     let mut served = Served::spawn(command);
     let url = http_url(&mut served);

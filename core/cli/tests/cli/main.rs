@@ -40,7 +40,8 @@ fn quorumlite(arguments: &str) -> Command {
 fn run(mut command: Command, input: impl AsRef<[u8]>) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program starts");
-    let (mut pipe, input) = (child.stdin.take().expect("a pipe"), input.as_ref().to_vec());
+    let mut pipe = child.stdin.take().expect("a pipe");
+    let input = input.as_ref().to_vec();
     // Write concurrently: the program produces output meanwhile, and may exit without reading
     // everything.
     std::thread::spawn(move || _ = pipe.write_all(&input));

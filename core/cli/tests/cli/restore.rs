@@ -128,11 +128,14 @@ fn a_drill_with_backups_does_not_replace_the_original_until_it_writes() {
 #[test]
 fn every_member_reports_that_the_leader_makes_no_backups() {
     let home = tempfile::tempdir().expect("a directory");
-    let (store, names) = (home.path().join("store"), ["n1", "n2", "n3"]);
-    let (dirs, addresses) =
-        (names.map(|name| home.path().join(name)), names.map(|_| free_address()));
+    let store = home.path().join("store");
+    let names = ["n1", "n2", "n3"];
+    let dirs = names.map(|name| home.path().join(name));
+    let addresses = names.map(|_| free_address());
     let start = |i: usize, has_backups: bool| {
-        let (id, listen, peers) = (names[i], &addresses[i], addresses.join(","));
+        let id = names[i];
+        let listen = &addresses[i];
+        let peers = addresses.join(",");
         let mut options = format!("--node-id {id} --listen {listen} --peers {peers}");
         if has_backups {
             options += &format!(" --backups {} --backup-continuous 0.01", store.display());

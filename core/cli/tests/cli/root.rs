@@ -53,7 +53,8 @@ fn new_files_get_the_owner_of_the_data_directory() {
 
     // A node that starts from a file sends a snapshot to the one that joins.
     fs::remove_dir_all(&first).expect("it is closed");
-    let (first, address) = (service_directory(first).expect("root"), free_address());
+    let first = service_directory(first).expect("root");
+    let address = free_address();
     let store = home.path().join("store");
     let options = format!("--listen {address} --boot {copy} --backups {}", store.display());
     let mut leader = Served::start(&first, &options);

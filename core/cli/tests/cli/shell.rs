@@ -118,8 +118,8 @@ fn the_shell_reads_and_writes_files() {
     let name = |name: &str| dir.path().join(name).display().to_string();
     std::fs::write(name("in.csv"), "id,name\n1,ann\n2,\"b, ob\"\n3\n").expect("a file");
     std::fs::write(name("more.sql"), "INSERT INTO person VALUES (4, 'eve');\n").expect("a file");
-    let (data, [csv, more, out, copy]) =
-        (dir.path().join("data"), ["in.csv", "more.sql", "out.json", "copy.db"].map(name));
+    let data = dir.path().join("data");
+    let [csv, more, out, copy] = ["in.csv", "more.sql", "out.json", "copy.db"].map(name);
     let script = format!(
         ".import {csv} person\n.read {more}\n.backup {copy}\n.mode json\n.once {out}\nSELECT * FROM person;\n\
          .mode list\nSELECT count(*) FROM person;\n.backup {copy}\n"

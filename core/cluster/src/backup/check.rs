@@ -28,9 +28,10 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) fn interval(options: &Backups) -> Duration {
-        match options.is_continuous() {
-            true => MAX_INTERVAL.min(options.continuous * SEGMENTS_PER_CHECK),
-            false => MAX_INTERVAL,
+        if options.is_continuous() {
+            MAX_INTERVAL.min(options.continuous * SEGMENTS_PER_CHECK)
+        } else {
+            MAX_INTERVAL
         }
     }
 
@@ -57,7 +58,8 @@ impl Check {
         }
         let interval = Check::interval(&writer.options);
         if self.running.is_none() && self.ended.is_none_or(|at| env::since(at) >= interval) {
-            let (writer, cancel) = (writer.clone(), Cancel::child([&backups.cancel]));
+            let writer = writer.clone();
+            let cancel = Cancel::child([&backups.cancel]);
             let on_drop = cancel.on_drop();
             let task = async move { cancel.unless(check(&writer, end)).await };
             self.running =

@@ -160,7 +160,8 @@ impl BackupService {
             );
             describe(&Error::invalid(message))
         });
-        let (now, progress) = (self.now(), self.progress.lock());
+        let now = self.now();
+        let progress = self.progress.lock();
         Some(BackupReport {
             index: progress.index,
             base_time: progress.base_time,
@@ -239,7 +240,8 @@ impl BackupService {
         if after >= applied {
             return Ok(());
         }
-        let (found, now) = (self.write_after(after).await?, self.now());
+        let found = self.write_after(after).await?;
+        let now = self.now();
         let mut progress = self.progress.lock();
         // A purged write is at most as old as the last base.
         let purged = if progress.base_time == 0 { now } else { progress.base_time };

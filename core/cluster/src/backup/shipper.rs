@@ -120,13 +120,14 @@ impl Shipper {
 
     /// Uploads until a resync is needed. Returns true if the node is closing.
     async fn lead(&mut self) -> Result<bool> {
-        let (backups, options) = (self.leader.backups.clone(), self.leader.options.clone());
+        let backups = self.leader.backups.clone();
+        let options = self.leader.options.clone();
         backups.note_unarchived().await?;
         // A resync needs a quorum, which a closing cluster may have lost.
         let is_standalone = backups.is_standalone();
         let limit = if is_standalone { &backups.cancel } else { &backups.closing };
-        let (was_closing, applied) =
-            (backups.closing.ended(), backups.consensus.database().applied_index());
+        let was_closing = backups.closing.ended();
+        let applied = backups.consensus.database().applied_index();
         match limit.unless(self.resync()).await {
             Ok(true) => {}
             Ok(false) => {
@@ -188,15 +189,18 @@ impl Shipper {
 
     /// The point up to which this node believes that the store can restore.
     fn restorable(&self) -> Option<Point> {
-        match self.leader.options.is_continuous() {
-            true => self.tip.filter(|_| self.has_base),
-            false => self.base.as_ref().map(|base| base.to),
+        if self.leader.options.is_continuous() {
+            self.tip.filter(|_| self.has_base)
+        } else {
+            self.base.as_ref().map(|base| base.to)
         }
     }
 
     /// Reports `problem` until a new base is stored.
     fn start_over(&mut self, problem: Error) {
-        (self.tip, self.base, self.has_base) = (None, None, false);
+        self.tip = None;
+        self.base = None;
+        self.has_base = false;
         self.leader.backups.reaches(0);
         self.leader
             .backups
@@ -225,7 +229,8 @@ impl Shipper {
         self.leader = BackupWriter { epoch: catalog.next_epoch(), ..leader };
         // Another leader may have pruned what this node uploaded.
         if before != (self.leader.term, self.leader.timeline.clone()) {
-            (self.base, self.has_base) = (None, false);
+            self.base = None;
+            self.has_base = false;
         }
         let expected = self.restorable();
         let latest = expected.map_or_else(|| catalog.latest(), |end| catalog.chain_to(end));
@@ -234,7 +239,8 @@ impl Shipper {
             self.start_over(Error::new(ErrorCode::BackupFailed, message));
             return Ok(true);
         }
-        let (mut base, mut tip) = (None, None);
+        let mut base = None;
+        let mut tip = None;
         if let (Some(first), Some(last)) = (latest.first(), latest.last())
             && archive.is_compatible(first).await?
         {
@@ -247,7 +253,9 @@ impl Shipper {
             tip = (is_ours && options.is_continuous()).then_some(end);
             base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
         }
-        (self.base, self.tip, self.has_base) = (base, tip, tip.is_some());
+        self.base = base;
+        self.tip = tip;
+        self.has_base = tip.is_some();
         Ok(true)
     }
 
@@ -288,7 +296,9 @@ impl Shipper {
                     first = from.index + 1,
                     "the log was purged before it was backed up: a full backup will be made"
                 );
-                (self.tip, self.base, self.has_base) = (None, None, false);
+                self.tip = None;
+                self.base = None;
+                self.has_base = false;
                 break;
             }
             // A later build may not support the entries of an earlier feature version.
@@ -337,7 +347,9 @@ impl Shipper {
             }
         };
         let name = self.leader.name(Kind::Base { made }, to);
-        let (leader, base, ends) = (self.leader.clone(), name.clone(), cancel.clone());
+        let leader = self.leader.clone();
+        let base = name.clone();
+        let ends = cancel.clone();
         // A deposed leader must not overwrite a newer base.
         let upload = async move { leader.upload(&base, copy, &ends, leader.confirm()).await };
         let task = env::spawn_tracked(&backups.tasks, upload.in_current_span());
@@ -350,7 +362,8 @@ impl Shipper {
     async fn end_base(&mut self) {
         let Some(upload) = &mut self.upload else { return };
         let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(task_failed()));
-        let (name, backups) = (upload.name.clone(), self.leader.backups.clone());
+        let name = upload.name.clone();
+        let backups = self.leader.backups.clone();
         self.upload = None;
         if let Err(e) = uploaded {
             self.base = None;

@@ -17,14 +17,14 @@ impl BackupWriter {
     /// has no write of its own. `opened_at` is the applied index when the node opened.
     pub(super) async fn enter_timeline(&mut self, opened_at: u64) -> Result<Option<Catalog>> {
         let backups = self.backups.clone();
-        let (dir, cluster) =
-            (backups.replica.identity.path()?, backups.replica.identity.cluster_hex());
+        let dir = backups.replica.identity.path()?;
+        let cluster = backups.replica.identity.cluster_hex();
         let load =
             move || Ok((TimelineFile::load(&dir, cluster)?, TimelineFile::identity_of(&dir)));
         let (stored, writer) = self.backups.run_blocking(load).await?;
         let is_copy = !stored.writer.is_empty() && stored.writer != writer;
-        let (mut file, is_standalone) =
-            (TimelineFile { writer, ..stored.clone() }, backups.is_standalone());
+        let mut file = TimelineFile { writer, ..stored.clone() };
+        let is_standalone = backups.is_standalone();
         file.origin.take_if(|origin| !is_standalone && origin.reason == Reason::Copy);
         backups.progress.lock().timeline = Some(file.timeline().to_owned());
         let mut catalog = self.archive.catalog(file.timeline()).await?;
@@ -92,7 +92,8 @@ impl BackupWriter {
     }
 
     async fn save(&self, file: &TimelineFile) -> Result<()> {
-        let (replica, text) = (self.backups.replica.clone(), file.to_string());
+        let replica = self.backups.replica.clone();
+        let text = file.to_string();
         self.backups
             .run_blocking(move || replica.identity.save_file(TimelineFile::NAME, &text, true))
             .await

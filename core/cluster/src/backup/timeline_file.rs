@@ -45,8 +45,10 @@ impl TimelineFile {
         index: u64,
     ) -> Result<[u8; 16]> {
         let other = Self::load(directory.path(), hex(old))?.timeline().to_owned();
-        let (id, time) = (related_id(&other)?, microseconds(env::wall_clock()));
-        let (timeline, reason) = (hex(&id), Reason::Restore);
+        let id = related_id(&other)?;
+        let time = microseconds(env::wall_clock());
+        let timeline = hex(&id);
+        let reason = Reason::Restore;
         let file = TimelineFile {
             cluster: timeline.clone(),
             writer: Self::identity_of(directory.path()),

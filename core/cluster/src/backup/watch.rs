@@ -101,7 +101,8 @@ fn adopt(backups: &BackupService, index: u64, base_time: u64) {
 
 /// Follows the polls until the node closes.
 pub(crate) fn start(backups: &Arc<BackupService>) {
-    let (weak, mut polled) = (Arc::downgrade(backups), backups.peers.polled.subscribe());
+    let weak = Arc::downgrade(backups);
+    let mut polled = backups.peers.polled.subscribe();
     let task = async move {
         let mut watch = Watch::default();
         while polled.changed().await.is_ok() {

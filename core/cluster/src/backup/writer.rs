@@ -97,7 +97,8 @@ impl BackupWriter {
 
     /// The index of the last write in `catalog`, or `None` if this node's log lacks that write.
     pub(super) async fn last_shared_write(&self, catalog: &Catalog) -> Result<Option<u64>> {
-        let (consensus, end) = (self.backups.consensus.clone(), catalog.end_point());
+        let consensus = self.backups.consensus.clone();
+        let end = catalog.end_point();
         let Some(indexes) = catalog.indexes_of(end.time) else { return Ok(Some(end.index)) };
         self.backups.run_blocking(move || consensus.export.find_write(end.time, indexes)).await
     }
@@ -161,7 +162,8 @@ impl BackupWriter {
     /// Uploads a base to a folder that has none, unless the log has no write. Its name is new, so
     /// this needs no leadership.
     async fn first_base(&self) -> Result<Option<Point>> {
-        let (consensus, cancel) = (self.backups.consensus.clone(), &self.backups.cancel);
+        let consensus = self.backups.consensus.clone();
+        let cancel = &self.backups.cancel;
         if !self.backups.run_blocking(move || consensus.export.matches_database()).await? {
             return Ok(None);
         }
@@ -199,7 +201,8 @@ impl BackupWriter {
         cancel: &Cancel,
         confirm: impl Future<Output = Result<()>> + Send,
     ) -> Result<()> {
-        let (file, pages) = (copy.file(), copy.pages());
+        let file = copy.file();
+        let pages = copy.pages();
         let assemble = move || {
             verify_image(&file)?;
             let append = || {

@@ -87,7 +87,8 @@ pub(super) fn adopt(folder: &Path, file: &Path) -> Result<()> {
 
 /// The stored identity, or `None` if the directory already has a database.
 pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>> {
-    let (state, log) = (directory.path().join("state"), directory.path().join("log"));
+    let state = directory.path().join("state");
+    let log = directory.path().join("log");
     let stored = directory.identity()?.unwrap_or_default();
     if !stored.booting && stored.cluster_id.is_some() {
         return Ok(None);
@@ -114,7 +115,9 @@ pub(super) fn begin(
     cluster: Option<ClusterId>,
 ) -> Result<()> {
     let path = directory.path();
-    let (made, state, log) = (path.join(FOLDER), path.join("state"), path.join("log"));
+    let made = path.join(FOLDER);
+    let state = path.join("state");
+    let log = path.join("log");
     let node_id = match (&config.node_id, stored.node_id) {
         (Some(id), _) => id.clone(),
         (None, id) if id.is_empty() => random_node_id()?,
@@ -134,8 +137,8 @@ pub(super) fn begin(
     remove(&log)?;
     let from = made.join("state");
     files::rename(&from, &state).map_err(|e| directory_error(&from, e))?;
-    let (from, databases) =
-        (made.join(quorumlite_pages::FOLDER), path.join(quorumlite_pages::FOLDER));
+    let from = made.join(quorumlite_pages::FOLDER);
+    let databases = path.join(quorumlite_pages::FOLDER);
     if from.exists() {
         remove(&databases)?;
         files::rename(&from, &databases).map_err(|e| directory_error(&from, e))?;

@@ -51,8 +51,10 @@ impl Bootstrap {
         wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<()> {
-        let (peers, mut pause) = (&config.peers, MIN_BACKOFF);
-        let (warn_at, mut reported) = (env::now() + JOIN_WAIT, String::new());
+        let peers = &config.peers;
+        let mut pause = MIN_BACKOFF;
+        let warn_at = env::now() + JOIN_WAIT;
+        let mut reported = String::new();
         loop {
             let missing = match self.discover(peers, wanted.import_hash.as_deref()).await? {
                 Discovery::Cluster => {
@@ -143,7 +145,8 @@ impl Bootstrap {
             return Err(only_itself());
         }
         let mut names = BTreeMap::from([(me.to_owned(), instance.clone())]);
-        let (mut discovered, mut missing) = (Vec::new(), Vec::new());
+        let mut discovered = Vec::new();
+        let mut missing = Vec::new();
         for (address, hello) in self.peers.handshake_all(others).await {
             match hello {
                 // Only members announce an address. A joining node already knows the cluster ID.

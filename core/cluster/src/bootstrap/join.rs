@@ -89,7 +89,8 @@ impl Bootstrap {
             let mut handshakes = self.peers.handshake_stream(self.candidates(wanted), deadline);
             let mut refusal = None;
             // A refusal from an address that was not configured, and whether a retry can succeed.
-            let (mut refused_elsewhere, mut is_open) = (None, false);
+            let mut refused_elsewhere = None;
+            let mut is_open = false;
             while let Some((address, hello)) = handshakes.next().await {
                 // Another cluster may now use a member's old address.
                 let decides = hello.is_ok() || !self.is_only_in_membership(&address, wanted);
@@ -104,7 +105,8 @@ impl Bootstrap {
                         if e.code() == ErrorCode::ForbiddenVersion
                             && !self.consensus.is_fresh() =>
                     {
-                        (last, is_open) = (Some(e.context(address)), true);
+                        last = Some(e.context(address));
+                        is_open = true;
                     }
                     Err(e)
                         if matches!(e.kind(), ErrorKind::Forbidden | ErrorKind::Config)
@@ -124,7 +126,8 @@ impl Bootstrap {
                     }
                     Err(e) => {
                         tracing::debug!(address, error = %e, "this node has not joined the cluster yet");
-                        (last, is_open) = (Some(e.context(address)), true);
+                        last = Some(e.context(address));
+                        is_open = true;
                     }
                 }
                 self.replica.check_running()?;
@@ -303,9 +306,10 @@ impl Bootstrap {
             match self.send_join(address, request, deadline).await?.listed {
                 None => return Ok(()),
                 Some(listed) if listed.directory == mine => {
-                    return match listed.votes && !self.consensus.service.is_admitted() {
-                        true => Err(self.replica.identity.lost_log()),
-                        false => Ok(()),
+                    return if listed.votes && !self.consensus.service.is_admitted() {
+                        Err(self.replica.identity.lost_log())
+                    } else {
+                        Ok(())
                     };
                 }
                 // Another directory took the name meanwhile. The next attempt replaces that one.

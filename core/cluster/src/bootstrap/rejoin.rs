@@ -95,7 +95,9 @@ impl Rejoin {
         let mut config = config.clone();
         if let Some(marker) = self.marker() {
             config.join.extend(marker.addresses);
-            (config.role, config.keeps_role, config.takeover) = (marker.role, false, None);
+            config.role = marker.role;
+            config.keeps_role = false;
+            config.takeover = None;
         }
         config
     }
@@ -176,7 +178,8 @@ impl Rejoin {
     }
 
     fn role_in(&self, members: &[MemberEntry]) -> Option<Role> {
-        let (name, directory) = (self.identity.node_id(), self.identity.directory_id());
+        let name = self.identity.node_id();
+        let directory = self.identity.directory_id();
         let is_same = |m: &&MemberEntry| m.info.directory.is_none_or(|id| id == directory);
         let listed = members.iter().find(|m| m.node_id == name).filter(is_same);
         // An interrupted rejoin has not added the new directory yet.
@@ -185,7 +188,8 @@ impl Rejoin {
 
     fn marker(&self) -> Option<Marker> {
         let mut lines = lines(&self.dir.join(REJOIN_MARKER)).into_iter();
-        let (new_id, role) = (unhex(&lines.next()?)?, lines.next()?.parse().ok()?);
+        let new_id = unhex(&lines.next()?)?;
+        let role = lines.next()?.parse().ok()?;
         Some(Marker { new_id, role, addresses: lines.collect() })
     }
 
@@ -201,7 +205,8 @@ impl Rejoin {
     }
 
     fn move_files(&self) -> io::Result<()> {
-        let (damaged, incoming) = (self.dir.join(DAMAGED_DIR), self.dir.join("incoming"));
+        let damaged = self.dir.join(DAMAGED_DIR);
+        let incoming = self.dir.join("incoming");
         files::create_dir_all(&damaged)?;
         files::sync_dir(&self.dir)?;
         for part in PARTS.into_iter().filter(|part| self.dir.join(part).exists()) {
@@ -258,7 +263,8 @@ async fn ask_leader(client: &Client, address: &str) -> Option<Vec<MemberEntry>> 
 }
 
 async fn has_sound_majority(client: &Client, members: &[MemberEntry]) -> bool {
-    let (request, mut pings) = (proto::PingRequest::default(), Vec::new());
+    let request = proto::PingRequest::default();
+    let mut pings = Vec::new();
     for m in members.iter().filter(|m| m.role == Role::Voter) {
         pings.push(call(client, &m.info.address, Some(&m.node_id), Method::Ping, &request));
     }

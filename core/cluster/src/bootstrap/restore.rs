@@ -59,7 +59,8 @@ async fn fill(
             (fetch(&archive, catalog, restore, &made, cancel).await.map(Some), None)
         }
     };
-    let (directory, config) = (directory.clone(), config.clone());
+    let directory = directory.clone();
+    let config = config.clone();
     let begun = blocking(move || {
         let fetched = file.map_or(Ok(()), |file| boot::adopt(&made, &file)).and(fetched);
         let (restored, origin) = match fetched {

@@ -62,9 +62,10 @@ impl Bootstrap {
         // The node stopped while catching up, so its log still describes the member that it
         // replaces.
         if self.consensus.leadership.is_replaying_predecessor() {
-            return match wanted.join.is_empty() {
-                true => Err(needs_join()),
-                false => self.join(&wanted, deadline).await,
+            return if wanted.join.is_empty() {
+                Err(needs_join())
+            } else {
+                self.join(&wanted, deadline).await
             };
         }
         let is_single_node = members.iter().all(|m| m.node_id == me);
@@ -180,7 +181,8 @@ impl Bootstrap {
         if !self.replica.is_behind() || !self.is_only_voter() {
             return;
         }
-        let (this, wanted) = (Arc::downgrade(self), self.wanted(config));
+        let this = Arc::downgrade(self);
+        let wanted = self.wanted(config);
         let task = async move {
             while let Some(this) = this.upgrade().filter(|this| this.replica.stopped().is_none()) {
                 let deadline = env::now() + PUBLISH_TIMEOUT;

@@ -44,7 +44,8 @@ fn step(random: &mut Random) -> proto::Step {
         let length = 16 * random.below(2);
         random.bytes(length)
     };
-    let (rows, error) = (digest(), digest());
+    let rows = digest();
+    let error = digest();
     proto::Step { seed: number(random), rows, error, ..Default::default() }
 }
 

@@ -38,17 +38,19 @@ pub fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[S
 }
 
 fn check_statement(statement: &proto::Statement) -> Result<()> {
-    match statement.named && statement.names.len() != statement.values.len() {
-        true => Err(malformed("a statement")),
-        false => Ok(()),
+    if statement.named && statement.names.len() != statement.values.len() {
+        Err(malformed("a statement"))
+    } else {
+        Ok(())
     }
 }
 
 fn checked_statement(statement: proto::Statement) -> Statement {
     let values = statement.values.into_iter().map(value_from_proto);
-    let params = match statement.named {
-        true => Params::Named(statement.names.into_iter().zip(values).collect()),
-        false => Params::Positional(values.collect()),
+    let params = if statement.named {
+        Params::Named(statement.names.into_iter().zip(values).collect())
+    } else {
+        Params::Positional(values.collect())
     };
     Statement {
         sql: statement.sql,

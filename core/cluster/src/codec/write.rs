@@ -25,7 +25,8 @@ pub fn step_from_proto(step: proto::Step) -> Result<Step> {
         [] => Ok(None),
         bytes => bytes.try_into().map(Some).map_err(|_| malformed("a transaction")),
     };
-    let (error, rows) = (digest(&error)?, digest(&rows)?);
+    let error = digest(&error)?;
+    let rows = digest(&rows)?;
     Ok(Step {
         timestamp_us,
         seed,

@@ -256,7 +256,8 @@ impl Config {
     /// change from one start to the next.
     #[doc(hidden)]
     pub fn digests(&self) -> Vec<(&'static str, Vec<u8>)> {
-        let (http, webhooks) = (&self.http, &self.webhooks);
+        let http = &self.http;
+        let webhooks = &self.webhooks;
         let (secret, certificates) = match self.security().unwrap_or_default() {
             Security::Plain | Security::Token(_) => (None, None),
             Security::Secret(secret, _) => (Some(secret), None),

@@ -29,7 +29,8 @@ impl Decider {
         within(timeout_ms, async {
             consensus.leadership.check_leader()?;
             let gates = self.gates.enter(changed_by(&action, id)?.into_iter().map(|it| (it, true)));
-            let (gates, term) = (gates.await, self.current_term().await?);
+            let gates = gates.await;
+            let term = self.current_term().await?;
             let command =
                 Command { id: Some(id), action: Some(action), fence, ..Command::default() };
             let (commit, result) = self.detach(self.clone().append(command, term, gates)).await?;

@@ -142,8 +142,9 @@ impl Databases {
                 None => self.send_next(&ticket.name, lock, true),
                 // The next holder may not commit.
                 Some(time) if lock.pending.len() == 1 => {
-                    let (this, name, outcome) =
-                        (self.clone(), ticket.name.clone(), outcome.clone());
+                    let this = self.clone();
+                    let name = ticket.name.clone();
+                    let outcome = outcome.clone();
                     self.replica.runtime.spawn(async move {
                         if env::timeout(time + LAST_HOLDER_TIME, result_of(&outcome)).await.is_err()
                         {
@@ -195,25 +196,23 @@ impl Databases {
         let sent = env::now();
         let deadline = members.clone().map(|commit| commit.deadline).fold(sent, Instant::max);
         let (changes, outcomes) = members.map(|it| (it.change.clone(), it.outcome.clone())).unzip();
-        let (this, group) = (
-            self.clone(),
-            Group {
-                name: name.to_owned(),
-                changes,
-                fence,
-                conditions,
-                receipts,
-                skips_read_leases,
-                ends_lease,
-                creates_after,
-                inherited_term: lock.inherited.as_ref().map(|inherited| inherited.term),
-                id,
-                may_use_read_lease,
-                sent,
-                deadline,
-                outcomes,
-            },
-        );
+        let this = self.clone();
+        let group = Group {
+            name: name.to_owned(),
+            changes,
+            fence,
+            conditions,
+            receipts,
+            skips_read_leases,
+            ends_lease,
+            creates_after,
+            inherited_term: lock.inherited.as_ref().map(|inherited| inherited.term),
+            id,
+            may_use_read_lease,
+            sent,
+            deadline,
+            outcomes,
+        };
         let task = async move {
             let outcome = this.commit(&group).await;
             // A refused condition is the caller's business.
@@ -284,7 +283,8 @@ impl Databases {
             if is_chunk { 0 } else { id },
             &mut is_unknown,
         ));
-        let (mut has_skipped, mut applied) = (false, None);
+        let mut has_skipped = false;
+        let mut applied = None;
         let response = loop {
             tokio::select! {
                 biased;
@@ -421,7 +421,8 @@ impl Databases {
             inherited_term: group.inherited_term,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
-        let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
+        let me = (self.replica.node_id(), "");
+        let router = &self.acknowledger.router;
         if self.replica.consensus.leadership.is_leader() && !*is_unknown {
             let skips_read_leases = group.skips_read_leases;
             let decided = self.decider.handle(CommitRequest { skips_read_leases, ..request() });
@@ -432,10 +433,8 @@ impl Databases {
                 _ => *is_unknown = true,
             }
         }
-        let (remote, local) =
-            (Request::new(Method::CommitPages, codec::encode(&request())), || {
-                self.decider.handle(request())
-            });
+        let remote = Request::new(Method::CommitPages, codec::encode(&request()));
+        let local = || self.decider.handle(request());
         let decode = |body| codec::decode(body, "the outcome of a commit");
         router.track_attempts(is_unknown, deadline, remote, local, decode).await
     }
@@ -447,7 +446,8 @@ impl Databases {
             lock.is_decided = false;
             // An answer of the leader has a log index that includes the inherited commits, unless they are lost.
             lock.inherited.take_if(|it| index > 0 || it.outcome.borrow().is_some());
-            (lock.index, lock.moved.0) = (lock.index.max(index), env::now());
+            lock.index = lock.index.max(index);
+            lock.moved.0 = env::now();
             if let Some(cause) = failure {
                 if !lock.pending.is_empty() {
                     self.record_failure(name, cause);

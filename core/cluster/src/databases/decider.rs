@@ -75,8 +75,10 @@ impl Decider {
     /// # Errors
     /// `LEADER_CHANGED`, `SQLITE_FULL`, `BUSY_LIMIT`, `MALFORMED_MESSAGE`, or one whose effect is unknown.
     pub async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
-        let (consensus, read_lease) = (&self.replica.consensus, request.read_lease);
-        let (skips_read_leases, ends_lease) = (request.skips_read_leases, request.ends_lease);
+        let consensus = &self.replica.consensus;
+        let read_lease = request.read_lease;
+        let skips_read_leases = request.skips_read_leases;
+        let ends_lease = request.ends_lease;
         within(request.timeout_ms, async {
             consensus.leadership.check_leader()?;
             let mut subjects =
@@ -85,11 +87,14 @@ impl Decider {
                 subjects.insert(Subject::Database(old_name.database.clone()), true);
             }
             let entered = self.gates.enter(subjects).await;
-            let (term, is_chunk) = (self.current_term().await?, request.id == 0);
+            let term = self.current_term().await?;
+            let is_chunk = request.id == 0;
 
             let decided = self.detach(self.clone().decide(request, term, entered)).await?;
             // The lease still exists after a refusal, or if the commits were too large to pass on.
-            ends_lease.into_iter().for_each(|lease| self.lease_table.end(term, lease, None));
+            if let Some(lease) = ends_lease {
+                self.lease_table.end(term, lease, None);
+            }
             match decided {
                 Decision::Appended(commit) => {
                     if skips_read_leases {
@@ -129,7 +134,8 @@ impl Decider {
 
     /// Waits until this leader has applied all entries of earlier terms, and returns its own.
     pub(crate) async fn current_term(&self) -> Result<u64> {
-        let (consensus, database) = (&self.replica.consensus, self.replica.consensus.database());
+        let consensus = &self.replica.consensus;
+        let database = self.replica.consensus.database();
         self.replica.check_running()?;
         if database.health().get().is_paused() {
             let paused = || not_ready("the leader is not applying the log at the moment");
@@ -151,8 +157,8 @@ impl Decider {
     /// Makes an answer from the applied state as good as one from the log: checks that this node still
     /// leads in `term`, and waits until all reads include that state. Returns its log index.
     pub(crate) async fn confirm(&self, term: u64) -> Result<u64> {
-        let (consensus, index) =
-            (&self.replica.consensus, self.replica.consensus.store().applied());
+        let consensus = &self.replica.consensus;
+        let index = self.replica.consensus.store().applied();
         consensus.reads.read_index().await?;
         consensus.apply.applied().wait_for(|it| *it >= index).await.map_err(|_| Error::closed())?;
         if consensus.leadership.leading_term()? != term {
@@ -182,8 +188,10 @@ impl Decider {
             inherited_term,
             ..
         } = request;
-        let (consensus, store) = (&self.replica.consensus, self.replica.consensus.store());
-        let (base, first) = (store.state(&database), changes.first().cloned());
+        let consensus = &self.replica.consensus;
+        let store = self.replica.consensus.store();
+        let base = store.state(&database);
+        let first = changes.first().cloned();
         let chunks = |first: &Change| store.chunks(&database, first.result().version, UPLOAD_TIME);
         let is_unchecked = InjectedBug::SkipBaseCheck.is_active()
             || InjectedBug::AcceptLostBase.is_active() && ends_lease.is_some();
@@ -221,9 +229,10 @@ impl Decider {
         let growth = self.replica.size_limits().check_growth(base, result)?;
 
         changes.retain(|change| change.state.is_some());
-        let records = match is_chunk || changes.is_empty() {
-            true => Vec::new(),
-            false => self.derive_records(term, &database, &changes).await?,
+        let records = if is_chunk || changes.is_empty() {
+            Vec::new()
+        } else {
+            self.derive_records(term, &database, &changes).await?
         };
         let _gates =
             self.gates.enter(subjects(fence.is_some(), &conditions, &decoded.receipts)).await;
@@ -250,7 +259,8 @@ impl Decider {
             Commits { timestamp_us, changes, id, database, receipts, acknowledgements, records };
         let bytes: usize = commits.changes.iter().map(|change| change.delta.len()).sum();
         let pass_on = ends_lease.filter(|_| bytes <= MAX_PENDING_BYTES).map(|lease| {
-            let (table, changes) = (&self.lease_table, &commits.changes);
+            let table = &self.lease_table;
+            let changes = &commits.changes;
             move || {
                 table.end(term, lease, Some(AppendedCommits { changes: changes.clone(), id, term }))
             }
@@ -323,7 +333,8 @@ impl Decider {
         if receipts.is_empty() || InjectedBug::SkipReceiptCheck.is_active() {
             return Ok(Ok(()));
         }
-        let (consensus, database) = (self.replica.consensus.clone(), database.to_owned());
+        let consensus = self.replica.consensus.clone();
+        let database = database.to_owned();
         let blocks = receipts.iter().any(Lookups::blocks);
         let check = move || {
             let mut lookups =

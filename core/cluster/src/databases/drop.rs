@@ -38,7 +38,8 @@ impl Databases {
         let ticket = self.lock_settled(name, deadline).await?;
         let change = ChangeEncoder::drop(name, existing().ok_or_else(|| names::unknown(name))?)?;
         let receipts = Receipts { forgets_keys: true, drops_database: true, ..Receipts::default() };
-        let (change, receipts) = (Some(change), codec::encode(&receipts));
+        let change = Some(change);
+        let receipts = codec::encode(&receipts);
         let commit = Commit { change, keeps_lock: true, fence, receipts, ..Commit::default() };
         result_of(&self.submit(&ticket, commit, self.timeout)?).await
     }

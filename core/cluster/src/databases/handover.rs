@@ -17,7 +17,8 @@ impl Databases {
     /// Runs until it is dropped, or Raft stops.
     pub(super) async fn hand_over_after_faults(&self) {
         let consensus = &self.replica.consensus;
-        let (mut watch, mut had_fault) = (consensus.leadership.watch_leader(), false);
+        let mut watch = consensus.leadership.watch_leader();
+        let mut had_fault = false;
         loop {
             if !self.leads_other_voters() {
                 if !watch.state_changed().await {

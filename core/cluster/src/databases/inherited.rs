@@ -39,7 +39,9 @@ impl Databases {
             term: commits.term,
             outcome: outcome.clone(),
         });
-        let (this, name, index) = (self.clone(), name.to_owned(), grant.index);
+        let this = self.clone();
+        let name = name.to_owned();
+        let index = grant.index;
         self.replica.runtime.spawn(async move {
             let begun = env::now();
             let index = tokio::select! {
@@ -67,8 +69,10 @@ impl Databases {
     /// Returns the log index of `commits` once this node has applied them. They follow the log index `after`.
     /// `None` means that they are not in the log, or that this node cannot tell.
     async fn find_in_log(&self, name: &str, commits: &AppendedCommits, after: u64) -> Option<u64> {
-        let (replica, consensus) = (&self.replica, &self.replica.consensus);
-        let (first, last) = (commits.changes.first()?, commits.changes.last()?);
+        let replica = &self.replica;
+        let consensus = &self.replica.consensus;
+        let first = commits.changes.first()?;
+        let last = commits.changes.last()?;
         let mut watch = consensus.pages.watch(commits.id);
         let mut index = after;
         // No entry of their term can follow one of a later term.

@@ -94,8 +94,8 @@ struct Queued {
 
 impl LeaseTable {
     pub(super) fn new(replica: &Arc<Replica>, paths: &Arc<NetworkPaths>) -> LeaseTable {
-        let (instance, (state, changed, executing)) =
-            (env::random::u64().unwrap_or(0), Default::default());
+        let instance = env::random::u64().unwrap_or(0);
+        let (state, changed, executing) = Default::default();
         LeaseTable {
             replica: replica.clone(),
             paths: paths.clone(),
@@ -112,7 +112,8 @@ impl LeaseTable {
     /// `LEADER_CHANGED`.
     pub(crate) async fn handle(&self, request: &LeasesRequest) -> Result<LeasesResponse> {
         let consensus = &self.replica.consensus;
-        let (term, deadline) = (consensus.leadership.leading_term()?, env::now() + RENEW_INTERVAL);
+        let term = consensus.leadership.leading_term()?;
+        let deadline = env::now() + RENEW_INTERVAL;
         let mut changed = self.changed.subscribe();
         {
             let mut state = self.state.lock();
@@ -138,7 +139,9 @@ impl LeaseTable {
                 if state.exclude(&faulty) {
                     self.changed.send_replace(());
                 }
-                self.executing.lock().iter().for_each(|name| state.promote(name, self.instance));
+                for name in self.executing.lock().iter() {
+                    state.promote(name, self.instance);
+                }
                 state.has_caught_up |= consensus.database().applied_term() >= Some(term);
                 state.grace = state.grace.filter(|began| self.awaits_reports(&state, *began));
                 let statuses: Vec<_> = request
@@ -203,8 +206,8 @@ impl LeaseTable {
 
     /// Another node that has a lease from this leader.
     pub(super) fn other_holder(&self) -> Option<String> {
-        let (term, state) =
-            (self.replica.consensus.leadership.leading_term().ok()?, self.state.lock());
+        let term = self.replica.consensus.leadership.leading_term().ok()?;
+        let state = self.state.lock();
         let held = state.queues.values().filter_map(VecDeque::front);
         let mut nodes = held
             .filter(|it| it.instance != self.instance)
@@ -392,7 +395,9 @@ impl State {
         let is_queued = |node: &Node| node_ids.contains(&node.node_id) && !node.leases.is_empty();
         let queued: Vec<_> =
             self.nodes.iter().filter(|(_, node)| is_queued(node)).map(|(id, _)| *id).collect();
-        queued.iter().for_each(|instance| self.revoke_leases(*instance));
+        for instance in queued.iter() {
+            self.revoke_leases(*instance);
+        }
         !queued.is_empty()
     }
 
@@ -455,7 +460,8 @@ mod tests {
 
     #[test]
     fn the_leader_gets_every_second_time_slice_and_the_others_keep_their_order() {
-        let (mut state, mut holders) = (State::default(), Vec::new());
+        let mut state = State::default();
+        let mut holders = Vec::new();
         for instance in [1, 2, 3, LEADER] {
             ask(&mut state, instance, 1);
         }

@@ -28,9 +28,11 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 impl Databases {
     /// Runs until it is dropped.
     pub(super) async fn keep_leases(self: &Arc<Self>) {
-        let (mut in_flight, mut sent, mut answered) = (FuturesUnordered::new(), 0, 0);
-        let (mut has_leases, mut leader) =
-            (false, self.replica.consensus.leadership.watch_leader());
+        let mut in_flight = FuturesUnordered::new();
+        let mut sent = 0;
+        let mut answered = 0;
+        let mut has_leases = false;
+        let mut leader = self.replica.consensus.leadership.watch_leader();
         let reports = self.locks.needs_lease && !self.replica.is_dial_out();
         if reports {
             self.locks.leases_changed.notify_one();
@@ -60,7 +62,8 @@ impl Databases {
             if sends {
                 self.tidy_leases();
                 let request = self.leases_request();
-                (sent, has_leases) = (request.sequence, !request.leases.is_empty());
+                sent = request.sequence;
+                has_leases = !request.leases.is_empty();
                 in_flight.push(async move {
                     let at = env::now();
                     let response = self.send_leases(&request, at + LEASE_TIME).await;
@@ -83,7 +86,8 @@ impl Databases {
         request: &LeasesRequest,
         deadline: Instant,
     ) -> Result<LeasesResponse> {
-        let (body, local) = (codec::encode(request), || self.lease_table.handle(request));
+        let body = codec::encode(request);
+        let local = || self.lease_table.handle(request);
         self.acknowledger.router.call_leader(deadline, Method::LeaseDatabases, body, local).await
     }
 
@@ -126,9 +130,11 @@ impl Databases {
                 let is_granted =
                     lease.status == LeaseStatus::Waiting && status != LeaseStatus::Waiting;
                 if is_granted {
-                    (lease.granted, lock.index) = (env::now(), lock.index.max(response.index));
+                    lease.granted = env::now();
+                    lock.index = lock.index.max(response.index);
                 }
-                (lease.status, lease.renewed) = (status, at);
+                lease.status = status;
+                lease.renewed = at;
                 if is_granted {
                     self.inherit(&asked.database, lock, response);
                 }

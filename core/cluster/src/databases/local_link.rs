@@ -29,7 +29,8 @@ impl Databases {
         let databases = Arc::downgrade(self);
         self.mount.set_local(Box::new(move || {
             running(&databases)?;
-            let (databases, session) = (databases.clone(), Some(Session::default()));
+            let databases = databases.clone();
+            let session = Some(Session::default());
             Ok(Box::new(LocalLink { databases, session, reply: None, process: process::id() }))
         }));
     }

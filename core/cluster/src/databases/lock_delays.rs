@@ -57,8 +57,10 @@ mod tests {
 
     /// The share of the time that others wait if every turn of this node delays them by `ms`.
     fn share_of_delays(ms: u64) -> f64 {
-        let (mut delays, start) = (LockDelays::default(), Instant::now());
-        let (mut now, delay) = (start, Duration::from_millis(ms));
+        let mut delays = LockDelays::default();
+        let start = Instant::now();
+        let mut now = start;
+        let delay = Duration::from_millis(ms);
         for _ in 0..1000 {
             now += delays.pause(now) + delay;
             delays.record(Duration::ZERO, delay, now);
@@ -70,7 +72,8 @@ mod tests {
     fn only_repeated_long_delays_cause_pauses() {
         assert_eq!(share_of_delays(50), 1.0);
         assert!(share_of_delays(80) < 0.1 && share_of_delays(150) < 0.051);
-        let (mut delays, now) = (LockDelays::default(), Instant::now());
+        let mut delays = LockDelays::default();
+        let now = Instant::now();
         delays.record(Duration::ZERO, Duration::from_secs(60), now);
         assert_eq!(delays.pause(now), Duration::ZERO);
     }

@@ -164,7 +164,8 @@ impl Locks {
     /// Grants no more locks, and revokes the early ones. Returns whether another process still has one.
     pub(super) fn close(&self) -> bool {
         self.is_closing.store(true, Ordering::Relaxed);
-        let (mut all, mut is_held) = (self.all.lock(), false);
+        let mut all = self.all.lock();
+        let mut is_held = false;
         for lock in all.values_mut() {
             lock.holder.take_if(|holder| self.store.memory().take_early_lock(holder.early));
             is_held |= lock.holder.is_some_and(|holder| holder.thread.is_none());
@@ -184,7 +185,8 @@ impl Locks {
         (number, thread): (u64, Option<ThreadId>),
         patience: Patience,
     ) -> Option<Ticket> {
-        let (granted, start) = (Arc::new(Notify::new()), env::now());
+        let granted = Arc::new(Notify::new());
+        let start = env::now();
         let ticket = Ticket { locks: self.clone(), name: name.to_owned(), number };
         let waiter = Waiter { is_early: patience.is_early, thread, granted: granted.clone() };
         self.change(name, |lock| _ = lock.waiters.insert(number, waiter));
@@ -313,7 +315,8 @@ impl Locks {
             && self.store.memory().applied() >= delays.missed_index
             && delays.pause(env::now()).is_zero()
         {
-            let (id, now) = (self.next_number(), env::now());
+            let id = self.next_number();
+            let now = env::now();
             lock.lease = Some(WriteLease {
                 id,
                 status: LeaseStatus::Waiting,
@@ -527,7 +530,8 @@ impl Drop for Ticket {
         self.locks.change(&self.name, |lock| {
             lock.waiters.remove(&self.number);
             if self.confirm_in(lock) {
-                (lock.holder, lock.moved.0) = (None, env::now());
+                lock.holder = None;
+                lock.moved.0 = env::now();
             }
         });
     }

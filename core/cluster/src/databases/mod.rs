@@ -170,7 +170,8 @@ impl Databases {
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) {
-        let (this, scrub_interval) = (self.clone(), config.check_interval);
+        let this = self.clone();
+        let scrub_interval = config.check_interval;
         let ended = self.ended.clone().drop_guard();
         // An empty group would have to wake the runtime for each commit.
         self.commit_tasks().spawn(self.ended.clone().cancelled_owned());
@@ -242,7 +243,8 @@ impl Databases {
     pub async fn check_key(&self, database: &str, key: Key, deadline: Instant) -> Result<()> {
         let token = self.replica.identity.token();
         let key = token.map_or(key, |it| Key { name: scoped_id(it.device_id, &key.name), ..key });
-        let (consensus, database) = (self.replica.consensus.clone(), database.to_owned());
+        let consensus = self.replica.consensus.clone();
+        let database = database.to_owned();
         let look_up =
             move || consensus.database().used_key(&database, &key, consensus.log_time_us());
         let Some(error) = blocking(look_up).await? else { return Ok(()) };

@@ -64,15 +64,21 @@ impl Decider {
         {
             return Ok(Vec::new());
         }
-        let (this, name, changes) = (self.clone(), database.to_owned(), changes.to_vec());
+        let this = self.clone();
+        let name = database.to_owned();
+        let changes = changes.to_vec();
         let derive = move |stage: Stage<'_>| {
-            let (first, last) = (&changes[0], changes[changes.len() - 1].result());
+            let first = &changes[0];
+            let last = changes[changes.len() - 1].result();
             let mut map =
                 known.filter(|(version, _)| *version == first.base_version).map(|it| it.1);
             let deadline = (first.chunks > 0).then(|| env::now() + CHUNKED_TIME);
-            let check_time = || match deadline.is_some_and(|deadline| env::now() > deadline) {
-                true => Err(feeds::invalid("the commit is too large")),
-                false => Ok(()),
+            let check_time = || {
+                if deadline.is_some_and(|deadline| env::now() > deadline) {
+                    Err(feeds::invalid("the commit is too large"))
+                } else {
+                    Ok(())
+                }
             };
             let mut recorder = Recorder::new(feeds, false, stage);
             let each = |old: &mut dyn Pages, new: &mut dyn Pages, written: &BTreeSet<u32>| {
@@ -132,8 +138,8 @@ impl Decider {
         }
         let derive = move |stage: Stage<'_>| {
             let local = |error: Error| not_ready(error.message());
-            let (store, mut recorder) =
-                (consensus.store(), Recorder::new(vec![feed.clone()], true, stage));
+            let store = consensus.store();
+            let mut recorder = Recorder::new(vec![feed.clone()], true, stage);
             let (mut pages, state) = store.snapshot(&feed.database).map_err(local)?.unzip();
             if state.unwrap_or_default().version != store.state(&feed.database).version {
                 return Err(not_ready("the leader's file of the database is behind: retry later"));
@@ -171,7 +177,8 @@ impl Decider {
     }
 
     async fn stage(&self, term: u64, database: &str, records: Vec<FeedRecords>) -> Result<()> {
-        let (consensus, database) = (&self.replica.consensus, database.to_owned());
+        let consensus = &self.replica.consensus;
+        let database = database.to_owned();
         let commits = Commits {
             timestamp_us: consensus.log_time_us(),
             database,
@@ -189,7 +196,8 @@ fn has_news(end: RecordsEnd) -> bool {
 impl<'a> Recorder<'a> {
     fn new(feeds: Vec<FeedState>, is_snapshot: bool, stage: Stage<'a>) -> Recorder<'a> {
         let recording = |feed: FeedState| {
-            let (last, total_bytes) = (feed.position - feed.start, feed.total_bytes);
+            let last = feed.position - feed.start;
+            let total_bytes = feed.total_bytes;
             let end = RecordsEnd { first: last + 1, last, total_bytes, ..RecordsEnd::default() };
             Recording { feed, writer: RecordWriter::default(), is_snapshot, parts: Vec::new(), end }
         };
@@ -227,8 +235,8 @@ impl<'a> Recorder<'a> {
         let Recording { feed, end, is_snapshot, .. } = &mut self.feeds[at];
         end.last += 1;
         end.total_bytes += (record.len() + RECORD_OVERHEAD) as u64;
-        let (RecordsEnd { first, last: number, total_bytes, .. }, is_snapshot) =
-            (*end, *is_snapshot);
+        let RecordsEnd { first, last: number, total_bytes, .. } = *end;
+        let is_snapshot = *is_snapshot;
         if feed.bytes + total_bytes - feed.total_bytes > feed.max_bytes {
             self.feeds[at].lose();
             return Err(feeds::lost(&self.feeds[at].feed.name));
@@ -247,8 +255,8 @@ impl<'a> Recorder<'a> {
                     .inspect_err(|fault| self.fault = Some(fault.clone()))?;
                 self.bytes = 0;
             }
-            let (continues, changes) =
-                ((part as usize + 1) * PART_BYTES < record.len(), changes.to_vec());
+            let continues = (part as usize + 1) * PART_BYTES < record.len();
+            let changes = changes.to_vec();
             self.bytes += changes.len() + RECORD_OVERHEAD;
             let part = RecordPart {
                 number,
@@ -274,6 +282,7 @@ impl<'a> Recorder<'a> {
 
 impl Recording {
     fn lose(&mut self) {
-        (self.end.is_lost, self.parts) = (true, Vec::new());
+        self.end.is_lost = true;
+        self.parts = Vec::new();
     }
 }

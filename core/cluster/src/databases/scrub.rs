@@ -35,9 +35,12 @@ impl Databases {
         };
         env::sleep(interval.saturating_sub(since).max(interval.min(OVERDUE_DELAY))).await;
         loop {
-            let (this, file, cancel) = (self.clone(), file.clone(), Cancel::new());
+            let this = self.clone();
+            let file = file.clone();
+            let cancel = Cancel::new();
             // Closing cancels the scrub, and waits until it has left the files.
-            let (_on_drop, token) = (cancel.on_drop(), self.sessions.0.token());
+            let _on_drop = cancel.on_drop();
+            let token = self.sessions.0.token();
             let cancel = Cancel::child([&cancel, &self.closing]);
             let scrub = move || {
                 let _token = token;
@@ -55,7 +58,8 @@ impl Databases {
 
     /// Continues after a failure, and returns the first. Blocks.
     fn scrub(&self, cancel: &Cancel) -> Result<()> {
-        let (system, mut damage) = (self.replica.consensus.database(), None);
+        let system = self.replica.consensus.database();
+        let mut damage = None;
         let index = system.applied_index();
         let mut result = system.image().and_then(|image| image.scan(cancel, |_| Ok(())));
         for (name, _) in self.store.catalog() {

@@ -112,8 +112,8 @@ impl Databases {
     /// earlier commits.
     pub(super) async fn lock_settled(&self, name: &str, deadline: Instant) -> Result<Ticket> {
         let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
-        let (request, place) =
-            (Lock { is_early: false, wait_us }, (self.locks.next_number(), None));
+        let request = Lock { is_early: false, wait_us };
+        let place = (self.locks.next_number(), None);
         let ticket = self.lock(name, place, request, (deadline, deadline)).await?.ok_or_else(|| {
             let message = "database is locked: a transaction held its write lock until the timeout. Try again later";
             Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message)
@@ -219,7 +219,8 @@ impl Session {
         databases: &Arc<Databases>,
         request: Request,
     ) -> Option<Reply> {
-        let (timeout_ms, done) = (request.timeout_ms, Reply::default());
+        let timeout_ms = request.timeout_ms;
+        let done = Reply::default();
         let timeout = Duration::from_millis(timeout_ms).min(env::FOREVER);
         let reply = match request.call {
             Some(Call::Unlock(_)) => {
@@ -242,7 +243,9 @@ impl Session {
             }
             Some(Call::AwaitPending(_)) => match &self.predecessor {
                 Some(predecessor) => {
-                    self.user.iter().for_each(|user| databases.send_pending(user.name()));
+                    for user in self.user.iter() {
+                        databases.send_pending(user.name());
+                    }
                     let result = databases.result_within(predecessor.clone(), timeout).await;
                     result.map(|index| Reply { index, ..done })
                 }
@@ -313,7 +316,8 @@ impl Session {
         let access = open.access();
         let Open { database, is_damaged, .. } = open;
         check_name(&database)?;
-        (self.lock, self.user) = (None, Some(databases.store.add_user(&database)));
+        self.lock = None;
+        self.user = Some(databases.store.add_user(&database));
         if is_damaged {
             let name = database.clone();
             // Opening reports the result.

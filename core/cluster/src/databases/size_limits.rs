@@ -58,8 +58,8 @@ impl Databases {
         if self.replica.has_only_copy() && !self.store.has_space(once((u64::MAX, change)), is_low) {
             return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
         }
-        let (old, new) =
-            (self.store.state(&change.database).shape().bytes(), change.result().shape().bytes());
+        let old = self.store.state(&change.database).shape().bytes();
+        let new = change.result().shape().bytes();
         if new / MEASURE_BYTES <= old / MEASURE_BYTES {
             return Ok(());
         }

@@ -44,7 +44,8 @@ impl Databases {
         // The application of `quorumlite run` may enter a network namespace of its own.
         let places = self.store.places();
         let acceptor = Acceptor::bind(places.dir(), SOCKET, !places.is_empty());
-        let (this, (tasks, stop)) = (self.clone(), &self.sessions);
+        let this = self.clone();
+        let (tasks, stop) = &self.sessions;
         let accept = acceptor.run(move |stream| {
             let process = stream.peer_process();
             let stopped = move || process.filter(|it| is_process_stopped(*it));
@@ -62,7 +63,8 @@ impl Databases {
     ) {
         let this = self.clone();
         let run = async move {
-            let (mut session, mut reply) = (Session::default(), None);
+            let mut session = Session::default();
+            let mut reply = None;
             let mut open_write = None;
             loop {
                 let has_lock = session.lock.is_some();
@@ -103,7 +105,8 @@ impl Databases {
     ) -> Option<Arc<u32>> {
         let is_revocable =
             self.locks.needs_lease && !InjectedBug::SuspendedClientKeepsLock.is_active();
-        let (lock, mut before) = (lock.filter(|_| is_revocable)?, None);
+        let lock = lock.filter(|_| is_revocable)?;
+        let mut before = None;
         let process = loop {
             env::sleep(STOP_CHECK_INTERVAL).await;
             let now = lock.is_wanted().then(&stopped).flatten();

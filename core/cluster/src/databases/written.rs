@@ -66,7 +66,8 @@ impl Databases {
     ) -> Result<(u64, Option<BTreeSet<String>>)> {
         let mut changes = self.replica.consensus.apply.applied();
         loop {
-            let (tracker, applied) = (self.tracker(name), *changes.borrow_and_update());
+            let tracker = self.tracker(name);
+            let applied = *changes.borrow_and_update();
             let mut known = tracker.known.clone().lock_owned().await;
             let state = self.store.state(name);
             match known.state {
@@ -74,7 +75,8 @@ impl Databases {
                 // The file is ahead of the log after a restart or a transfer.
                 Some(own) if own == state || own.index > self.store.applied() => {}
                 Some(_) => {
-                    let (store, name) = (self.store.clone(), name.to_owned());
+                    let store = self.store.clone();
+                    let name = name.to_owned();
                     let advance = move || known.advance(&store, &name, &tracker).map(|()| known);
                     known = blocking(advance).await?;
                 }
@@ -129,7 +131,8 @@ impl Tracker {
     /// Removes the notes up to the state `to`, and returns the pages that may differ from those of `from`.
     fn take(&self, from: State, to: State) -> Option<BTreeSet<u32>> {
         let (notes, cost) = &mut *self.notes.lock();
-        let (mut pages, mut reached) = (BTreeSet::new(), Some(from));
+        let mut pages = BTreeSet::new();
+        let mut reached = Some(from);
         for note in notes.drain(..notes.partition_point(|note| note.index <= to.index)) {
             *cost -= CHANGE_COST + note.pages.len();
             let Some(base) = reached.filter(|_| note.index > from.index) else { continue };
@@ -152,7 +155,8 @@ impl Known {
 
     /// Takes a step to the state of the file. Blocks.
     fn advance(&mut self, store: &Store, name: &str, tracker: &Tracker) -> Result<()> {
-        let (from, snapshot) = (self.state.unwrap_or_default(), store.snapshot(name)?);
+        let from = self.state.unwrap_or_default();
+        let snapshot = store.snapshot(name)?;
         let Some((mut pages, to)) = snapshot else {
             self.map = None;
             self.restart(State::default(), store.applied());

@@ -63,7 +63,8 @@ impl DeviceAccess {
             let message = "the member is too far behind to check the token; try again";
             return Err(Error::new(ErrorCode::NotReady, message));
         }
-        let (name, key_hash) = (credential.name.clone(), credential.key_hash());
+        let name = credential.name.clone();
+        let key_hash = credential.key_hash();
         Ok(Device { id: self.token(&name, &key_hash)?.device_id, name, key_hash })
     }
 
@@ -86,7 +87,8 @@ impl DeviceAccess {
 
     /// Registers a connection. The future completes when it must close, and does not keep the node alive.
     pub(crate) fn ended(self: &Arc<Self>, device: Device) -> impl Future<Output = ()> + use<> {
-        let (mut evicted, access) = (self.register(&device), Arc::downgrade(self));
+        let mut evicted = self.register(&device);
+        let access = Arc::downgrade(self);
         let mut changes = self.replica.consensus.database().watch_tokens();
         async move {
             while let Some(left) = access.upgrade().and_then(|access| access.time_left(&device)) {
@@ -105,8 +107,8 @@ impl DeviceAccess {
             open.retain(|connection| !connection.is_closed());
             !open.is_empty()
         });
-        let (open, (connection, evicted)) =
-            (connections.entry(device.id).or_default(), oneshot::channel());
+        let open = connections.entry(device.id).or_default();
+        let (connection, evicted) = oneshot::channel();
         if open.len() == MAX_CONNECTIONS {
             open.remove(0);
         }
@@ -139,10 +141,8 @@ impl DeviceAccess {
     }
 
     fn token(&self, name: &str, key_hash: &[u8]) -> Result<StoredToken> {
-        let (all, now_us) = (
-            self.replica.consensus.database().watch_tokens(),
-            self.replica.consensus.log_time_us(),
-        );
+        let all = self.replica.consensus.database().watch_tokens();
+        let now_us = self.replica.consensus.log_time_us();
         tokens::valid(all.borrow().get(name), key_hash, now_us).cloned()
     }
 }

@@ -68,7 +68,8 @@ pub(super) fn authorize(
                 decode_writes(body)?;
             token.check_covers(&database)?;
             let writes = writes.into_iter().map(|write| stamp(device, write, on_client));
-            let (writes, run_ms) = (writes.collect::<Result<_>>()?, run_ms.min(MAX_RUN_MS));
+            let writes = writes.collect::<Result<_>>()?;
+            let run_ms = run_ms.min(MAX_RUN_MS);
             // Each write from an outbox has its own time to run, for as long as the attempt lasts.
             let timeout_ms = timeout_ms.min(2 * MAX_RUN_MS);
             Ok(encode(&proto::ExecuteRequest {
@@ -85,7 +86,8 @@ pub(super) fn authorize(
             let Some(Command { id, action: Some(Action::Refuse(_)), .. }) = command else {
                 return Err(denied("changing locks, tokens or feeds"));
             };
-            let (id, action) = (Some(scope(device, id, on_client)?), Some(not_applied()));
+            let id = Some(scope(device, id, on_client)?);
+            let action = Some(not_applied());
             let command = Some(Command { id, action, ..Command::default() });
             Ok(encode(&proto::CommandRequest { command, timeout_ms, read_lease: 0 }))
         }
@@ -134,7 +136,8 @@ fn stamp(device: &Device, write: proto::Write, on_client: OnClient<'_>) -> Resul
         None => return Err(malformed("an idempotency key")),
     };
     let id = Some(scope(device, id, on_client)?);
-    let (name, key_hash) = (device.name.clone(), device.key_hash.to_vec());
+    let name = device.name.clone();
+    let key_hash = device.key_hash.to_vec();
     let device = Some(system::Device { id: device.id, name, key_hash });
     let receipt = Some(Receipt { id, key, outbox, device, ..Receipt::default() });
     Ok(proto::Write { receipt, statements, steps, is_http: false })

@@ -32,9 +32,10 @@ pub(crate) async fn lower_indexes(
     }
     // If the token is no longer valid, the connection ends anyway.
     let last = replica.consensus.last_index_for(device).unwrap_or(u64::MAX);
-    match highest <= last {
-        true => answer,
-        false => change_indexes(method, answer, &mut |index| *index = last.min(*index)),
+    if highest <= last {
+        answer
+    } else {
+        change_indexes(method, answer, &mut |index| *index = last.min(*index))
     }
 }
 
@@ -59,7 +60,9 @@ fn change_indexes(
         }
         Method::Command => {
             let mut response: proto::ExecuteResponse = codec::decode(body, "results")?;
-            response.results.iter_mut().for_each(|result| change(&mut result.index));
+            for result in response.results.iter_mut() {
+                change(&mut result.index);
+            }
             codec::encode(&response)
         }
         Method::Execute => {

@@ -68,7 +68,8 @@ impl Tokens {
             index: 0,
         };
         let lifetime_us = expires.map(|lifetime| lifetime.as_micros() as i64);
-        let (key_hash, may_write) = (credential.key_hash().to_vec(), rights == Rights::Write);
+        let key_hash = credential.key_hash().to_vec();
+        let may_write = rights == Rights::Write;
         let token = IssueToken {
             name: name.to_owned(),
             key_hash,

@@ -73,11 +73,13 @@ impl LockFile {
 
     /// The error for a locked directory that cannot be shared.
     pub fn in_use(&self) -> Error {
-        let reason = match self.refuses_clients() {
-            true => "which has no socket or is checking or recovering it",
-            false => "and this call needs exclusive access",
+        let reason = if self.refuses_clients() {
+            "which has no socket or is checking or recovering it"
+        } else {
+            "and this call needs exclusive access"
         };
-        let (dir, holder) = (self.dir.display(), self.holder());
+        let dir = self.dir.display();
+        let holder = self.holder();
         let message = format!(
             "the data directory {dir} is in use by {holder}, {reason}; close it there first"
         );

@@ -358,7 +358,9 @@ mod tests {
         identity.cluster_id = Some(*b"0123456789abcdef");
         data.save_identity(&identity).unwrap();
         assert_eq!(data.identity().unwrap(), Some(identity.clone()));
-        (identity.recovering, identity.is_bootstrap_node, identity.booting) = (true, true, true);
+        identity.recovering = true;
+        identity.is_bootstrap_node = true;
+        identity.booting = true;
         identity.directory_id = *b"fedcba9876543210";
         data.save_identity(&identity).unwrap();
         assert_eq!(data.identity().unwrap(), Some(identity));

@@ -57,7 +57,8 @@ impl Sender {
     /// Runs until the node stops. It may be cancelled at any point.
     pub(super) async fn run(self: Arc<Self>) {
         let mut feeds = self.replica.consensus.database().watch_feeds();
-        let (mut progress, mut backoff) = (Progress::default(), MIN_BACKOFF);
+        let mut progress = Progress::default();
+        let mut backoff = MIN_BACKOFF;
         while self.replica.stopped().is_none() {
             let feed = feeds.borrow_and_update().iter().find(|feed| self.serves(feed)).cloned();
             let Some(feed) = feed.filter(|feed| feed.acknowledged < feed.position) else {
@@ -115,7 +116,9 @@ impl Sender {
     }
 
     async fn send(self: &Arc<Self>, progress: &mut Progress, sealed: u64) -> Result<()> {
-        let (this, after, endpoint) = (self.clone(), progress.delivered, progress.endpoint.take());
+        let this = self.clone();
+        let after = progress.delivered;
+        let endpoint = progress.endpoint.take();
         let prepare = move || -> Result<_> {
             let endpoint = match endpoint {
                 Some(endpoint) => endpoint,
@@ -142,7 +145,8 @@ impl Sender {
     ) -> Result<Option<(Request, u64)>> {
         let mut commits = self.replica.feed_records(&self.name, after, BATCH_BYTES)?;
         commits.retain(|commit| commit.position <= sealed);
-        let (first, last) = (after + 1, after + commits.len() as u64);
+        let first = after + 1;
+        let last = after + commits.len() as u64;
         if commits.first().is_none_or(|commit| commit.position != first) {
             return Ok(None);
         }

@@ -41,7 +41,9 @@ impl Webhooks {
         let mut feeds = self.replica.consensus.database().watch_feeds();
         let mut leader = self.replica.consensus.leadership.watch_leader();
         let cluster = self.replica.identity.cluster_hex();
-        let (this, tracker, stop) = (Arc::downgrade(self), tasks.clone(), stop.clone());
+        let this = Arc::downgrade(self);
+        let tracker = tasks.clone();
+        let stop = stop.clone();
         let task = async move {
             while let Some(this) = this.upgrade() {
                 // Cloned, so that the apply thread does not wait for this task.

@@ -29,7 +29,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs until the node stops.
 pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
     let mut watch = peers.replica.consensus.leadership.watch_leader();
-    let (peers, writes) = (Arc::downgrade(peers), Arc::downgrade(writes));
+    let peers = Arc::downgrade(peers);
+    let writes = Arc::downgrade(writes);
     let task = async move {
         while let Some((peers, writes)) = peers.upgrade().zip(writes.upgrade())
             && peers.replica.stopped().is_none()
@@ -55,7 +56,8 @@ pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
 
 async fn release_if_gone(peers: &Peers, writes: &Writes, claim: &Claim) {
     let leadership = &peers.replica.consensus.leadership;
-    let (began, term) = (env::now(), leadership.term());
+    let began = env::now();
+    let term = leadership.term();
     let is_gone = match env::timeout(HOLDER_TIMEOUT, has_exited(peers, claim)).await {
         Ok(has_exited) => has_exited,
         Err(_) => env::since(began) < HOLDER_TIMEOUT + MAX_LATENESS,
@@ -73,7 +75,8 @@ async fn release_if_gone(peers: &Peers, writes: &Writes, claim: &Claim) {
 /// Returns true once the holder's process has certainly ended, and false once its supervisor
 /// confirms the claim or the claim has been released.
 async fn has_exited(peers: &Peers, claim: &Claim) -> bool {
-    let (replica, membership) = (&peers.replica, &peers.replica.consensus.membership);
+    let replica = &peers.replica;
+    let membership = &peers.replica.consensus.membership;
     loop {
         let claims = replica.consensus.database().leases().claims(&claim.name);
         if replica.stopped().is_some() || claims.iter().all(|now| now.holder != claim.holder) {

@@ -137,7 +137,8 @@ impl Observed {
 
     /// The events for a new subscriber.
     fn initial_events(&self) -> Vec<Event> {
-        let (members, repairs) = (self.members.clone(), self.repairs);
+        let members = self.members.clone();
+        let repairs = self.repairs;
         let before = Observed { members, repairs, ..Observed::default() };
         before.diff(self)
     }

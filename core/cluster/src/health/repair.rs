@@ -41,7 +41,8 @@ impl Repair {
     /// Repairs until the node stops.
     pub(crate) fn start(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
         let span = tracing::info_span!("cluster", node = self.consensus.node_id());
-        let (this, stop) = (self.clone(), stop.clone());
+        let this = self.clone();
+        let stop = stop.clone();
         let task = async move {
             tokio::select! {
                 biased;
@@ -64,7 +65,9 @@ impl Repair {
 
     async fn repair_when_needed(&self) {
         let health = self.consensus.database().health();
-        let (mut condition, mut attempts, mut next) = (health.watch(), 0_u32, env::now());
+        let mut condition = health.watch();
+        let mut attempts = 0_u32;
+        let mut next = env::now();
         while condition.wait_for(|now| now.damage.is_some()).await.is_ok() {
             self.observer.observe();
             if self.consensus.leadership.is_leader() {

@@ -97,7 +97,8 @@ async fn hand_over(peers: &Peers) {
 async fn fast_majority(peers: &Peers) -> Option<(String, u64)> {
     let own = peers.own_vitals().applied_index;
     peers.poll_all().await;
-    let (voters, mut health) = (peers.replica.consensus.membership.voter_ids(), peers.health());
+    let voters = peers.replica.consensus.membership.voter_ids();
+    let mut health = peers.health();
     let is_fast = |vitals: &Vitals| vitals.has_fast_disk() && vitals.applied_index >= own;
     let fast = |id: &String| {
         let answer = health.remove(id)?.filter(|it| !it.impaired && is_fast(&it.vitals))?;

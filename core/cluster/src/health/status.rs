@@ -83,7 +83,8 @@ impl Reporter {
         let members = self.known_members();
         let role = members.iter().find(|m| m.node_id == self.replica.node_id()).map(|m| m.role);
         let build = self.replica.identity.build();
-        let (backups, usage) = (self.backups.status(), database.usage());
+        let backups = self.backups.status();
+        let usage = database.usage();
         let base_time = backups.as_ref().map(|report| report.base_time).filter(|time| *time != 0);
         let problems = self.peers.problems();
         let tolerance = Tolerance::of(self.consensus.membership.voter_sets(), |id| {
@@ -157,9 +158,10 @@ impl Reporter {
     /// Whether this voter responds and can store entries. A member that has not been polled yet
     /// counts, because that poll is about to happen.
     fn is_working(&self, member: &Member) -> bool {
-        let is_impaired = match member.node_id == self.replica.node_id() {
-            true => self.peers.is_impaired(),
-            false => self.peers.answer(&member.node_id).is_some_and(|answer| answer.impaired),
+        let is_impaired = if member.node_id == self.replica.node_id() {
+            self.peers.is_impaired()
+        } else {
+            self.peers.answer(&member.node_id).is_some_and(|answer| answer.impaired)
         };
         member.reachable != Some(false) && !is_impaired
     }
@@ -183,7 +185,8 @@ impl Reporter {
 
     fn clock_warning(&self, members: &[Member]) -> Option<String> {
         let database = self.consensus.database();
-        let (recorded_us, now_us) = (database.timestamp_us(), self.consensus.clock().now_us());
+        let recorded_us = database.timestamp_us();
+        let now_us = self.consensus.clock().now_us();
         clock_warning::of_members(self.replica.node_id(), members).or_else(|| {
             let leader = self.observer.leader_of(database.timestamp_term());
             clock_warning::of_log(recorded_us, now_us, leader)
@@ -238,9 +241,10 @@ impl Reporter {
             };
             Member {
                 application: application.map(str::to_owned),
-                has_read_lease: match me {
-                    true => self.replica.memory().read_lease.index().is_some(),
-                    false => answer.is_some_and(|a| a.has_read_lease),
+                has_read_lease: if me {
+                    self.replica.memory().read_lease.index().is_some()
+                } else {
+                    answer.is_some_and(|a| a.has_read_lease)
                 },
                 reachable: if me { Some(true) } else { asked.map(Option::is_some) },
                 applied_index: if me {

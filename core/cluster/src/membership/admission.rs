@@ -47,7 +47,9 @@ impl MembershipService {
             return self.remove_predecessor(request, index).await;
         }
         let id = &request.node_id;
-        let (mut was_member, mut stored, mut has_waited) = (false, false, false);
+        let mut was_member = false;
+        let mut stored = false;
+        let mut has_waited = false;
         loop {
             let seen = self.consensus.membership.current_membership().await?;
             let present = seen.find(id);
@@ -76,7 +78,8 @@ impl MembershipService {
                 if let Some(at) =
                     self.consensus.membership.change_members(&seen, vec![change]).await?
                 {
-                    (index, was_member) = (at, true);
+                    index = at;
+                    was_member = true;
                 }
                 continue;
             };
@@ -85,9 +88,10 @@ impl MembershipService {
                 let info = MemberInfo { joining: false, awaits_vote, ..info.clone() };
                 MemberChange::Set(id.clone(), info)
             };
-            let lost_voter = match info.joining {
-                true => self.lost_at(&info.address, Role::Voter, &seen).await,
-                false => None,
+            let lost_voter = if info.joining {
+                self.lost_at(&info.address, Role::Voter, &seen).await
+            } else {
+                None
             };
             let changes = match (info.wanted, member.role) {
                 // The cluster already has its target number of voters.
@@ -281,9 +285,10 @@ fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberI
         ));
     }
     let role = role(request);
-    let (wanted, joining, awaits_vote) = match role == member.info.opened_as {
-        true => (member.info.wanted, member.info.joining, member.info.awaits_vote),
-        false => (role, role == Role::Voter && member.role == Role::Learner, false),
+    let (wanted, joining, awaits_vote) = if role == member.info.opened_as {
+        (member.info.wanted, member.info.joining, member.info.awaits_vote)
+    } else {
+        (role, role == Role::Voter && member.role == Role::Learner, false)
     };
     Ok(MemberInfo {
         address: request.address.clone(),

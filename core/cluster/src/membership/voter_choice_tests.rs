@@ -29,7 +29,9 @@ fn cluster(count: usize, voters: usize) -> Vec<Candidate> {
 }
 
 fn away(member: &mut Candidate, since: Duration) {
-    (member.reachable, member.since, member.caught_up) = (false, since, false);
+    member.reachable = false;
+    member.since = since;
+    member.caught_up = false;
 }
 
 fn in_domains(members: &mut [Candidate], domains: &[&str]) {
@@ -50,7 +52,8 @@ fn apply(members: &mut Vec<Candidate>, choice: &Choice) {
     let mut set = |id: &str, votes: bool, replaces: Option<String>| {
         let member = members.iter_mut().find(|m| m.node_id == id).expect("a member");
         assert_ne!(member.votes, votes, "{choice:?} changes nothing");
-        (member.votes, member.substitute_for) = (votes, replaces);
+        member.votes = votes;
+        member.substitute_for = replaces;
     };
     match choice {
         Choice::Promote(id) => set(id, true, None),
@@ -93,7 +96,8 @@ fn a_recovered_voter_is_reinstated_after_a_delay() {
     let choice = choose(&members, &policy).expect("a replacement");
     apply(&mut members, &choice);
     assert_eq!(choose(&members, &policy), None);
-    (members[1].reachable, members[1].caught_up) = (true, true);
+    members[1].reachable = true;
+    members[1].caught_up = true;
     members[1].since = Duration::from_secs(3);
     assert_eq!(choose(&members, &policy), None, "it may fail again");
     members[1].since = LONG;
@@ -131,7 +135,8 @@ fn voters_are_spread_over_failure_domains() {
     // A member is not reinstated if that would worsen the spread.
     let mut members = cluster(4, 4);
     in_domains(&mut members, &["a", "b", "a", "c"]);
-    (members[2].votes, members[3].substitute_for) = (false, Some("n3".to_owned()));
+    members[2].votes = false;
+    members[3].substitute_for = Some("n3".to_owned());
     assert_eq!(choose(&members, &policy), None);
 }
 
@@ -166,7 +171,8 @@ fn a_flapping_member_causes_no_changes() {
         for second in 0..1_000 {
             let since = Duration::from_secs(second % 29);
             let reachable = second / 29 % 2 == 0;
-            (members[flapping].reachable, members[flapping].since) = (reachable, since);
+            members[flapping].reachable = reachable;
+            members[flapping].since = since;
             assert_eq!(choose(&members, &policy), None, "n{} at {second}", flapping + 1);
         }
     }
@@ -202,14 +208,17 @@ fn changes_preserve_a_quorum_and_terminate() {
         let begun = members.clone();
         let mut past = Vec::new();
         while let Some(choice) = choose(&members, &policy) {
-            let (before, is_voter) = (members.clone(), |m: &&Candidate| m.votes);
+            let before = members.clone();
+            let is_voter = |m: &&Candidate| m.votes;
             if let Choice::Replace { voter, .. } | Choice::Demote(voter) = &choice
                 && members.iter().any(|m| m.leads && m.node_id == *voter)
             {
                 // It hands over first.
                 let next = members.iter().position(|m| m.votes && m.reachable && !m.leads);
                 let next = next.expect("a new leader");
-                members.iter_mut().for_each(|m| m.leads = false);
+                for m in members.iter_mut() {
+                    m.leads = false;
+                }
                 members[next].leads = true;
             }
             apply(&mut members, &choice);

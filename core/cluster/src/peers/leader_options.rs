@@ -21,7 +21,9 @@ impl LeaderOptions {
         if let Some(backups) = &config.backups {
             add("backups", &"");
             add("backups.url", &backups.url.trim_end_matches('/'));
-            backups.key.iter().for_each(|key| add("backups.key", key));
+            for key in backups.key.iter() {
+                add("backups.key", key);
+            }
             add("backups.interval", &backups.interval.as_micros());
             add("backups.continuous", &backups.continuous.as_micros());
             add("backups.keep", &backups.keep);
@@ -31,9 +33,15 @@ impl LeaderOptions {
         for (name, secret) in &config.webhooks.credentials {
             add(&format!("credentials[{name}]"), secret);
         }
-        config.webhooks.ca.iter().for_each(|_| add("webhook_ca", &""));
-        config.webhooks.cert.iter().for_each(|_| add("webhook_cert", &""));
-        config.max_database_bytes.iter().for_each(|bytes| add("max_database_bytes", bytes));
+        for _ in config.webhooks.ca.iter() {
+            add("webhook_ca", &"");
+        }
+        for _ in config.webhooks.cert.iter() {
+            add("webhook_cert", &"");
+        }
+        for bytes in config.max_database_bytes.iter() {
+            add("max_database_bytes", bytes);
+        }
         LeaderOptions { digests }
     }
 

@@ -146,7 +146,8 @@ impl Peers {
             self.send_ping(&address, &member.node_id, PING_TIMEOUT, true).await
         };
         futures_util::future::join_all(membership.others().map(probe)).await;
-        let (deadline, [mut pause, longest]) = (env::now() + PROBE_TIMEOUT, PROBE_POLL_INTERVALS);
+        let deadline = env::now() + PROBE_TIMEOUT;
+        let [mut pause, longest] = PROBE_POLL_INTERVALS;
         loop {
             self.poll_all().await;
             let others = self.health().into_values().flatten().map(|answer| answer.vitals);
@@ -161,12 +162,14 @@ impl Peers {
 
     /// `expected` is an index that the member should have applied by now.
     async fn poll_member(&self, member: &MemberEntry, expected: u64) -> Option<PeerHealth> {
-        let (before, begun) = (self.consensus.clock().now_us(), env::now());
+        let before = self.consensus.clock().now_us();
+        let begun = env::now();
         let pong = self.ping_member(member).await?;
         let round_trip = env::since(begun);
         let halfway = before + round_trip.as_micros() as i64 / 2;
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
-        let (vitals, application) = (Vitals::from_ping(&pong), supervisors::application(&pong));
+        let vitals = Vitals::from_ping(&pong);
+        let application = supervisors::application(&pong);
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
@@ -232,7 +235,8 @@ impl Peers {
 
     /// The most advanced of the other voters that could use all databases at the last poll.
     pub(crate) fn sound_voter(&self) -> Option<String> {
-        let (voters, health) = (self.consensus.membership.voter_ids(), self.health());
+        let voters = self.consensus.membership.voter_ids();
+        let health = self.health();
         let sound = voters.into_iter().filter_map(|id| {
             let answer = health.get(&id)?.as_ref()?;
             (!answer.impaired && !answer.has_unusable_database)

@@ -37,7 +37,8 @@ impl FileFaults {
 
     /// Describes a damaged database, if there is one.
     pub(crate) fn damage(&self) -> Option<String> {
-        let (problems, findings) = (self.store.problems(), self.findings.borrow());
+        let problems = self.store.problems();
+        let findings = self.findings.borrow();
         let own = problems.iter().find(|(name, _)| findings.damaged.contains(name));
         own.map(|(_, error)| format!("a database is damaged on this node: {}", error.message()))
             .or_else(|| findings.shared_damage.clone())

@@ -100,7 +100,8 @@ impl Replica {
     pub(crate) fn space_warning(&self) -> Option<String> {
         let paused = self.file_faults.lack_of_space();
         paused.or_else(|| self.consensus.database().space_warning()).or_else(|| {
-            let (max, catalog) = (self.max_database_bytes?, self.consensus.store().catalog());
+            let max = self.max_database_bytes?;
+            let catalog = self.consensus.store().catalog();
             let (name, _) =
                 catalog.iter().find(|(_, state)| state.shape().bytes() > max / 10 * 9)?;
             Some(format!(

@@ -84,7 +84,8 @@ impl Drop for Pending<'_> {
 
 impl Connection {
     pub(crate) fn new(link: Link, round_trip: Duration) -> Connection {
-        let (calls, pending) = (Semaphore::new(MAX_CALLS), watch::Sender::new(0));
+        let calls = Semaphore::new(MAX_CALLS);
+        let pending = watch::Sender::new(0);
         Connection { link, round_trip, calls, pending }
     }
 

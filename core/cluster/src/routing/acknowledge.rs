@@ -50,9 +50,11 @@ impl Acknowledger {
         if index <= self.acknowledged.load(Ordering::Acquire) {
             return Ok(());
         }
-        let (read_lease, timeout_ms) = (self.read_lease.id(), remaining_ms(deadline));
+        let read_lease = self.read_lease.id();
+        let timeout_ms = remaining_ms(deadline);
         let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
-        let (body, local) = (codec::encode(&request), || self.handle(request, deadline));
+        let body = codec::encode(&request);
+        let local = || self.handle(request, deadline);
         let asked = self.router.index_from_leader(deadline, Method::Acknowledge, body, local).await;
         asked.map(|_| self.remember(index)).map_err(|cause| {
             let message = format!(
@@ -80,7 +82,8 @@ impl Acknowledger {
         proto::AcknowledgeRequest { index, read_lease, .. }: proto::AcknowledgeRequest,
         deadline: Instant,
     ) -> Result<u64> {
-        let (replica, consensus) = (&self.router.replica, &self.router.replica.consensus);
+        let replica = &self.router.replica;
+        let consensus = &self.router.replica.consensus;
         // Reads without a lease include only what the leader has applied.
         replica.wait_applied(index, deadline).await?;
         let applied_term = consensus.database().applied_term().unwrap_or(0);

@@ -61,7 +61,8 @@ impl Failover {
         {
             return;
         }
-        let (failover, instance) = (self.clone(), peer.instance.clone());
+        let failover = self.clone();
+        let instance = peer.instance.clone();
         self.replica.runtime.spawn(async move {
             if let Some(round_trip) = failover.probe_exit(&address, &instance).await {
                 tracing::info!(leader, "the leader's process has ended");
@@ -83,7 +84,8 @@ impl Failover {
     /// Returns the round-trip time if `address` refuses connections, or if another process has
     /// taken over from `instance`. A node never resumes leading after a restart.
     async fn probe_exit(&self, address: &str, instance: &[u8]) -> Option<Duration> {
-        let (began, mut closed) = (env::now(), 0);
+        let began = env::now();
+        let mut closed = 0;
         while env::since(began) < PROBE_TIMEOUT && self.replica.stopped().is_none() {
             let asked = env::now();
             match self

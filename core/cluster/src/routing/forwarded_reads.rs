@@ -97,7 +97,9 @@ mod tests {
         drop(registered);
         assert_eq!(all.reads.lock().running.len(), 1);
         // Only the newest cancellations are kept.
-        (100..100 + 2 * MAX_EARLY_CANCELS as u64).for_each(|read| all.cancel(read));
+        for read in 100..100 + 2 * MAX_EARLY_CANCELS as u64 {
+            all.cancel(read);
+        }
         assert!(all.reads.lock().early.len() <= MAX_EARLY_CANCELS);
         assert!(all.begin(99 + 2 * MAX_EARLY_CANCELS as u64).0.is_cancelled());
     }

@@ -58,7 +58,8 @@ impl Request {
     /// by then. Protobuf merges messages that follow each other.
     pub(super) fn body(&self, timeout: Duration) -> Bytes {
         let Some(run_until) = self.run_until else { return self.body.clone() };
-        let (timeout_ms, run_ms) = (timeout.as_millis() as u64, remaining_ms(run_until));
+        let timeout_ms = timeout.as_millis() as u64;
+        let run_ms = remaining_ms(run_until);
         let times = proto::ExecuteRequest { timeout_ms, run_ms, ..Default::default() };
         [&self.body[..], &codec::encode(&times)].concat().into()
     }
@@ -217,7 +218,8 @@ impl Router {
         decode: &impl Fn(Bytes) -> Result<T>,
     ) -> Attempt<T> {
         let (lane, timeout) = request.limits(deadline);
-        let (method, body) = (request.method as u32, request.body(timeout));
+        let method = request.method as u32;
+        let body = request.body(timeout);
         let mut abandoned =
             AbandonedRead { replica: &self.replica, leader, address, read: request.read };
         let sent =
@@ -403,7 +405,8 @@ impl Drop for AbandonedRead<'_> {
             return;
         }
         let client = self.replica.client.clone();
-        let (leader, address) = (self.leader.to_owned(), self.address.to_owned());
+        let leader = self.leader.to_owned();
+        let address = self.address.to_owned();
         // Use the control lane, because reads may saturate the data lane.
         self.replica.runtime.spawn(async move {
             let method = Method::CancelQuery as u32;

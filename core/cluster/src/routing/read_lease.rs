@@ -85,8 +85,8 @@ impl ReadLeaseKeeper {
     }
 
     async fn run(&self) {
-        let (mut wanted, mut interruptions) =
-            (self.wanted.subscribe(), self.interruptions.subscribe());
+        let mut wanted = self.wanted.subscribe();
+        let mut interruptions = self.interruptions.subscribe();
         while wanted.changed().await.is_ok() {
             // Writes would have to wait for a holder that is still catching up.
             let index = *wanted.borrow();
@@ -126,7 +126,8 @@ impl ReadLeaseKeeper {
             && self.replica.stopped().is_none()
             && !self.would_delay_writes()
         {
-            let (next, mut start) = (env::now() + RENEW_INTERVAL, ReadLease::now());
+            let next = env::now() + RENEW_INTERVAL;
+            let mut start = ReadLease::now();
             match self.send(ReadLeaseAction::Renew).await {
                 Ok(Some(ReadLeaseResponse { term: 0, .. })) => return,
                 Ok(Some(ReadLeaseResponse { term, mut index })) if self.accept(term, start) => {
@@ -164,8 +165,8 @@ impl ReadLeaseKeeper {
 
     /// Tells the leader about each commit that this node applies.
     async fn keep_reporting(&self) {
-        let (mut applied, mut in_flight) =
-            (self.consensus.apply.applied(), FuturesUnordered::new());
+        let mut applied = self.consensus.apply.applied();
+        let mut in_flight = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
@@ -203,7 +204,8 @@ impl ReadLeaseKeeper {
         if leader == self.replica.node_id() {
             return env::timeout(READ_LEASE_TIME, self.handle(request)).await.ok().transpose();
         }
-        let (client, method) = (&self.replica.client, Method::ReadLease as u32);
+        let client = &self.replica.client;
+        let method = Method::ReadLease as u32;
         let body = codec::encode(&request);
         let call =
             client.call(&address, Some(&leader), Lane::Control, method, body, READ_LEASE_TIME);

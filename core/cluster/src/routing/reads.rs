@@ -166,7 +166,8 @@ impl Reads {
         if level != Consistency::Acknowledged {
             return Ok(self.shared_round(deadline).await?.committed);
         }
-        let (leased, asked) = (self.replica.memory().read_lease.index(), env::now());
+        let leased = self.replica.memory().read_lease.index();
+        let asked = env::now();
         self.replica.memory().read_lease.count_read(leased.is_some());
         if let Some(index) = leased {
             return self.replica.check_running().map(|()| index.max(session));
@@ -269,7 +270,8 @@ impl Reads {
     pub(crate) async fn relay_read_index(&self, body: Bytes) -> Result<Bytes> {
         let request: proto::BarrierRequest = codec::decode(body, "a read")?;
         let indexes = self.shared_round(deadline(request.timeout_ms)).await?;
-        let (index, acknowledged) = (indexes.committed, indexes.acknowledged);
+        let index = indexes.committed;
+        let acknowledged = indexes.acknowledged;
         Ok(codec::encode(&proto::ReadIndexResponse { index, acknowledged }))
     }
 
@@ -286,7 +288,8 @@ impl Reads {
         let deadline = deadline(request.timeout_ms);
         let max_bytes = request.max_bytes.and_then(|max| max.try_into().ok());
         let origin = if request.is_http { Origin::Http } else { Origin::Application };
-        let (read, statement) = (Read { origin, deadline, cancel, max_bytes }, Arc::new(statement));
+        let read = Read { origin, deadline, cancel, max_bytes };
+        let statement = Arc::new(statement);
         let (rows, seen) =
             self.query_as_leader(&request.database, &statement, request.after, &read).await?;
         // The caller's session must wait for this index before it next reads locally.

@@ -42,7 +42,8 @@ impl Router {
             let reason = "this replica is fetching pages to catch up: retry when it has finished";
             return Attempt::NotSent(not_ready(reason));
         }
-        let (member, (_, timeout)) = (&connection.link.peer.node_id, request.limits(deadline));
+        let member = &connection.link.peer.node_id;
+        let (_, timeout) = request.limits(deadline);
         let mut abandoned = AbandonedRead {
             replica: &self.replica,
             leader: member,

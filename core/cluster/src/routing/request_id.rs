@@ -94,7 +94,8 @@ impl RequestIds {
             let client = window.client.wrapping_add(1 << 64);
             *window = Window { client, floor: 1, answered: VecDeque::new() };
         }
-        let (client, sequence) = (window.client, window.floor + window.answered.len() as u64);
+        let client = window.client;
+        let sequence = window.floor + window.answered.len() as u64;
         window.answered.push_back(false);
         let acked_below =
             if InjectedBug::AcknowledgeOpenWrites.is_active() { sequence } else { window.floor };

@@ -97,7 +97,8 @@ impl Executor {
             if is_copy && it.code() == ErrorCode::SQLITE_BUSY { timed_out() } else { it }
         });
         if let Some(error) = failure.map(|error| self.databases.retry_elsewhere(error)) {
-            let (rest, has_effect) = (&writes[results.len()..], !results.is_empty());
+            let rest = &writes[results.len()..];
+            let has_effect = !results.is_empty();
             if error.effect() == Effect::Unknown
                 || is_transient(&error)
                 // Another leader can run them.
@@ -126,8 +127,8 @@ impl Executor {
             results.resize(writes.len(), Err(error));
         }
         // The worker has left the wait for read leases to each job. After `term`, that is the next leader's.
-        let (consensus, index) =
-            (&self.replica.consensus, results.iter().map(log_index).max().unwrap_or(0));
+        let consensus = &self.replica.consensus;
+        let index = results.iter().map(log_index).max().unwrap_or(0);
         if has_lookups || consensus.database().applied_term() != Some(term) {
             let confirmed = boxed(self.databases.decider.confirm(term)).await;
             confirmed.map_err(|error| error.with_effect(Effect::Unknown))?;
@@ -145,7 +146,9 @@ impl Executor {
     /// Interrupts the running writes, and fails those that wait. A commit in flight is still answered.
     pub(crate) async fn stop(&self) {
         self.closing.close();
-        self.queues.lock().values().for_each(|queue| queue.close());
+        for queue in self.queues.lock().values() {
+            queue.close();
+        }
         self.threads.close();
         _ = env::timeout(STOP_TIMEOUT, self.threads.wait()).await;
     }
@@ -175,8 +178,8 @@ impl Executor {
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
         let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
         let permit = capacity.acquire_many_owned(units as u32).await;
-        let (permit, (reply, mut answer)) =
-            (permit.map_err(|_| Error::closed())?, oneshot::channel());
+        let permit = permit.map_err(|_| Error::closed())?;
+        let (reply, mut answer) = oneshot::channel();
         let queue = self.push(database, Job::new(writes, deadline, reply, permit))?;
         let answered = match env::timeout_at(deadline, &mut answer).await {
             Ok(answered) => answered,
@@ -207,9 +210,12 @@ impl Executor {
     }
 
     fn start_worker(self: &Arc<Self>, queue: &Arc<Queue>, generation: u64) -> Result<()> {
-        let (this, queue, token) = (self.clone(), queue.clone(), self.threads.token());
+        let this = self.clone();
+        let queue = queue.clone();
+        let token = self.threads.token();
         let run = move || {
-            let (_token, cancel) = (token, Cancel::child([&this.closing]));
+            let _token = token;
+            let cancel = Cancel::child([&this.closing]);
             let mut worker =
                 Worker::new(&this.replica, &this.databases, &queue, generation, cancel);
             loop {

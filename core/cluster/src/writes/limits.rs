@@ -28,7 +28,8 @@ pub(super) struct Limits {
 impl Limits {
     /// Records that `device` has held a write lock for `time`.
     pub(super) fn charge(&self, device: u64, time: Duration) {
-        let (mut all, now) = (self.used_until.lock(), env::now());
+        let mut all = self.used_until.lock();
+        let now = env::now();
         all.retain(|_, until| *until > now);
         *all.entry(device).or_insert(now) += time * SHARE;
     }
@@ -71,7 +72,8 @@ impl Limits {
         let message = "the leader refuses writes from devices and HTTP, because earlier writes have not \
                        stopped at their timeout. Nothing was applied: retry later, or transfer the leadership";
         let all = self.abandoned.lock();
-        let (own, total) = (all.get(database).copied().unwrap_or(0), all.values().sum::<isize>());
+        let own = all.get(database).copied().unwrap_or(0);
+        let total = all.values().sum::<isize>();
         (own > MAX_ABANDONED || total > 3 * MAX_ABANDONED).then(|| refused(message.to_owned()))
     }
 
@@ -107,7 +109,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_that_has_used_its_share_waits_or_is_refused() {
-        let (limits, begun) = (Limits::default(), env::now());
+        let limits = Limits::default();
+        let begun = env::now();
         limits.charge(7, (ADVANCE + Duration::from_millis(100)) / SHARE);
         assert!(admits(&limits, Some(7), false).await);
         assert!(env::since(begun) >= Duration::from_millis(100));

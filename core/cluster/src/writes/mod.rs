@@ -82,8 +82,10 @@ impl Writes {
         acknowledger: &Arc<Acknowledger>,
         request_ids: Arc<RequestIds>,
     ) -> Arc<Self> {
-        let (replica, databases) = (replica.clone(), databases.clone());
-        let (executor, acknowledger) = (Executor::new(&replica, &databases), acknowledger.clone());
+        let replica = replica.clone();
+        let databases = databases.clone();
+        let executor = Executor::new(&replica, &databases);
+        let acknowledger = acknowledger.clone();
         Arc::new(Writes { replica, databases, acknowledger, executor, request_ids })
     }
 
@@ -97,7 +99,8 @@ impl Writes {
         if let Some(id) = write.caller.id.filter(|_| write.statements.is_empty()) {
             return boxed(self.resolve(id, deadline)).await;
         }
-        let (has_key, is_resent) = (write.key.is_some(), write.caller.is_resent());
+        let has_key = write.key.is_some();
+        let is_resent = write.caller.is_resent();
         let (_id, write) = self.identify(write)?;
         let result = self.send(database, Arc::new([write]), is_resent, deadline).await.pop();
         result.unwrap_or_else(|| Err(Error::closed())).map_err(|error| match error.effect() {
@@ -117,7 +120,8 @@ impl Writes {
         deadline: Instant,
     ) -> Vec<CommandResult> {
         let is_resent = writes.iter().any(|write| write.caller.is_resent());
-        let (mut ids, mut accepted) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut accepted = Vec::new();
         for write in writes {
             ids.push(self.identify(write).map(|(id, write)| (id, accepted.push(write))));
         }
@@ -138,7 +142,8 @@ impl Writes {
         deadline: Instant,
     ) -> CommandResult {
         self.replica.check_not_claimed()?;
-        let (id, fence) = (self.request_ids.begin_with(caller.id), caller.fence);
+        let id = self.request_ids.begin_with(caller.id);
+        let fence = caller.fence;
         let command =
             Command { id: Some(id.to_proto()), action: Some(action), fence, ..Command::default() };
         let request = || proto::CommandRequest {
@@ -172,8 +177,8 @@ impl Writes {
 
     fn identify(&self, write: Write) -> Result<(RequestId, Identified)> {
         let Write { statements, steps, key, origin, caller: Caller { id, fence } } = write;
-        let (id, key) =
-            (self.request_ids.begin_with(id), key.map(Key::to_bytes).unwrap_or_default());
+        let id = self.request_ids.begin_with(id);
+        let key = key.map(Key::to_bytes).unwrap_or_default();
         let receipt = Receipt { id: Some(id.to_proto()), key, fence, ..Receipt::default() };
         let write = Identified::new(receipt, statements, steps, matches!(origin, Origin::Http));
         check_size(write.bytes, write.statements.len()).map(|()| (id, write))
@@ -221,7 +226,8 @@ impl Writes {
         };
         // On the leader, the writes need not be encoded.
         if self.replica.consensus.leadership.is_leader() {
-            let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
+            let me = (self.replica.node_id(), "");
+            let router = &self.acknowledger.router;
             let attempt = Attempt { is_first: !*unknown, ..attempt };
             let executed = pin!(self.executor.execute(database, writes.clone(), attempt));
             match router.unless_replaced(me, Method::Execute, deadline, executed).await {
@@ -244,7 +250,8 @@ impl Writes {
         attempt @ Attempt { deadline: run_until, read_lease, .. }: Attempt,
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
-        let (all, name) = (writes.iter().map(Identified::to_proto).collect(), database.to_owned());
+        let all = writes.iter().map(Identified::to_proto).collect();
+        let name = database.to_owned();
         let request =
             proto::ExecuteRequest { writes: all, database: name, read_lease, ..Default::default() };
         // The data travels twice: to the leader, then to the followers.
@@ -266,7 +273,8 @@ impl Writes {
             return Err(codec::malformed("writes"));
         }
         let writes = writes.into_iter().map(Identified::from_proto).collect::<Result<_>>()?;
-        let (me, router) = ((self.replica.node_id(), ""), &self.acknowledger.router);
+        let me = (self.replica.node_id(), "");
+        let router = &self.acknowledger.router;
         let attempt = Attempt { deadline: deadline(run_ms), read_lease, is_first: false };
         let executed = pin!(self.executor.execute(&database, writes, attempt));
         let executed =

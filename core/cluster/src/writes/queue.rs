@@ -159,8 +159,8 @@ impl Queue {
             .and_then(|item| item.write().receipt.id)
             .is_some_and(|id| job.writes.iter().any(|write| write.receipt.id == Some(id)));
         state.jobs.push_back(job);
-        let (is_due, is_unwatched) =
-            (state.jobs.len() == state.wanted, state.is_active.replace(true).is_none());
+        let is_due = state.jobs.len() == state.wanted;
+        let is_unwatched = state.is_active.replace(true).is_none();
         drop(state);
         if is_due {
             self.wake.notify_all();
@@ -180,7 +180,8 @@ impl Queue {
             }
         }
         state.wanted = 0;
-        let (mut items, mut bytes) = (Vec::<Item>::with_capacity(state.jobs.len()), 0);
+        let mut items = Vec::<Item>::with_capacity(state.jobs.len());
+        let mut bytes = 0;
         let limit = if state.suspects.0 > 0 { state.suspects.1 } else { MAX_GROUP_WRITES };
         'full: for (at, job) in state.jobs.iter().enumerate() {
             for (position, write) in job.writes.iter().enumerate().skip(job.answer.results.len()) {
@@ -188,7 +189,8 @@ impl Queue {
                 if items.len() == limit || bytes > MAX_GROUP_BYTES && !items.is_empty() {
                     break 'full;
                 }
-                let (writes, verdict) = (job.writes.clone(), job.verdicts.get(&position).cloned());
+                let writes = job.writes.clone();
+                let verdict = job.verdicts.get(&position).cloned();
                 items.push(Item { place: (at, position), writes, deadline: job.deadline, verdict });
             }
         }
@@ -232,8 +234,9 @@ impl Queue {
             "the write timed out, and was not applied: do less in it, or allow more time",
         );
         state.time_out(&item, items.len(), error);
-        (state.taken, state.device, state.generation) =
-            (0, None, state.generation.map(|it| it + 1));
+        state.taken = 0;
+        state.device = None;
+        state.generation = state.generation.map(|it| it + 1);
         Some((thread, state.generation?))
     }
 
@@ -249,7 +252,8 @@ impl Queue {
 
     /// Fails the waiting jobs whose time is up, and gives the untrusted ones any `refusal`.
     pub(super) fn expire(&self, refusal: Option<Error>) {
-        let (mut state, now) = (self.state.lock(), env::now());
+        let mut state = self.state.lock();
+        let now = env::now();
         let taken = state.taken;
         for job in state.jobs.iter_mut().skip(taken).filter(|job| job.answer.failure.is_none()) {
             if refusal.is_some() && job.writes.iter().any(Identified::is_untrusted) {
@@ -294,7 +298,9 @@ impl Queue {
             for job in state.jobs.drain(..) {
                 _ = job.reply.send(Answer { failure: Some(error.clone()), ..job.answer });
             }
-            (state.generation, state.running, state.taken) = (None, None, 0);
+            state.generation = None;
+            state.running = None;
+            state.taken = 0;
         }
         retires
     }
@@ -308,8 +314,10 @@ impl State {
     /// Returns the jobs that have ended.
     fn settle(&mut self, items: &[Item], ending: Ending) -> Vec<Job> {
         // The batch may have ended before some of the jobs that were taken.
-        let (taken, now) = (items.last().map_or(0, |last| last.place.0 + 1), env::now());
-        (self.taken, self.device) = (0, None);
+        let taken = items.last().map_or(0, |last| last.place.0 + 1);
+        let now = env::now();
+        self.taken = 0;
+        self.device = None;
         let mut jobs = self.jobs.iter_mut().take(taken);
         match ending {
             Ending::Done(results) => {
@@ -336,15 +344,18 @@ impl State {
                     ErrorKind::Conflict => timed_out().with_advice(error.message()),
                     _ => error,
                 };
-                jobs.filter(|job| job.deadline <= now)
-                    .for_each(|job| job.answer.failure = Some(error.clone()));
+                for job in jobs.filter(|job| job.deadline <= now) {
+                    job.answer.failure = Some(error.clone());
+                }
             }
             Ending::Rejects(error)
             | Ending::Blames(error)
             | Ending::Retry(error)
             | Ending::Fails(error) => {
                 self.suspects.0 = self.suspects.0.saturating_sub(items.len());
-                jobs.for_each(|job| job.answer.failure = Some(error.clone()));
+                for job in jobs {
+                    job.answer.failure = Some(error.clone());
+                }
             }
         }
         self.remove_ended()
@@ -430,7 +441,8 @@ mod tests {
         let queue = Queue::new("main");
         let mut running = push(&queue, 1, Some(7));
         take(&queue);
-        let (mut own, mut foreign) = (push(&queue, 1, None), push(&queue, 1, Some(7)));
+        let mut own = push(&queue, 1, None);
+        let mut foreign = push(&queue, 1, Some(7));
         queue.expire(Some(Error::closed()));
         assert!(foreign.try_recv().unwrap().failure.is_some());
         assert!(running.try_recv().is_err() && own.try_recv().is_err());
@@ -440,8 +452,10 @@ mod tests {
     fn a_device_answers_for_its_statements_and_their_commit() {
         let queue = Queue::new("main");
         let _answers = [None, Some(7)].map(|device| push(&queue, 1, device));
-        let (items, position) = (take(&queue), Arc::<AtomicUsize>::default());
-        let (thread, cancel) = (std::thread::current().id(), Cancel::new());
+        let items = take(&queue);
+        let position = Arc::<AtomicUsize>::default();
+        let thread = std::thread::current().id();
+        let cancel = Cancel::new();
         queue.enter(Running { items: items.clone(), position: position.clone(), thread, cancel });
         assert_eq!(queue.sample_device(), None);
         position.store(1, Ordering::Relaxed);
@@ -454,16 +468,18 @@ mod tests {
     #[test]
     fn a_refused_write_is_found_in_few_commits() {
         for refused in [0, 200, 511] {
-            let (queue, mut commits) = (Queue::new("main"), 0);
+            let queue = Queue::new("main");
+            let mut commits = 0;
             let mut answer = push(&queue, 512, None);
             while queue.len() > 0 {
                 let items = take(&queue);
                 let result = |it: &Item| (it.verdict.clone().map_or(Ok(Vec::new()), Err), false);
-                let ending =
-                    match items.iter().any(|it| it.place.1 == refused && it.verdict.is_none()) {
-                        true => Ending::Rejects(Error::closed()),
-                        false => Ending::Done(items.iter().map(result).collect()),
-                    };
+                let ending = if items.iter().any(|it| it.place.1 == refused && it.verdict.is_none())
+                {
+                    Ending::Rejects(Error::closed())
+                } else {
+                    Ending::Done(items.iter().map(result).collect())
+                };
                 queue.finish(&items, ending);
                 commits += 1;
             }

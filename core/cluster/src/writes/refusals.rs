@@ -53,8 +53,9 @@ impl Refusals {
         receipts: Vec<Receipt>,
         error: Error,
     ) -> Answer {
-        let ((reply, results), this, database) =
-            (oneshot::channel(), self.clone(), database.to_owned());
+        let (reply, results) = oneshot::channel();
+        let this = self.clone();
+        let database = database.to_owned();
         self.waiting.lock().push(Refusal { database: database.clone(), receipts, error, reply });
         // Others depend on it, so it must outlast this caller.
         self.replica.runtime.spawn(async move { this.commit(database).await });
@@ -62,7 +63,8 @@ impl Refusals {
     }
 
     async fn commit(&self, database: String) -> Option<()> {
-        let (_guard, mut writes) = (self.serial.lock().await, 0);
+        let _guard = self.serial.lock().await;
+        let mut writes = 0;
         let joins = |it: &mut Refusal| {
             let joins = it.database == database && writes < MAX_WRITES;
             writes += if joins { it.receipts.len() } else { 0 };
@@ -71,14 +73,16 @@ impl Refusals {
         let mut group: Vec<_> = self.waiting.lock().extract_if(.., joins).collect();
         for _ in 0..ATTEMPTS {
             group.retain(|it| !it.reply.is_closed());
-            let (consensus, name) =
-                (self.replica.consensus.clone(), group.first()?.database.clone());
+            let consensus = self.replica.consensus.clone();
+            let name = group.first()?.database.clone();
             let found = blocking(move || Ok((look_up(&consensus, &name, &group)?, group)));
             let ((results, receipts), returned) = found.await.ok()?;
-            let (mut index, id) = (0, random_u64().ok()?.max(1));
+            let mut index = 0;
+            let id = random_u64().ok()?.max(1);
             group = returned;
             if !receipts.is_empty() {
-                let (database, receipts) = (database.clone(), receipts.into());
+                let database = database.clone();
+                let receipts = receipts.into();
                 let timeout_ms = MAX_ATTEMPT.as_millis() as u64;
                 let request =
                     CommitRequest { database, id, receipts, timeout_ms, ..Default::default() };
@@ -112,14 +116,16 @@ fn look_up(
     group: &[Refusal],
 ) -> Result<(Vec<Vec<CommandResult>>, Vec<u8>)> {
     let mut lookups = Lookups::new(consensus.database(), database, consensus.log_time_us());
-    let (mut all, mut encoded) = (vec![Vec::new(); group.len()], Vec::new());
+    let mut all = vec![Vec::new(); group.len()];
+    let mut encoded = Vec::new();
     for (Refusal { receipts, error, .. }, results) in group.iter().zip(&mut all) {
         for receipt in receipts {
             results.push(match lookups.add(receipt)? {
                 Lookup::Answered(result) => result,
                 Lookup::Repeated => break,
                 Lookup::New | Lookup::Fails(_) => {
-                    let (mut receipt, result) = (receipt.clone(), Err(error.clone()));
+                    let mut receipt = receipt.clone();
+                    let result = Err(error.clone());
                     receipt.set_result(&result, usize::MAX);
                     receipt.append_to(&mut encoded);
                     result

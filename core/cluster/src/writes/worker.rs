@@ -66,7 +66,8 @@ impl<'a> Worker<'a> {
 
     /// Returns when the queue is idle, or this thread has been abandoned.
     pub(super) fn run(&mut self) {
-        let (mut linger, mut delay) = ((env::now(), 0), Duration::ZERO);
+        let mut linger = (env::now(), 0);
+        let mut delay = Duration::ZERO;
         while let Some(mut items) = self.take(linger) {
             let begun = env::now();
             let Some(ending) = self.run_batch(&mut items) else { return };
@@ -171,7 +172,8 @@ impl<'a> Worker<'a> {
 
     /// Leaves the transaction open. Returns `None` if the thread has been abandoned meanwhile.
     fn run_sql(&mut self, items: &[Item]) -> Option<Result<Vec<CommandResult>>> {
-        let (timeout, mount) = (self.databases.timeout, &self.databases.mount);
+        let timeout = self.databases.timeout;
+        let mount = &self.databases.mount;
         let options =
             Options { timeout, consistency: Consistency::None, ..mount.default_options() };
         let connection = match self
@@ -193,7 +195,8 @@ impl<'a> Worker<'a> {
             }
         });
         // No write is running while the lock is being taken.
-        let (position, cancel) = (Arc::new(AtomicUsize::new(usize::MAX)), self.cancel.clone());
+        let position = Arc::new(AtomicUsize::new(usize::MAX));
+        let cancel = self.cancel.clone();
         let thread = thread::current().id();
         self.queue.enter(Running {
             items: items.to_vec(),
@@ -201,7 +204,8 @@ impl<'a> Worker<'a> {
             thread,
             cancel,
         });
-        let (requests, queue) = (requests.collect::<Vec<_>>(), self.queue);
+        let requests = requests.collect::<Vec<_>>();
+        let queue = self.queue;
         let executing = &self.databases.lease_table.executing;
         executing.lock().insert(queue.name.clone());
         connection.native().set_runs_single_writes();
@@ -252,7 +256,9 @@ impl<'a> Worker<'a> {
         };
         let at_index = |mut results: Vec<ExecuteResult>| {
             results.resize_with(results.len().max(1), ExecuteResult::default);
-            results.iter_mut().for_each(|result| result.index = index);
+            for result in results.iter_mut() {
+                result.index = index;
+            }
             results
         };
         Ok(results

@@ -69,7 +69,8 @@ impl CommitIndex {
 
     /// The entries after the log index `after` that change those databases, unless some are unknown.
     pub(crate) fn after(&self, patterns: &[String], after: u64) -> Option<Vec<u64>> {
-        let (state, mut all) = (self.0.lock(), Vec::new());
+        let state = self.0.lock();
+        let mut all = Vec::new();
         for Entries { floor, indexes } in state.select(patterns) {
             (after >= *floor).then_some(())?;
             all.extend(indexes.range(indexes.partition_point(|index| *index <= after)..));
@@ -92,7 +93,9 @@ impl State {
     fn reset(&mut self, index: u64) {
         self.floor = self.floor.max(index);
         self.databases.clear();
-        self.waiters.values().for_each(|waiter| waiter.send_replace(()));
+        for waiter in self.waiters.values() {
+            waiter.send_replace(());
+        }
     }
 
     /// A device `needs_view` for a large commit, because it has no log in which chunks could wait, and
@@ -106,7 +109,9 @@ impl State {
             false => entries.indexes.push_back(index),
         }
         let prefixes = (0..=name.len()).filter_map(|length| name.get(..length));
-        prefixes.filter_map(|it| self.waiters.get(it)).for_each(|it| it.send_replace(()));
+        for it in prefixes.filter_map(|it| self.waiters.get(it)) {
+            it.send_replace(());
+        }
 
         self.commits += 1;
         if self.commits.is_multiple_of(SWEEP_COMMITS) {
@@ -129,13 +134,16 @@ mod tests {
 
     #[test]
     fn a_busy_database_forgets_its_old_entries_and_a_quiet_one_does_not() {
-        let (index, [busy, quiet]) =
-            (CommitIndex::default(), ["busy", "quiet"].map(|it| [it.into()]));
-        let (end, changed) = (SWEEP_COMMITS as u64 + 1, index.subscribe(&quiet).remove(0));
+        let index = CommitIndex::default();
+        let [busy, quiet] = ["busy", "quiet"].map(|it| [it.into()]);
+        let end = SWEEP_COMMITS as u64 + 1;
+        let changed = index.subscribe(&quiet).remove(0);
         index.0.lock().add("quiet", 1, false);
         assert!(changed.has_changed().unwrap());
         let changed = index.subscribe(&quiet).remove(0);
-        (2..=end).for_each(|at| index.0.lock().add("busy", at, false));
+        for at in 2..=end {
+            index.0.lock().add("busy", at, false);
+        }
 
         assert!(!changed.has_changed().unwrap());
         assert_eq!((index.last(&quiet), index.after(&quiet, 0)), (1, Some(vec![1])));

@@ -57,7 +57,8 @@ impl PageApplier {
             let record = record.filter(|record| record.index == index);
             codec::changes_of(&record.ok_or_else(|| codec::malformed("the log"))?.payload)
         };
-        let (places, indexes) = (Places::load(dir)?, (purged, writer.applied().index(), logged));
+        let places = Places::load(dir)?;
+        let indexes = (purged, writer.applied().index(), logged);
         let store = Store::open(places, writer.catalog()?, indexes, Box::new(read_entry))?.into();
         let (waiting, listeners, index): (_, _, Arc<CommitIndex>) = Default::default();
         index.reset(indexes.1);
@@ -74,7 +75,8 @@ impl PageApplier {
     /// Applies consecutive committed entries, and returns those that have pages.
     pub(crate) fn apply(&self, entries: &[Entry]) -> Vec<store::Entry> {
         self.index.record(entries);
-        let (mut changed, mut listeners) = (Vec::new(), self.listeners.lock());
+        let mut changed = Vec::new();
+        let mut listeners = self.listeners.lock();
         for (index, it) in commits(entries).filter(|(_, it)| !it.changes.is_empty()) {
             let old_names = it.changes.iter().filter_map(|change| change.renamed_from.as_deref());
             for changes in old_names.map(std::slice::from_ref).chain([&it.changes[..]]) {

@@ -96,7 +96,8 @@ impl ApplyLoop {
     /// Applies `entries` together with those that follow in the queue. Returns any other work that it
     /// has taken from there.
     fn apply_queued(&mut self, mut entries: Vec<ToApply>) -> Option<Work> {
-        let (mut bytes, mut other) = (size_of_all(&entries), None);
+        let mut bytes = size_of_all(&entries);
+        let mut other = None;
         while other.is_none() && entries.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
             match self.queue.try_recv() {
                 Ok(Work::Apply(more)) => {
@@ -216,10 +217,9 @@ impl ApplyLoop {
 
     fn limit_wals(&self, changed: &[quorumlite_pages::store::Entry]) {
         let names = changed.iter().filter_map(|(_, changes)| Some(&changes.first()?.database));
-        names
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .for_each(|name| self.pages.store.limit_wal(name));
+        for name in names.collect::<BTreeSet<_>>() {
+            self.pages.store.limit_wal(name);
+        }
     }
 
     fn is_recoverable(&self, error: &Error) -> bool {
@@ -251,7 +251,8 @@ impl ApplyLoop {
     }
 
     fn measure_space(&mut self) {
-        (self.progress.measured_at, self.progress.unmeasured_bytes) = (Some(env::now()), 0);
+        self.progress.measured_at = Some(env::now());
+        self.progress.unmeasured_bytes = 0;
         self.database.set_size(self.pages.store.bytes());
         if self.database.measure_disk().needs_ballast() {
             self.database.space_task().notify_one();
@@ -303,7 +304,9 @@ fn answer(
     let mut results = results.into_iter();
     for (_, responder) in entries {
         let result = results.next().flatten();
-        responder.into_iter().zip([result]).for_each(|(responder, result)| responder.send(result));
+        for (responder, result) in responder.into_iter().zip([result]) {
+            responder.send(result);
+        }
     }
 }
 

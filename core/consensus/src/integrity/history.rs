@@ -150,7 +150,8 @@ impl History {
 
     /// Checks that `theirs` does not conflict with a committed entry.
     fn check_position(&self, theirs: &LogId, leader: &Vote) -> Result<(), String> {
-        let (index, term) = (theirs.index, types::term_of(theirs));
+        let index = theirs.index;
+        let term = types::term_of(theirs);
         // Read these first. Raft runs concurrently, but never truncates what was already committed.
         let applied = self.database.applied().position;
         let committed = self.log.committed();

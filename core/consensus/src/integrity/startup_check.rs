@@ -263,7 +263,9 @@ mod tests {
         let mut node = Node::open(tempfile::tempdir().unwrap(), id);
         node.establish(id).unwrap();
         node.append(1);
-        (1..=2).for_each(|index| node.apply(index));
+        for index in 1..=2 {
+            node.apply(index);
+        }
         // Simulate a crash: do not close the log.
         node.log.set_failed(&io::Error::other("the process ends"));
         let mut node = node.reopen(id);

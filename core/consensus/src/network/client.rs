@@ -348,7 +348,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     /// While disconnected, rely on the transport's backoff, which ends when the follower
     /// reconnects. Raft's cannot be interrupted.
     fn backoff(&self) -> Option<Backoff> {
-        let (client, address) = (self.client.clone(), self.address());
+        let client = self.client.clone();
+        let address = self.address();
         let mut pause = MIN_BACKOFF / 2;
         let next = move || {
             let is_refusing = client.is_connected(&address, Lane::Data);
@@ -429,7 +430,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             while self.is_absent() {
                 self.addresses.absences.wait(self.target.as_str()).await;
             }
-            let (address, target) = (self.address(), self.target.as_str());
+            let address = self.address();
+            let target = self.target.as_str();
             send::send(
                 &self.client,
                 &self.transfers,

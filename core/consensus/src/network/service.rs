@@ -246,7 +246,8 @@ impl RaftService {
         if let Err(what) = self.history.check(&rpc, request.prev_checksum) {
             return Err(self.stop(rpc.vote, what).await);
         }
-        let (term, leader_commit) = (rpc.vote.leader_id.term, rpc.leader_commit);
+        let term = rpc.vote.leader_id.term;
+        let leader_commit = rpc.leader_commit;
         let quorum_age = Duration::from_millis(request.quorum_age_ms.unwrap_or(0));
         let followed =
             self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
@@ -254,9 +255,10 @@ impl RaftService {
             let age_ms = request.quorum_age_ms.filter(|age| *age != u64::MAX).unwrap_or(0);
             self.leader_quorum_age_ms.store(age_ms, Ordering::Relaxed);
         }
-        let response = match rpc.entries.is_empty() {
-            true => self.heartbeat(rpc).await?,
-            false => self.raft.append_entries(rpc).await.map_err(fatal)?,
+        let response = if rpc.entries.is_empty() {
+            self.heartbeat(rpc).await?
+        } else {
+            self.raft.append_entries(rpc).await.map_err(fatal)?
         };
         if !matches!(response, Err(AppendError::HigherVote(_))) {
             self.record_leader_contact();

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_timestamp_is_echoed_with_its_hold_time_until_it_expires() {
-        let (follower_clock, echo) = (FollowerClock::new(), TimestampEcho::default());
+        let follower_clock = FollowerClock::new();
+        let echo = TimestampEcho::default();
         assert_eq!(echo.to_proto().timestamp, None);
         echo.record(Some(follower_clock.now()));
         assert!(follower_clock.sent(Some(echo.to_proto())).is_some());

@@ -42,7 +42,8 @@ impl<T: Clone + Send + 'static> ReadBarrier<T> {
         let (waiters, mut queue) = mpsc::unbounded_channel::<Waiter<T>>();
         let round: Arc<Round<T>> = Arc::new(round);
         let rounds = Arc::new(AtomicUsize::new(0));
-        let (shared, in_progress) = (round.clone(), rounds.clone());
+        let shared = round.clone();
+        let in_progress = rounds.clone();
         env::spawn(async move {
             while let Some(first) = queue.recv().await {
                 in_progress.fetch_add(1, Ordering::Relaxed);
@@ -137,9 +138,11 @@ mod tests {
         let rounds = Arc::new(AtomicU64::new(0));
         let gate = Arc::new(Semaphore::new(0));
         let barrier = {
-            let (rounds, gate) = (rounds.clone(), gate.clone());
+            let rounds = rounds.clone();
+            let gate = gate.clone();
             ReadBarrier::start(move || {
-                let (rounds, gate) = (rounds.clone(), gate.clone());
+                let rounds = rounds.clone();
+                let gate = gate.clone();
                 Box::pin(async move {
                     let round = rounds.fetch_add(1, Ordering::SeqCst) + 1;
                     gate.acquire().await.map_err(|_| Error::closed())?.forget();

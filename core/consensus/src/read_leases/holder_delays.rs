@@ -50,7 +50,8 @@ impl HolderDelays {
         let forgotten_at = start + (now - since) * DECAY_FACTOR;
         let (count, counted) = self.streak.get_or_insert((1, now));
         if now >= *counted + STREAK_INTERVAL {
-            (*count, *counted) = (*count + 1, now);
+            *count += 1;
+            *counted = now;
         }
         if forgotten_at <= now + MAX_DELAY * DECAY_FACTOR && *count <= MAX_STREAK {
             self.forgotten_at = Some(forgotten_at);
@@ -58,7 +59,8 @@ impl HolderDelays {
         }
         let recent = self.pause.filter(|(end, _)| now < *end + RESET_AFTER);
         let length = recent.map_or(MIN_PAUSE, |(_, last)| MAX_PAUSE.min(2 * last));
-        (self.forgotten_at, self.pause) = (None, Some((now + length, length)));
+        self.forgotten_at = None;
+        self.pause = Some((now + length, length));
         Some(length)
     }
 
@@ -80,7 +82,8 @@ mod tests {
     /// The pauses, in seconds, of a holder that delays one write by `delay_ms` in every `period_ms`
     /// for two minutes. It applies other writes in time if `is_mostly_punctual`.
     fn pauses(delay_ms: u64, period_ms: usize, is_mostly_punctual: bool) -> Vec<u64> {
-        let (mut delays, start) = (HolderDelays::default(), Instant::now());
+        let mut delays = HolderDelays::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let pauses = (0..120_000).step_by(period_ms).filter_map(|ms| {
             if is_mostly_punctual {

@@ -108,7 +108,8 @@ impl ReadLeases {
     /// false if the request is refused. This node must lead in `term`.
     pub fn register(&self, term: u64, id: u64, node_id: &str, applied: u64) -> bool {
         self.report(id, applied);
-        let (mut state, now) = (self.state.lock(), env::now());
+        let mut state = self.state.lock();
+        let now = env::now();
         state.enter(term);
         if state.recalled.is_some_and(|at| now < at + RECALL_TIME)
             || state.delays.get(node_id).is_some_and(|delays| delays.is_refused(now))
@@ -129,7 +130,8 @@ impl ReadLeases {
             let Some(holder) = holders.get_mut(&id) else { return };
             let has_advanced = applied > holder.applied;
             holder.applied = holder.applied.max(applied);
-            let (member, now) = (&holder.node_id, env::now());
+            let member = &holder.node_id;
+            let now = env::now();
             let Some((index, since)) = holder.overdue else {
                 if has_advanced && let Some(delays) = delays.get_mut(member) {
                     delays.record_punctual();
@@ -190,7 +192,8 @@ impl ReadLeases {
         let due = env::now() + HolderDelays::allowance(self.state.lock().commit_time);
         loop {
             let wake = {
-                let (mut state, now) = (self.state.lock(), env::now());
+                let mut state = self.state.lock();
+                let now = env::now();
                 let Some(until) = state.blocked_until(index, exempt) else { return };
                 let holders = state.holders.values_mut();
                 for holder in holders.filter(|holder| now >= due && holder.blocks(index, exempt)) {
@@ -213,7 +216,9 @@ impl State {
     /// and so are this node's own earlier grants.
     fn enter(&mut self, term: u64) {
         if term > self.term {
-            (self.term, self.inherited, self.recalled) = (term, self.horizon, None);
+            self.term = term;
+            self.inherited = self.horizon;
+            self.recalled = None;
             self.holders.clear();
         }
     }
@@ -261,9 +266,12 @@ mod tests {
 
     /// Keeps the leases from expiring on a slow machine.
     fn prolong(leases: &ReadLeases) {
-        let (mut state, later) = (leases.state.lock(), env::now() + Duration::from_secs(3600));
+        let mut state = leases.state.lock();
+        let later = env::now() + Duration::from_secs(3600);
         state.horizon = Some(later);
-        state.holders.values_mut().for_each(|holder| holder.expiry = later);
+        for holder in state.holders.values_mut() {
+            holder.expiry = later;
+        }
     }
 
     #[test]

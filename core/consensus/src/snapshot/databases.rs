@@ -51,7 +51,8 @@ impl Source for MemberSource {
     }
 
     async fn fetch(&self, request: &FetchRequest) -> Result<Bytes> {
-        let (method, body) = (Method::FetchDatabase as u32, codec::encode(request));
+        let method = Method::FetchDatabase as u32;
+        let body = codec::encode(request);
         let node_id = Some(self.node_id.as_str());
         let call =
             self.client.call(&self.address, node_id, Lane::Bulk, method, body, FETCH_TIMEOUT);
@@ -99,7 +100,8 @@ pub async fn fetch_database(
 ) -> Result<()> {
     let mut failure = None::<Error>;
     for source in sources {
-        let (store, name) = (store.clone(), name.to_owned());
+        let store = store.clone();
+        let name = name.to_owned();
         let answer = async |request: FetchRequest| {
             let response: FetchResponse = codec::decode(source.fetch(&request).await?, "pages")?;
             let pages = response.next_page.saturating_sub(request.first_page);
@@ -108,9 +110,12 @@ pub async fn fetch_database(
             Ok(response)
         };
         let resumes = source.is_distant();
-        let fetch = move |ask: &dyn Fn(FetchRequest) -> Result<FetchResponse>| match resumes {
-            true => store.fetch_resumably(&name, min_index, ask),
-            false => store.fetch(&name, min_index, ask),
+        let fetch = move |ask: &dyn Fn(FetchRequest) -> Result<FetchResponse>| {
+            if resumes {
+                store.fetch_resumably(&name, min_index, ask)
+            } else {
+                store.fetch(&name, min_index, ask)
+            }
         };
         match with_callback(fetch, answer).await {
             Ok(()) => return Ok(()),
@@ -138,7 +143,8 @@ impl SnapshotReceiver {
         catalog.retain(|(name, state)| !store.has(name, state));
         self.add_progress(catalog.iter().map(|(_, state)| state.shape().bytes()).sum(), 0, 0);
         let progress = |present, received| self.add_progress(0, present, received);
-        let (index, progress) = (snapshot.meta.last_log_id.map_or(0, |id| id.index), &progress);
+        let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        let progress = &progress;
         let names: Vec<_> = catalog.into_iter().map(|(name, _)| name).collect();
         let fetch = move |name: String| async move {
             match fetch_database(store, (&name, index), sources, progress).await {

@@ -49,7 +49,8 @@ impl OldCopy {
 
     /// Up to `len` bytes from `offset` on; `None` if they cannot be read.
     fn read(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
-        let (mut file, mut bytes) = (&self.file, Vec::with_capacity(len));
+        let mut file = &self.file;
+        let mut bytes = Vec::with_capacity(len);
         file.seek(SeekFrom::Start(offset)).ok()?;
         file.take(len as u64).read_to_end(&mut bytes).ok()?;
         Some(bytes)

@@ -202,7 +202,8 @@ impl SnapshotReceiver {
         let path = self.dir.join(name);
         let length = begin.length;
         let opened = blocking({
-            let (dir, path) = (self.dir.clone(), path.clone());
+            let dir = self.dir.clone();
+            let path = path.clone();
             move || {
                 files::create_dir_all(&dir).map_err(|e| storage_failed(&dir, e))?;
                 let (file, local) = open_partial(&dir, &path, length, page_size)?;
@@ -436,7 +437,8 @@ impl Transfer {
         }
         let mut rest = &bytes[..];
         for run in chunk.runs.chunks_exact(2) {
-            let (offset, length) = (run[0], run[1]);
+            let offset = run[0];
+            let length = run[1];
             let end = offset.checked_add(length);
             let split = usize::try_from(length).ok().filter(|length| *length <= rest.len());
             let (Some(split), true) = (split, end.is_some_and(|end| end <= self.length)) else {

@@ -23,7 +23,9 @@ impl Source {
         let dir = tempfile::tempdir().unwrap();
         let (database, writer) = Database::open(dir.path()).unwrap();
         let mut source = Source { database, writer, index: 0, _dir: dir };
-        (0..1000).for_each(|_| source.write());
+        for _ in 0..1000 {
+            source.write();
+        }
         source
     }
 
@@ -34,10 +36,12 @@ impl Source {
             .map(|_| format!("{:016x}", quorumlite_base::random::random_u64().unwrap()))
             .collect();
         let id = Some(RequestId::new(self.index.into(), 1, 0));
-        let (mut receipt, mut receipts) = (Receipt { id, ..Receipt::default() }, Vec::new());
+        let mut receipt = Receipt { id, ..Receipt::default() };
+        let mut receipts = Vec::new();
         receipt.set_result(&Err(Error::new(ErrorCode::ConfigInvalid, text)), usize::MAX);
         receipt.append_to(&mut receipts);
-        let (database, receipts) = ("main".to_owned(), receipts.into());
+        let database = "main".to_owned();
+        let receipts = receipts.into();
         let kind = EntryKind::Commits(Commits { database, receipts, ..Commits::default() });
         self.writer
             .apply(Entry { position: Position { term: 1, index: self.index }, kind })
@@ -112,10 +116,12 @@ fn empty(dir: &Path) -> SnapshotReceiver {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_requested_transfer_reuses_the_intact_pages_of_a_seed() {
-    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let source = Source::new();
+    let dir = tempfile::tempdir().unwrap();
     let image = source.database.image().unwrap();
     let bytes = image.read(0, image.len() as usize).unwrap();
-    let (seed, mut damaged) = (dir.path().join("incoming").join(SEED_FILE), bytes.clone());
+    let seed = dir.path().join("incoming").join(SEED_FILE);
+    let mut damaged = bytes.clone();
     std::fs::create_dir(dir.path().join("incoming")).unwrap();
     damaged[1 << 20] ^= 1;
     std::fs::write(&seed, &damaged).unwrap();
@@ -139,7 +145,8 @@ fn a_chunk_arrives_within_the_idle_timeout_on_the_slowest_link() {
 
 #[tokio::test]
 async fn an_empty_node_is_sent_everything() {
-    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let source = Source::new();
+    let dir = tempfile::tempdir().unwrap();
 
     let image = source.database.image().unwrap();
     let incoming = empty(dir.path());
@@ -152,7 +159,8 @@ async fn an_empty_node_is_sent_everything() {
 
 #[tokio::test]
 async fn an_interrupted_transfer_resumes() {
-    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let source = Source::new();
+    let dir = tempfile::tempdir().unwrap();
 
     let image = source.database.image().unwrap();
     let incoming = empty(dir.path());
@@ -179,7 +187,8 @@ async fn an_interrupted_transfer_resumes() {
 
 #[tokio::test]
 async fn a_malformed_transfer_is_rejected() {
-    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let source = Source::new();
+    let dir = tempfile::tempdir().unwrap();
 
     let image = source.database.image().unwrap();
     let incoming = empty(dir.path());
@@ -227,7 +236,8 @@ async fn a_malformed_transfer_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_transfer_begins_while_the_last_one_is_being_installed() {
-    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let source = Source::new();
+    let dir = tempfile::tempdir().unwrap();
     let image = source.database.image().unwrap();
     let (database, writer) = Database::open(dir.path()).unwrap();
     let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();

@@ -77,8 +77,8 @@ pub(crate) async fn send(
     let SnapshotSender { image, progress, .. } = sender;
     // The receiver now fetches the files of the catalog, with a timeout for each request.
     drop(image);
-    let (method, end) =
-        (Method::SnapshotEnd as u32, codec::encode(&proto::SnapshotEnd { transfer }));
+    let method = Method::SnapshotEnd as u32;
+    let end = codec::encode(&proto::SnapshotEnd { transfer });
     let reply = client.call(address, Some(target), Lane::Bulk, method, end, env::FOREVER).await?;
     progress.complete();
     let response: proto::SnapshotResponse =
@@ -88,7 +88,8 @@ pub(crate) async fn send(
 
 /// The fields of the first message that depend only on `image`.
 pub(crate) fn describe(image: &Image) -> Result<proto::SnapshotBegin> {
-    let (applied, meta) = (image.applied(), codec::snapshot_meta(image.applied())?);
+    let applied = image.applied();
+    let meta = codec::snapshot_meta(image.applied())?;
     Ok(proto::SnapshotBegin {
         last_log_id: meta.last_log_id.as_ref().map(codec::log_id_to_proto),
         membership_log_id: meta.last_membership.log_id().as_ref().map(codec::log_id_to_proto),

@@ -52,7 +52,8 @@ impl LogExport {
     /// The index of the applied write with this time, or `None` if it is not among `indexes`. A
     /// purged entry is assumed to match. Blocks.
     pub fn find_write(&self, time: u64, indexes: RangeInclusive<u64>) -> Result<Option<u64>> {
-        let ((first, last), applied) = (indexes.into_inner(), self.database.applied_index());
+        let (first, last) = indexes.into_inner();
+        let applied = self.database.applied_index();
         for at in (first..=last.min(applied)).rev() {
             let Some(entry) = self.to_ship(at, at, 0)?.pop() else {
                 return Ok((last <= applied).then_some(at));

@@ -240,7 +240,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 .append(records, Box::new(drop))
                 .map(|()| callback.io_completed(Ok(())));
         }
-        let (tasks, appending) = (self.tasks.clone(), self.appending.clone());
+        let tasks = self.tasks.clone();
+        let appending = self.appending.clone();
         appending.fetch_add(1, Ordering::Relaxed);
         let done = move |result: io::Result<()>| {
             // The log thread is about to idle, so running Raft's tasks here is cheaper than waking
@@ -250,9 +251,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             callback.io_completed(result);
         };
-        match delegates {
-            true => self.log.append_delegating(records, Box::new(done), || self.fast_path.offer()),
-            false => self.log.append(records, Box::new(done)),
+        if delegates {
+            self.log.append_delegating(records, Box::new(done), || self.fast_path.offer())
+        } else {
+            self.log.append(records, Box::new(done))
         }
     }
 

@@ -76,11 +76,12 @@ impl StateMachine {
         writer: Writer,
         log: &Log,
     ) -> Result<(StateMachine, ApplyThread)> {
-        let ((work, queue), index) = (mpsc::channel(QUEUE_CHUNKS), writer.applied().index());
+        let (work, queue) = mpsc::channel(QUEUE_CHUNKS);
+        let index = writer.applied().index();
         let (applied_tx, applied) = watch::channel(index);
         let failure = ApplyFailure(Arc::new(watch::Sender::new(None)));
-        let (pages, is_closing) =
-            (PageApplier::open(dir, &writer, log)?, Arc::<AtomicBool>::default());
+        let pages = PageApplier::open(dir, &writer, log)?;
+        let is_closing = Arc::<AtomicBool>::default();
         let mut apply = ApplyLoop {
             writer,
             database: database.clone(),
@@ -92,7 +93,8 @@ impl StateMachine {
             deferred: Deferred::new(log.clone()),
             progress: Default::default(),
         };
-        let (panicking, store) = (failure.clone(), pages.store.clone());
+        let panicking = failure.clone();
+        let store = pages.store.clone();
         // The channels close only after the failure is set, so that their receivers find the cause.
         let run = move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| apply.run())) {

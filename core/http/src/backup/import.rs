@@ -98,7 +98,9 @@ async fn run_script(upload: &Upload, flags: &Flags) -> Result<Option<Value>, Api
         Ok(summary) => Some(json!({ "rows_affected": summary.rows_affected })),
         Err(error) if is_about_content(&error) => {
             // Clients match on SQLite's own message.
-            let (reason, code, detail) = (error.reason(), error.code().as_str(), error.message());
+            let reason = error.reason();
+            let code = error.code().as_str();
+            let detail = error.message();
             Some(json!({ "error": reason, "code": code, "detail": detail }))
         }
         Err(error) => return Err(interrupted(&error)),

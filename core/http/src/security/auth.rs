@@ -98,7 +98,10 @@ impl Auth {
                 let claim = claimed_user(&users.get(), headers);
                 if let Some((user, attempt)) = claim {
                     match guesses.check(client, user.as_deref(), &attempt).await? {
-                        Verdict::Right => (grant.trusted, grant.user) = (true, user),
+                        Verdict::Right => {
+                            grant.trusted = true;
+                            grant.user = user;
+                        }
                         verdict => {
                             is_limited = verdict == Verdict::Limited;
                             on_wrong(is_limited);

@@ -118,11 +118,13 @@ impl Guesses {
 
     /// An unknown name is not logged, because it may be a password in the wrong field.
     fn refuse(&self, client: IpAddr, user: Option<&User>, is_limited: bool) -> Verdict {
-        let (verdict, message) = match is_limited {
-            true => (Verdict::Limited, "too many wrong HTTP passwords: delaying this client"),
-            false => (Verdict::Wrong, "an HTTP client sent a wrong password"),
+        let (verdict, message) = if is_limited {
+            (Verdict::Limited, "too many wrong HTTP passwords: delaying this client")
+        } else {
+            (Verdict::Wrong, "an HTTP client sent a wrong password")
         };
-        let (now, log_at) = (self.now(), &self.log_at[usize::from(is_limited)]);
+        let now = self.now();
+        let log_at = &self.log_at[usize::from(is_limited)];
         let next = |at| (at <= now).then_some(now + LOG_INTERVAL_MS);
         if log_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok() {
             let user = user.map_or("(unknown)", |user| &user.name);

@@ -97,7 +97,8 @@ impl Password {
             return Some(matches);
         }
         let guard = lock.clone().lock_owned().await;
-        let (password, attempt) = (self.clone(), attempt.to_vec());
+        let password = self.clone();
+        let attempt = attempt.to_vec();
         let (sender, receiver) = oneshot::channel();
         // The thread owns the guard, so a client cannot release it early by disconnecting.
         tokio::task::spawn_blocking(move || {

@@ -136,7 +136,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_without_a_length_is_limited() {
-        let (budget, limit) = (Budget::default(), 2 * SMALL_BODY_BYTES);
+        let budget = Budget::default();
+        let limit = 2 * SMALL_BODY_BYTES;
         assert_eq!(budget.read(chunked(2), limit).await.unwrap().0.len(), limit);
         assert_eq!(budget.read(chunked(3), limit).await.unwrap_err().status, 413);
     }

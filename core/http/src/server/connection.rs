@@ -90,7 +90,8 @@ async fn serve_requests(
         if let Some(query) = long_query.take() {
             request.extensions_mut().insert(query);
         }
-        let (pipeline, activity) = (pipeline.clone(), activity.clone());
+        let pipeline = pipeline.clone();
+        let activity = activity.clone();
         async move {
             let response = pipeline.respond(request.map(Body::new), &activity).await;
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, activity }))
@@ -118,7 +119,9 @@ async fn serve_requests(
 /// Removes the query string from the valid request line at the start of `input`.
 fn remove_query(input: &mut Bytes) -> Option<LongQuery> {
     let mut fields = input.splitn(3, |byte| *byte == b' ');
-    let (method, target, rest) = (fields.next()?, fields.next()?, fields.next()?);
+    let method = fields.next()?;
+    let target = fields.next()?;
+    let rest = fields.next()?;
     let (path, query) = std::str::from_utf8(target).ok()?.split_once('?')?;
     let query = LongQuery(query.into());
     let shortened = [method, path.as_bytes(), rest].join(&b' ');

@@ -41,7 +41,8 @@ pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> R
             started: SystemTime::now(),
             events,
         });
-        let (bodies, interrupt) = (body::Budget::default(), CancellationToken::new());
+        let bodies = body::Budget::default();
+        let interrupt = CancellationToken::new();
         let pipeline = Pipeline {
             router: router::Router::new(routes),
             state,

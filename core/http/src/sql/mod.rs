@@ -61,7 +61,8 @@ pub async fn request(
 
 /// `/db/sql`: returns each statement unchanged, because Quorumlite does not rewrite SQL.
 pub async fn rewrite(flags: Flags, input: Input) -> Result<Response, ApiError> {
-    let (source, pretty) = (input.source(&flags), flags.has("pretty"));
+    let source = input.source(&flags);
+    let pretty = flags.has("pretty");
     if source.bytes.is_empty() {
         return Err(ApiError::bad_request("query not specified"));
     }
@@ -93,7 +94,8 @@ async fn serve(
         return Err(ApiError::bad_request("query parameter not set"));
     }
     let options = Options::new(endpoint, &state, &flags, input.key.as_ref())?;
-    let (source, exact) = (input.source(&flags), options.format.encoder.exact);
+    let source = input.source(&flags);
+    let exact = options.format.encoder.exact;
     // rqlite's clients send an empty list to wait for earlier queued writes.
     let may_be_empty = options.queue && flags.has("wait");
     let plan = offload(source.bytes.len(), move || match source.parse(exact)? {
@@ -112,7 +114,8 @@ async fn serve(
     }
     // Parse the other waiting requests first, so that their writes share a log entry.
     tokio::task::yield_now().await;
-    let (pretty, node) = (flags.has("pretty"), databases::choose(&state, &flags).await?);
+    let pretty = flags.has("pretty");
+    let node = databases::choose(&state, &flags).await?;
     response::streamed(pretty, move |chunks| run::run(node, options, plan, chunks)).await
 }
 

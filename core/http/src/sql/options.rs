@@ -42,7 +42,8 @@ impl Options {
         flags: &Flags,
         key: Option<&HeaderValue>,
     ) -> Result<Options, ApiError> {
-        let (timeout, freshness) = (flags.duration("timeout")?, flags.duration("freshness")?);
+        let timeout = flags.duration("timeout")?;
+        let freshness = flags.duration("freshness")?;
         // These two are only validated, because the node retries until `timeout`.
         flags.duration("linearizable_timeout")?;
         flags.count("retries")?;

@@ -51,8 +51,8 @@ impl From<Rows> for Outcome {
 
 impl From<TransactionResult> for Outcome {
     fn from(mut result: TransactionResult) -> Outcome {
-        let (rows_affected, last_insert_rowid) =
-            (result.rows_affected(), result.last_insert_rowid());
+        let rows_affected = result.rows_affected();
+        let last_insert_rowid = result.last_insert_rowid();
         let rows = result.take_rows();
         ExecuteResult { rows_affected, last_insert_rowid, rows, ..ExecuteResult::default() }.into()
     }
@@ -168,7 +168,8 @@ impl Output {
     }
 
     async fn outcome(&mut self, outcome: &Outcome) -> Result<()> {
-        let (mut columns, associative) = (outcome.columns(), self.format.associative);
+        let mut columns = outcome.columns();
+        let associative = self.format.associative;
         if columns.is_empty() {
             self.counters(&outcome.result);
             return Ok(());

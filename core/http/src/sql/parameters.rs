@@ -53,7 +53,9 @@ impl Arguments {
 ///
 /// [as SQLite counts them]: https://www.sqlite.org/lang_expr.html#varparam
 fn scan(sql: &str) -> (usize, Vec<&str>) {
-    let (mut count, mut names, mut seen) = (0_usize, Vec::new(), HashSet::new());
+    let mut count = 0_usize;
+    let mut names = Vec::new();
+    let mut seen = HashSet::new();
     for token in tokens(sql) {
         if token == "?" {
             let rest = &sql[offset_in(sql, token) + 1..];

@@ -52,10 +52,12 @@ impl Plan {
         let mut plan = Plan { steps: Vec::with_capacity(elements.len()), refusal: None };
         let mut bytes = 0;
         for Element { sql, mut arguments } in elements {
-            let (mut rest, mut is_last) = (sql.as_str(), sql.is_empty());
+            let mut rest = sql.as_str();
+            let mut is_last = sql.is_empty();
             while !is_last {
                 let (sql, tail) = first_statement(rest);
-                (rest, is_last) = (tail, is_blank(tail));
+                rest = tail;
+                is_last = is_blank(tail);
                 let kind = match classify(sql) {
                     Ok(kind) if read_only && kind != Kind::Blank => Kind::Read,
                     Ok(kind) => kind,

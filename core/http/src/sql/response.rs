@@ -108,8 +108,8 @@ impl Indenter {
                 self.in_string = self.escaped || byte != b'"';
                 self.escaped = !self.escaped && byte == b'\\';
             } else {
-                let (opened, closes) =
-                    (matches!(self.previous, b'[' | b'{'), matches!(byte, b']' | b'}'));
+                let opened = matches!(self.previous, b'[' | b'{');
+                let closes = matches!(byte, b']' | b'}');
                 self.depth = self.depth + usize::from(opened) - usize::from(closes);
                 if opened != closes || self.previous == b',' {
                     out.push(b'\n');
@@ -117,7 +117,8 @@ impl Indenter {
                 } else if self.previous == b':' {
                     out.push(b' ');
                 }
-                (self.previous, self.in_string) = (byte, byte == b'"');
+                self.previous = byte;
+                self.in_string = byte == b'"';
             }
             out.push(byte);
         }
@@ -132,7 +133,8 @@ mod tests {
     #[test]
     fn indentation_does_not_depend_on_chunk_boundaries() {
         let value = serde_json::json!({"a": [[], {}, [1, "\\", "\",[{:"]], "b": {"c": null}});
-        let (compact, expected) = (value.to_string(), format!("{value:#}").replace("  ", "    "));
+        let compact = value.to_string();
+        let expected = format!("{value:#}").replace("  ", "    ");
         for size in 1..=compact.len() {
             let mut indenter = Indenter::default();
             let indented = compact.as_bytes().chunks(size).flat_map(|chunk| indenter.indent(chunk));

@@ -10,7 +10,8 @@ use crate::flags::Flags;
 
 /// The statement of a request in any form that `/db/query` accepts.
 pub async fn single_statement(input: Input, flags: &Flags) -> Result<Statement, ApiError> {
-    let (source, exact) = (input.source(flags), flags.has("exact"));
+    let source = input.source(flags);
+    let exact = flags.has("exact");
     offload(source.bytes.len(), move || {
         let mut plan = Plan::new(source.parse(exact)?, true)?;
         match (plan.refusal, plan.steps.pop()) {

@@ -113,7 +113,8 @@ fn is_match(expected: &Value, actual: &Value, allows_more: bool) -> bool {
 }
 
 fn query_backup(backup: &Value, body: &[u8]) -> Result<Value, Box<dyn Error>> {
-    let (mut file, mut script) = (Vec::new(), "");
+    let mut file = Vec::new();
+    let mut script = "";
     match backup["form"].as_str().unwrap() {
         "sqlite" => file = body.to_vec(),
         "gzip sqlite" => _ = flate2::read::GzDecoder::new(body).read_to_end(&mut file)?,

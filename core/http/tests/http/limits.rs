@@ -126,7 +126,8 @@ mod slow {
                     7..30 => ("/db/execute", json!(["INSERT INTO t VALUES (1)"])),
                     _ => ("/db/query?level=linearizable", json!(["SELECT 1"])),
                 };
-                let (servers, body) = (servers.clone(), body.to_string());
+                let servers = servers.clone();
+                let body = body.to_string();
                 clients.spawn(async move {
                     loop {
                         servers[client % 3].request("POST", path).body(body.clone()).send().await;

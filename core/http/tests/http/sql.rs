@@ -77,7 +77,8 @@ async fn query_changes_nothing() {
 async fn connection_state_lasts_for_one_request() {
     let server = start().await;
     server.node.execute("CREATE TABLE child(parent REFERENCES t)", ()).await.unwrap();
-    let (orphan, rowid) = ("INSERT INTO child VALUES (9)", "SELECT last_insert_rowid()");
+    let orphan = "INSERT INTO child VALUES (9)";
+    let rowid = "SELECT last_insert_rowid()";
     let body = json!([
         "PRAGMA foreign_keys = OFF; CREATE TEMP TABLE u(a)",
         "INSERT INTO u VALUES (9); INSERT INTO child SELECT a FROM u",

@@ -30,7 +30,8 @@ async fn query(server: &Server, trusted: &Authority, client: Option<[PathBuf; 2]
                 .unwrap()
         }
     };
-    let (name, tcp) = (ServerName::try_from("127.0.0.1").unwrap(), server.connect("").await);
+    let name = ServerName::try_from("127.0.0.1").unwrap();
+    let tcp = server.connect("").await;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()?;
     let response = server.request("GET", "/db/query?q=SELECT+1").send_over(stream).await.ok()?;
     Some(response.status().as_u16())
@@ -38,7 +39,8 @@ async fn query(server: &Server, trusted: &Authority, client: Option<[PathBuf; 2]
 
 #[tokio::test(flavor = "multi_thread")]
 async fn https_refuses_plain_text_and_reloads_its_certificate() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let old = Authority::new("old");
+    let new = Authority::new("new");
     let files = old.sign("server");
     let server = Server::with(|config| config.http_cert(&files[0]).http_key(&files[1])).await;
     assert!(server.url.starts_with("https://"));
@@ -55,7 +57,8 @@ async fn https_refuses_plain_text_and_reloads_its_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_needs_a_certificate_from_the_client_authority() {
-    let (servers, clients) = (Authority::new("servers"), Authority::new("clients"));
+    let servers = Authority::new("servers");
+    let clients = Authority::new("clients");
     let [cert, key] = servers.sign("server");
     let server =
         Server::with(|config| config.http_cert(cert).http_key(key).http_client_ca(clients.ca()))
@@ -69,8 +72,10 @@ async fn a_client_needs_a_certificate_from_the_client_authority() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unusable_file_fails_open_and_names_its_option() {
     let authority = Authority::new("test");
-    let ([cert, key], [_, other_key]) = (authority.sign("a"), authority.sign("b"));
-    let (ca, missing) = (authority.ca(), cert.with_extension("missing"));
+    let [cert, key] = authority.sign("a");
+    let [_, other_key] = authority.sign("b");
+    let ca = authority.ca();
+    let missing = cert.with_extension("missing");
     for (cert, key, ca, option) in [
         (&missing, &key, &ca, "http_cert"),
         (&cert, &cert, &ca, "http_key"),

@@ -82,7 +82,8 @@ fn read_respects_range_and_bytes() {
     assert_eq!(log.read(10..20, 3 * len).unwrap(), records(1, 10..=12));
     assert_eq!(log.read(10..20, 3 * len - 1).unwrap(), records(1, 10..=11));
     assert_eq!(log.read(10..20, 0).unwrap(), records(1, 10..=10));
-    let (end, start) = (20, 48);
+    let end = 20;
+    let start = 48;
     assert_eq!(log.read(start..end, 0).unwrap(), []);
     assert_eq!(log.read(0..7, usize::MAX).unwrap(), records(1, 5..=6));
     assert_eq!(log.read(49..u64::MAX, usize::MAX).unwrap(), records(1, 49..=50));
@@ -361,17 +362,25 @@ fn the_next_segment_is_preallocated_and_losing_it_is_harmless() {
         path
     };
     // The first segments have 1 and 2 MiB.
-    (0..5).for_each(|_| write(500_000));
+    for _ in 0..5 {
+        write(500_000);
+    }
     let third =
         quorumlite_base::host::folder::FileId::at(&wait_for("00000000000000000003.new")).unwrap();
-    (0..2).for_each(|_| write(500_000));
+    for _ in 0..2 {
+        write(500_000);
+    }
     let segment = dir.path().join("00000000000000000003.log");
     assert_eq!(quorumlite_base::host::folder::FileId::at(&segment).unwrap(), third);
 
     // Preallocated files that are deleted, too small, or unused.
-    (0..4).for_each(|_| write(500_000));
+    for _ in 0..4 {
+        write(500_000);
+    }
     std::fs::remove_file(wait_for("00000000000000000004.new")).unwrap();
-    (0..8).for_each(|_| write(500_000));
+    for _ in 0..8 {
+        write(500_000);
+    }
     wait_for("00000000000000000005.new");
     write(5_000_000);
     wait_for("00000000000000000006.new");

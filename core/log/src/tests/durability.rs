@@ -12,7 +12,8 @@ fn many_appends_share_one_sync() {
     let disk = Disk::default();
     let options = LogOptions { segment_bytes: 1 << 20, ..SMALL };
     let log = Log::open_on(disk.storage(), options).unwrap();
-    let (syncs, writes) = (disk.file_syncs(), disk.writes());
+    let syncs = disk.file_syncs();
+    let writes = disk.writes();
     disk.hold_syncs();
     let mut outcomes = Vec::new();
     for index in 1..=500 {
@@ -69,7 +70,8 @@ fn a_committed_position_is_written_without_a_sync() {
     let disk = Disk::default();
     let log = open(&disk);
     append(&log, records(1, 1..=1));
-    let (syncs, writes) = (disk.file_syncs(), disk.writes());
+    let syncs = disk.file_syncs();
+    let writes = disk.writes();
     log.save_committed("one".into()).unwrap();
     while disk.writes() == writes {
         std::thread::yield_now();
@@ -149,7 +151,8 @@ fn a_failed_sync_stops_the_log_permanently() {
 
     // The disk works again, but further writes would leave a gap in the log.
     disk.restart();
-    let (syncs, writes) = (disk.file_syncs(), disk.writes());
+    let syncs = disk.file_syncs();
+    let writes = disk.writes();
     let (done, later) = outcome();
     assert!(log.append(records(1, 7..=7), done).is_err());
     assert!(later.wait().is_err());

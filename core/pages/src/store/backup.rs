@@ -56,8 +56,10 @@ impl Store {
             while let response = self.serve(&request, None)?
                 && let Some(state) = response.state
             {
-                (request.snapshot, request.first_page) = (response.snapshot, response.next_page);
-                let (database, pages) = (request.database.clone(), Some(response));
+                request.snapshot = response.snapshot;
+                request.first_page = response.next_page;
+                let database = request.database.clone();
+                let pages = Some(response);
                 write(BackupPart { database, pages, ..BackupPart::default() })?;
                 newest = newest.max(state.index);
                 if request.first_page > state.page_count {
@@ -92,7 +94,8 @@ impl Restoration {
             let changes = Changes::decode(&fs::read(&path).map_err(at(&path))?[..]);
             Ok(changes.map_err(|_| crate::Error::Malformed)?.changes)
         };
-        let (places, range) = (Places::load(dir)?, (applied, applied, applied));
+        let places = Places::load(dir)?;
+        let range = (applied, applied, applied);
         let store = Store::open(places, Vec::new(), range, Box::new(read_chunk))?;
         Ok(Restoration(Store { keeps_copies: false, ..store }))
     }
@@ -131,10 +134,12 @@ impl Restoration {
     /// # Errors
     /// Those of [`Writer::open`].
     pub fn adopt(&self, name: &str, file: &Path, had_wal: bool) -> Result<State> {
-        let (store, paths) = (&self.0, self.0.places.paths(name));
+        let store = &self.0;
+        let paths = self.0.places.paths(name);
         store.note_use();
         if !had_wal {
-            let (mut header, opened) = ([0; 100], crate::file::File::open_existing(file, true)?);
+            let mut header = [0; 100];
+            let opened = crate::file::File::open_existing(file, true)?;
             opened.read(0, &mut header)?;
             set_shows_wal(&mut header, false);
             opened.write(0, &header)?;
@@ -142,7 +147,8 @@ impl Restoration {
         files::sync(file).and_then(|()| files::rename(file, &paths.database)).map_err(at(file))?;
         let mut writer = Writer::open(&paths, None)?;
         let version = env::random::u64().map_err(io::Error::other).map_err(at(file))?.max(1);
-        let (Shape { page_size, page_count }, checksum) = (writer.shape(), writer.checksum());
+        let Shape { page_size, page_count } = writer.shape();
+        let checksum = writer.checksum();
         let state =
             State { id: version, version, checksum, index: store.applied(), page_size, page_count };
         writer.identify(state.position())?;
@@ -156,17 +162,17 @@ impl Restoration {
         let store = &self.0;
         for (index, changes) in entries.iter().filter(|(_, it)| it.iter().any(|it| it.is_chunk)) {
             store.note_use();
-            let (path, changes) = (chunk_path(&self.folder(), *index), changes.clone());
+            let path = chunk_path(&self.folder(), *index);
+            let changes = changes.clone();
             let bytes = Changes { changes, ..Changes::default() }.encode_to_vec();
             fs::File::create(&path)
                 .and_then(|mut file| file.write_all(&bytes))
                 .map_err(at(&path))?;
         }
         store.apply(entries, last);
-        entries
-            .iter()
-            .filter_map(|(_, it)| it.first())
-            .for_each(|it| store.limit_wal(&it.database));
+        for it in entries.iter().filter_map(|(_, it)| it.first()) {
+            store.limit_wal(&it.database);
+        }
         Ok(())
     }
 
@@ -182,8 +188,8 @@ impl Restoration {
     pub fn finish(self) -> Result<()> {
         self.0.close();
         self.remove_chunks(u64::MAX)?;
-        let (from, to) =
-            (self.0.places.unplaced_path(MAIN), self.0.places.private_path(MAIN, "db"));
+        let from = self.0.places.unplaced_path(MAIN);
+        let to = self.0.places.private_path(MAIN, "db");
         for suffix in ["-wal", ""].into_iter().filter(|it| with_suffix(&from, it).exists()) {
             files::rename(with_suffix(&from, suffix), with_suffix(&to, suffix)).map_err(at(&to))?;
             files::sync_dir(&self.folder()).map_err(at(&to))?;

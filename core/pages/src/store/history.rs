@@ -71,12 +71,15 @@ impl History {
         let (mut parts, first_index) =
             upload.map_or((Vec::new(), part.0), |upload| (upload.parts, upload.first_index));
         // A snapshot may have skipped the first chunks.
-        match parts.len() == change.chunks as usize {
-            true => parts.push(part),
-            false => parts.clear(),
+        if parts.len() == change.chunks as usize {
+            parts.push(part)
+        } else {
+            parts.clear()
         }
         if change.is_chunk {
-            let (version, extended, idle) = (state.version, env::now(), Duration::ZERO);
+            let version = state.version;
+            let extended = env::now();
+            let idle = Duration::ZERO;
             self.upload = Some(Upload {
                 version,
                 parts,
@@ -88,7 +91,8 @@ impl History {
             });
             return false;
         }
-        let (version, checksum) = (change.base_version, change.base_checksum);
+        let version = change.base_version;
+        let checksum = change.base_checksum;
         let base = Position { index: part.0 - 1, version, checksum };
         let discards_data = change.discards_data();
         self.push(Commit { base, state, parts, discards_data, first_index: Some(first_index) });
@@ -106,7 +110,8 @@ impl History {
             self.state = state;
         } else {
             let index = if state.exists() { state.index } else { synced.max(before.index + 1) };
-            let (base, state) = (before.position(), State { index, ..state });
+            let base = before.position();
+            let state = State { index, ..state };
             self.push(Commit {
                 base,
                 state,

@@ -172,9 +172,12 @@ impl Store {
     pub fn checkpoint(&self, name: &str, truncates: bool) -> Result<bool> {
         let database = self.database(name);
         let mut file = database.file.lock();
-        let is_due = |it: &Writer| match truncates {
-            true => it.wal_bytes() + it.spare_wal_bytes() > 0,
-            false => it.has_unmerged_frames(),
+        let is_due = |it: &Writer| {
+            if truncates {
+                it.wal_bytes() + it.spare_wal_bytes() > 0
+            } else {
+                it.has_unmerged_frames()
+            }
         };
         if !file.writer.as_deref().is_some_and(is_due) {
             return Ok(true);
@@ -212,12 +215,13 @@ impl Store {
         if file.writer.is_some() {
             self.notice_changes(database, &mut file);
         }
-        let (used, last) =
-            (file.used, database.history.lock().unsynced.last().map(|it| it.state.index));
+        let used = file.used;
+        let last = database.history.lock().unsynced.last().map(|it| it.state.index);
         if self.update(database, &mut file).is_err() {
             return;
         }
-        (file.used, file.is_evicted) = (used, false);
+        file.used = used;
+        file.is_evicted = false;
         let is_replica = file.writer.as_ref().is_some_and(|writer| writer.position().is_some());
         if is_replica && is_dirty && self.on_writer(database, &mut file, Writer::sync).is_err() {
             return;
@@ -257,8 +261,8 @@ impl Store {
     ) -> Result<T> {
         let writer = file.writer.as_mut().ok_or(Error::NotOpen)?;
         let result = work(writer);
-        let (is_in_place, is_usable) =
-            (writer.is_in_place() == (true, true), !writer.has_failed_sync());
+        let is_in_place = writer.is_in_place() == (true, true);
+        let is_usable = !writer.has_failed_sync();
         file.seen = writer.stamp().zip(file.seen.map(|(_, version)| version)).or(file.seen);
         result.map_err(|error| {
             let error: quorumlite_base::error::Error = error.into();
@@ -309,7 +313,8 @@ impl Store {
     }
 
     fn write_synced(&self, index: u64) -> crate::Result<std::fs::File> {
-        let (path, bytes) = (synced_path(self.places.dir()), [index, !index].map(u64::to_le_bytes));
+        let path = synced_path(self.places.dir());
+        let bytes = [index, !index].map(u64::to_le_bytes);
         let mut file = private::create_file(&path, Existing::Keep).map_err(at(&path))?;
         file.write_all(bytes.as_flattened()).map(|()| file).map_err(at(&path))
     }

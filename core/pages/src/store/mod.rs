@@ -203,7 +203,9 @@ impl Store {
             store.record(index, &(store.read_entry)(index).unwrap_or_default());
         }
         let states = catalog.into_iter().collect::<BTreeMap<_, _>>();
-        states.keys().for_each(|name| drop(store.database(name)));
+        for name in states.keys() {
+            drop(store.database(name));
+        }
         for database in store.all() {
             let state = states.get(&database.name).copied().unwrap_or_default();
             database.history.lock().skip_to(state, synced);
@@ -262,7 +264,9 @@ impl Store {
     /// files should have been [fetched](Store::fetch) by then.
     pub fn reset(&self, catalog: Vec<(String, State)>, applied: u64) {
         let states = catalog.into_iter().collect::<BTreeMap<_, _>>();
-        states.keys().for_each(|name| drop(self.database(name)));
+        for name in states.keys() {
+            drop(self.database(name));
+        }
         let skip = |database: &Arc<Database>| {
             let state = states.get(&database.name).copied().unwrap_or_default();
             database.history.lock().skip_to(state, applied)
@@ -495,7 +499,9 @@ impl Drop for User {
 impl Drop for Loan<'_> {
     fn drop(&mut self) {
         let mut file = self.database.file.lock();
-        (file.is_lent, file.readable, file.used) = (false, None, Some(env::now()));
+        file.is_lent = false;
+        file.readable = None;
+        file.used = Some(env::now());
         if let Some(writer) = self.writer.take().filter(|_| !self.store.is_closed.load(SeqCst)) {
             self.store.keep_open(&self.database, &mut file, writer);
         }

@@ -39,7 +39,8 @@ impl Store {
         min_index: u64,
         mut call: impl FnMut(FetchRequest) -> Result<FetchResponse>,
     ) -> Result<()> {
-        let (path, mut partial) = (self.places.private_path(name, "partial"), None);
+        let path = self.places.private_path(name, "partial");
+        let mut partial = None;
         let mut is_interrupted = false;
         let result = self.fetch(name, min_index, |mut request| {
             let partial = partial.get_or_insert_with(|| Partial::open(&path).unwrap_or_default());
@@ -61,11 +62,14 @@ impl Store {
 impl Partial {
     fn open(path: &Path) -> io::Result<Partial> {
         fs::metadata(path)?;
-        let (file, mut partial) = (private::create_file(path, Existing::Keep)?, Partial::default());
-        let (mut reader, mut header) = (BufReader::new(&file), [0; HEADER_BYTES]);
+        let file = private::create_file(path, Existing::Keep)?;
+        let mut partial = Partial::default();
+        let mut reader = BufReader::new(&file);
+        let mut header = [0; HEADER_BYTES];
         while reader.read_exact(&mut header).is_ok() {
             let header = u64::from_le_bytes(header);
-            let (number, size) = (header as u32, (header >> 32) as usize);
+            let number = header as u32;
+            let size = (header >> 32) as usize;
             let mut page = vec![0; size.min(MAX_PAGE_BYTES)];
             if page.len() != size
                 || !size.is_power_of_two()
@@ -101,7 +105,8 @@ impl Partial {
             return Ok(());
         }
         let pages = response.pages.chunks_exact(state.page_size as usize);
-        let (pages, mut bytes) = (response.numbers.iter().zip(pages), Vec::new());
+        let pages = response.numbers.iter().zip(pages);
+        let mut bytes = Vec::new();
         for (number, page) in pages.clone() {
             bytes.extend(number.to_le_bytes().into_iter().chain(state.page_size.to_le_bytes()));
             bytes.extend_from_slice(page);
@@ -115,14 +120,17 @@ impl Partial {
         };
         file.seek(SeekFrom::Start(self.end))?;
         file.write_all(&bytes)?;
-        pages.for_each(|(number, page)| self.note(*number, page));
+        for (number, page) in pages {
+            self.note(*number, page);
+        }
         Ok(())
     }
 
     /// Adds the kept pages from `first` on that the source has found current, and so has not sent.
     fn complete(&mut self, first: u32, response: &mut FetchResponse) -> io::Result<()> {
         let (Some(file), Some(state)) = (&mut self.file, response.state) else { return Ok(()) };
-        let (sent, mut pages) = (response.numbers.clone(), response.pages.to_vec());
+        let sent = response.numbers.clone();
+        let mut pages = response.pages.to_vec();
         let covered = self.pages.range(first..response.next_page.max(first));
         for (number, (offset, _)) in covered.filter(|(it, _)| sent.binary_search(it).is_err()) {
             file.seek(SeekFrom::Start(*offset))?;

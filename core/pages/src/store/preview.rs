@@ -65,7 +65,8 @@ impl Store {
         if changes.first().is_some_and(|first| first.base_version != state.version) {
             return Err(unavailable("the leader's file of the database is behind: retry later"));
         }
-        let (memory, dir) = (Vec::new(), self.places.dir());
+        let memory = Vec::new();
+        let dir = self.places.dir();
         let sources =
             RefCell::new(Sources { file, memory, spilled: None, len: 0, dir, fault: None });
         let mut run = || {
@@ -96,10 +97,12 @@ impl Store {
         old: &Version<'a>,
         change: &Change,
     ) -> Result<(Version<'a>, BTreeSet<u32>)> {
-        let (state, mut written) = (change.result(), BTreeSet::new());
-        let mut new = match state.is_independent() {
-            true => Version::of(old.sources, state, false)?,
-            false => Version { shape: state.shape(), checksum: state.checksum, ..old.clone() },
+        let state = change.result();
+        let mut written = BTreeSet::new();
+        let mut new = if state.is_independent() {
+            Version::of(old.sources, state, false)?
+        } else {
+            Version { shape: state.shape(), checksum: state.checksum, ..old.clone() }
         };
         if !state.exists() {
             return Ok((new, written));
@@ -122,7 +125,8 @@ impl<'a> Version<'a> {
     /// The file if it `has_pages`, and otherwise an empty database that has grown to the size in `state`.
     fn of(sources: &'a RefCell<Sources<'a>>, state: State, has_pages: bool) -> Result<Version<'a>> {
         let shape = if state.exists() { state.shape() } else { ABSENT };
-        let (checksum, pages_in_file) = (state.checksum, shape.page_count * u32::from(has_pages));
+        let checksum = state.checksum;
+        let pages_in_file = shape.page_count * u32::from(has_pages);
         let mut changed = BTreeMap::new();
         if !has_pages {
             changed.insert(1, sources.borrow_mut().add(&empty_database(shape.page_size))?);
@@ -131,7 +135,8 @@ impl<'a> Version<'a> {
     }
 
     fn apply(&mut self, change: &Change, written: &mut BTreeSet<u32>) -> Result<()> {
-        let (delta, mut page) = (Delta::parse(&change.delta)?, self.shape.zeros());
+        let delta = Delta::parse(&change.delta)?;
+        let mut page = self.shape.zeros();
         if delta.shape() != self.shape {
             return Err(Error::Malformed.into());
         }

@@ -309,7 +309,8 @@ impl Store {
         state: State,
         max_bytes: u64,
     ) -> Result<&'a [Commit]> {
-        let (mut transaction, mut read) = (writer.begin()?, None::<Entry>);
+        let mut transaction = writer.begin()?;
+        let mut read = None::<Entry>;
         let recent = self.recent.lock().clone();
         for (done, commit) in (1..).zip(commits) {
             if commit.state.is_independent() {
@@ -443,7 +444,8 @@ impl Store {
         self.set_aside(name)?;
         // The database comes last, so that this is repeated after a crash.
         for suffix in ["-wal", ""] {
-            let (from, to) = (with_suffix(&from, suffix), paths.beside(suffix));
+            let from = with_suffix(&from, suffix);
+            let to = paths.beside(suffix);
             if from.exists() && system::rename(&from, &to).is_err() {
                 // The place is on another volume.
                 let partial = paths.partial();
@@ -472,7 +474,8 @@ impl Store {
 
     /// Makes `writer` that of `file`, and drops the writer of an unused database if too many are open.
     pub(super) fn keep_open(&self, database: &Arc<Database>, file: &mut File, writer: Box<Writer>) {
-        (file.writer, file.is_evicted) = (Some(writer), false);
+        file.writer = Some(writer);
+        file.is_evicted = false;
         let mut open = self.open.lock();
         open.retain(|other| !Arc::ptr_eq(other, database));
         let mut excess = open.len().saturating_sub(MAX_OPEN.max(self.max_locked));

@@ -33,7 +33,8 @@ impl Store {
             by_database.entry(&change.database).or_default().push((index, change));
         }
         by_database.into_iter().all(|(name, changes)| {
-            let (database, path) = (self.database(name), self.places.paths(name).database);
+            let database = self.database(name);
+            let path = self.places.paths(name).database;
             let free =
                 || path.ancestors().skip(1).find_map(Space::at).map_or(u64::MAX, |it| it.free);
             let fits = || self.growth_of_wal(&database, &changes) <= free();
@@ -66,14 +67,17 @@ impl Store {
 /// The size of the frames of those commits among `changes` that come after the log index `present`.
 fn wal_bytes(database: &Database, changes: &[(u64, &Change)], present: u64) -> u64 {
     let mut uploaded = database.history.lock().uploaded_pages();
-    let (mut pages, mut chunked, mut page_size) = (BTreeSet::new(), 0, 0);
+    let mut pages = BTreeSet::new();
+    let mut chunked = 0;
+    let mut page_size = 0;
     for (index, change) in changes {
         uploaded = if change.chunks == 0 { 0 } else { uploaded };
         if change.is_chunk {
             uploaded += change.page_numbers().count() as u64;
         } else if *index > present {
             pages.extend(change.page_numbers());
-            (chunked, page_size) = (chunked + uploaded, change.result().page_size);
+            chunked += uploaded;
+            page_size = change.result().page_size;
         }
     }
     (chunked + pages.len() as u64) * (FRAME_HEADER as u64 + u64::from(page_size))

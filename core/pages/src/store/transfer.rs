@@ -59,8 +59,11 @@ impl Store {
             ),
         };
         let Some(mut served) = served else { return Ok(FetchResponse::default()) };
-        let (state, mut next_page) = (served.state, request.first_page.max(1));
-        let (mut numbers, mut pages, mut page) = (Vec::new(), Vec::new(), state.shape().zeros());
+        let state = served.state;
+        let mut next_page = request.first_page.max(1);
+        let mut numbers = Vec::new();
+        let mut pages = Vec::new();
+        let mut page = state.shape().zeros();
         let theirs = request.checksums.iter().chain(std::iter::repeat(&0)).take(PAGES_PER_REQUEST);
         for (number, checksum) in (next_page..=state.page_count).zip(theirs) {
             if pages.len() >= RESPONSE_BYTES {
@@ -142,8 +145,10 @@ impl Store {
             Found::Ready(_) | Found::New => return Ok(None),
         };
         let mut reader = Reader::open(&self.places.paths(name))?;
-        let (Position { index, version, checksum }, shape) = (reader.begin()?, reader.shape());
-        let (page_size, page_count) = (shape.page_size, shape.page_count);
+        let Position { index, version, checksum } = reader.begin()?;
+        let shape = reader.shape();
+        let page_size = shape.page_size;
+        let page_count = shape.page_count;
         let state = State { id, version, checksum, index, page_size, page_count };
         Ok(Some((reader, state)))
     }
@@ -182,7 +187,8 @@ impl Store {
         };
         let mut loan = self.lend(name)?;
         loan.database.file.lock().readable = readable;
-        let (mut checksums, is_damaged) = (Vec::new(), loan.database.file.lock().is_damaged);
+        let mut checksums = Vec::new();
+        let is_damaged = loan.database.file.lock().is_damaged;
         let position = loan.writer.as_ref().and_then(|writer| writer.position());
         if let Some(writer) = loan.writer.as_mut().filter(|_| position.is_some()) {
             checksums = writer.page_checksums().to_vec();
@@ -193,7 +199,8 @@ impl Store {
         let min_index = min_index.max(self.state(name).index);
         let request = |checksums: &[u64], snapshot, first_page: u32| {
             let checksums = checksums.iter().skip(first_page as usize - 1).take(PAGES_PER_REQUEST);
-            let (database, checksums) = (name.to_owned(), checksums.copied().collect());
+            let database = name.to_owned();
+            let checksums = checksums.copied().collect();
             FetchRequest { database, min_index, snapshot, first_page, checksums }
         };
         let mut response = call(request(&checksums, 0, 1))?;
@@ -274,7 +281,8 @@ fn content_of(response: &FetchResponse, state: &State) -> crate::Result<Vec<u8>>
     if shape.page_count as usize > PAGES_PER_REQUEST {
         return Err(crate::Error::Malformed);
     }
-    let (mut content, size) = (vec![0; shape.bytes() as usize], shape.page_size as usize);
+    let mut content = vec![0; shape.bytes() as usize];
+    let size = shape.page_size as usize;
     for (number, page) in response.numbers.iter().zip(response.pages.chunks(size)) {
         shape.check_page(*number, page)?;
         content[(*number as usize - 1) * size..][..size].copy_from_slice(page);

@@ -53,13 +53,16 @@ impl Writer {
     /// Does nothing unless the snapshots allow copying this many frames.
     fn checkpoint_at_least(&mut self, min_frames: u32) -> Result<bool> {
         self.check_not_failed()?;
-        let (index, frames) = (&self.files.index, self.state.frames);
-        let (backfilled, mut limit) = (index.backfilled(), frames);
+        let index = &self.files.index;
+        let frames = self.state.frames;
+        let backfilled = index.backfilled();
+        let mut limit = frames;
         if self.position.is_none() || backfilled == frames {
             return Ok(self.position.is_some());
         }
         for mark in 1..MARKS {
-            let (frame, free) = (index.mark(mark), if mark == 1 { limit } else { UNUSED_MARK });
+            let frame = index.mark(mark);
+            let free = if mark == 1 { limit } else { UNUSED_MARK };
             if frame < limit && !index.try_set_mark(mark, free)? {
                 limit = frame;
             }
@@ -137,7 +140,8 @@ impl Writer {
 
     /// Verifies all pages if another program has touched the database file, as `cp` does.
     pub(super) fn check_not_overwritten(&mut self) -> Result<()> {
-        let (stamp, mut page) = (Stamp::of(&self.files.database)?, self.state.shape.zeros());
+        let stamp = Stamp::of(&self.files.database)?;
+        let mut page = self.state.shape.zeros();
         if self.stamp.is_some_and(|expected| expected != stamp) {
             (1..=self.state.shape.page_count)
                 .try_for_each(|it| self.read_verified(it, &mut page))?;
@@ -149,7 +153,8 @@ impl Writer {
     /// Writes the first `frames` again, because an earlier writer's sync may have failed. The system
     /// then still shows the data, but never stores it.
     fn rewrite_wal(&self, frames: u32) -> Result<()> {
-        let (mut buffer, mut start) = (Vec::new(), 0);
+        let mut buffer = Vec::new();
+        let mut start = 0;
         for end in (0..=frames).filter(|_| frames > 0).map(|frame| self.state.end_of(frame)) {
             buffer.resize((end - start) as usize, 0);
             self.files.wal.read(start, &mut buffer)?;
@@ -164,7 +169,9 @@ impl Writer {
         self.files.index.set_backfill_attempted(limit);
         self.sync_wal()?;
         self.stamp = None;
-        let (shape, files, mut page) = (self.state.shape, &self.files, self.state.shape.zeros());
+        let shape = self.state.shape;
+        let files = &self.files;
+        let mut page = self.state.shape.zeros();
         self.stamp_as_changing()?;
         for (&number, frame) in self.frames.range(..=shape.page_count) {
             if (backfilled + 1..=limit).contains(frame) {
@@ -219,12 +226,17 @@ impl Writer {
 
     fn publish_empty_wal(&mut self) -> Result<()> {
         let state = WalState::empty(self.state.shape, &self.files.wal)?;
-        let (header, index) = (self.prepare_header(&state, self.position)?, &self.files.index);
+        let header = self.prepare_header(&state, self.position)?;
+        let index = &self.files.index;
         index.set_backfilled(0);
         index.publish(&header);
         index.set_backfill_attempted(0);
-        (1..MARKS).for_each(|mark| index.set_mark(mark, if mark == 1 { 0 } else { UNUSED_MARK }));
-        (self.state, self.change, self.has_wal_header) = (state, header.change(), false);
+        for mark in 1..MARKS {
+            index.set_mark(mark, if mark == 1 { 0 } else { UNUSED_MARK });
+        }
+        self.state = state;
+        self.change = header.change();
+        self.has_wal_header = false;
         self.frames.clear();
         self.has_damaged_wal = false;
         Ok(())

@@ -123,9 +123,10 @@ impl Writer {
     /// Tells the readers the position again if its record is damaged, since they cannot begin without it.
     pub(crate) fn repair_position(&mut self) -> Result<()> {
         let stored = self.files.index.header().map(|it| self.files.checksums.position(&it));
-        match stored.transpose()?.flatten() == self.position {
-            true => Ok(()),
-            false => self.publish(self.position),
+        if stored.transpose()?.flatten() == self.position {
+            Ok(())
+        } else {
+            self.publish(self.position)
         }
     }
 
@@ -179,7 +180,8 @@ impl Writer {
         }
         let header = self.prepare_header(&self.state, position)?;
         self.files.index.publish(&header);
-        (self.change, self.position) = (header.change(), position);
+        self.change = header.change();
+        self.position = position;
         Ok(())
     }
 
@@ -210,9 +212,10 @@ impl Writer {
     fn read_verified(&self, number: u32, page: &mut [u8]) -> Result<()> {
         self.state.shape.check_page(number, page)?;
         self.read_unverified(number, page)?;
-        match page_checksum(number, page) == self.checksums[number as usize - 1] {
-            true => Ok(()),
-            false => Err(Error::DamagedPage(number)),
+        if page_checksum(number, page) == self.checksums[number as usize - 1] {
+            Ok(())
+        } else {
+            Err(Error::DamagedPage(number))
         }
     }
 
@@ -231,9 +234,10 @@ impl Writer {
     }
 
     fn check_not_failed(&self) -> Result<()> {
-        match self.has_failed_sync {
-            true => Err(at(&self.paths.database)(io::Error::other("an earlier sync has failed"))),
-            false => Ok(()),
+        if self.has_failed_sync {
+            Err(at(&self.paths.database)(io::Error::other("an earlier sync has failed")))
+        } else {
+            Ok(())
         }
     }
 }

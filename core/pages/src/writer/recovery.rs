@@ -207,7 +207,8 @@ impl Writer {
 
     /// The checksums of the pages, without reading the database file.
     fn stored_checksums(&self) -> Result<Vec<u64>> {
-        let (shape, mut page) = (self.state.shape, self.state.shape.zeros());
+        let shape = self.state.shape;
+        let mut page = self.state.shape.zeros();
         let mut checksums = self.files.checksums.checksums(shape.page_count)?;
         for (&number, &frame) in self.frames.range(..=shape.page_count) {
             self.state.read(&self.files.wal, frame, &mut page)?;

@@ -114,7 +114,8 @@ impl Transaction<'_> {
     /// # Errors
     /// `ChecksumMismatch` if the database would not have the position's checksum; `DamagedPage`; `Io`.
     pub fn commit(mut self, position: Position) -> Result<()> {
-        let (shape, zeros) = (self.state.shape, self.state.shape.zeros());
+        let shape = self.state.shape;
+        let zeros = self.state.shape.zeros();
         if self.has_failed_write {
             return Err(at(self.writer.files.wal.path())(io::Error::other(
                 "an earlier write has failed",
@@ -156,8 +157,10 @@ impl Transaction<'_> {
             writer.checksums[number as usize - 1] = checksum;
         }
         writer.has_stale_checksums = false;
-        (writer.state, writer.change) = (state, header.change());
-        (writer.sum, writer.position) = (sum, Some(position));
+        writer.state = state;
+        writer.change = header.change();
+        writer.sum = sum;
+        writer.position = Some(position);
         Ok(())
     }
 

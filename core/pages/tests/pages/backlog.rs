@@ -18,7 +18,9 @@ fn the_wal_does_not_hold_every_version_of_every_page() {
     let mut entries: Vec<Entry> = Vec::new();
     for index in (store.applied() + 1..).take(20) {
         let mut next = image.clone();
-        next.bytes.chunks_mut(4096).skip(3).for_each(|page| page[99] = index as u8);
+        for page in next.bytes.chunks_mut(4096).skip(3) {
+            page[99] = index as u8;
+        }
         let encoder = ChangeEncoder { database: MAIN, base, shape: base.shape() };
         let read = |number, page: &mut [u8]| Ok(next.read(number, page)?);
         let change: Change =

@@ -12,7 +12,8 @@ use crate::history::{History, Image, connect, paths, rows};
 
 /// Flips a bit as a disk would, without changing the modification time.
 fn flip(path: &Path, bit: impl FnOnce(u64) -> u64) {
-    let (mut file, mut byte) = (File::options().read(true).write(true).open(path).unwrap(), [0]);
+    let mut file = File::options().read(true).write(true).open(path).unwrap();
+    let mut byte = [0];
     let before = file.metadata().unwrap();
     let bit = bit(before.len() * 8);
     file.seek(SeekFrom::Start(bit / 8)).and_then(|_| file.read_exact(&mut byte)).unwrap();
@@ -23,7 +24,8 @@ fn flip(path: &Path, bit: impl FnOnce(u64) -> u64) {
 
 #[test]
 fn opening_does_not_read_the_database_and_a_damaged_page_reaches_no_delta() {
-    let (history, dir) = (History::generate(1, 512, 5), tempfile::tempdir().unwrap());
+    let history = History::generate(1, 512, 5);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     assert!(history.create(&paths, 5).close().unwrap());
     flip(&paths.database, |_| 600 * 8);
@@ -40,7 +42,8 @@ fn opening_does_not_read_the_database_and_a_damaged_page_reaches_no_delta() {
 fn a_half_written_index_header_does_not_stop_readers() {
     // The offsets of the two copies' frame counts.
     for offset in [16, 64] {
-        let (history, dir) = (History::generate(3, 512, 3), tempfile::tempdir().unwrap());
+        let history = History::generate(3, 512, 3);
+        let dir = tempfile::tempdir().unwrap();
         let _writer = history.create(&paths(dir.path()), 3);
         let mut reader = Reader::open(&paths(dir.path())).unwrap();
         flip(&dir.path().join("app.db-shm"), |_| offset * 8);
@@ -50,7 +53,8 @@ fn a_half_written_index_header_does_not_stop_readers() {
 
 #[test]
 fn a_wal_that_has_lost_frames_is_not_recovered_under_a_snapshot() {
-    let (history, dir) = (History::generate(4, 512, 6), tempfile::tempdir().unwrap());
+    let history = History::generate(4, 512, 6);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let writer = history.create(&paths, 6);
     let mut reader = Reader::open(&paths).unwrap();
@@ -68,8 +72,10 @@ fn a_wal_that_has_lost_frames_is_not_recovered_under_a_snapshot() {
 /// Flips one bit, while the database is open or closed. No read may return wrong data, and a repair
 /// must restore everything. Returns whether the flip was noticed.
 fn survive_flip(history: &History, seed: u64) -> bool {
-    let (mut random, dir) = (Rng::with_seed(seed), tempfile::tempdir().unwrap());
-    let (paths, last) = (paths(dir.path()), random.u64(4..12));
+    let mut random = Rng::with_seed(seed);
+    let dir = tempfile::tempdir().unwrap();
+    let paths = paths(dir.path());
+    let last = random.u64(4..12);
     let mut writer = history.create(&paths, last - 2);
     writer.truncate_wal().unwrap();
     history.advance(&mut writer, last).unwrap();

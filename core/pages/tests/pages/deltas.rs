@@ -45,10 +45,12 @@ fn the_checksum_depends_on_the_place_of_each_page() {
 #[test]
 fn pages_that_grow_back_start_as_zeros() {
     for is_one_transaction in [false, true] {
-        let (history, dir) = (History::generate(1, 512, 12), tempfile::tempdir().unwrap());
+        let history = History::generate(1, 512, 12);
+        let dir = tempfile::tempdir().unwrap();
         let mut writer = history.create(&paths(dir.path()), 12);
         assert!(writer.checkpoint().unwrap());
-        let (mut full, mut short) = (history.image(12).clone(), history.image(12).clone());
+        let mut full = history.image(12).clone();
+        let mut short = history.image(12).clone();
         short.bytes.truncate(512);
         let mut grown = short.clone();
         grown.bytes.resize(full.bytes.len(), 0);
@@ -59,7 +61,9 @@ fn pages_that_grow_back_start_as_zeros() {
             position: Position { index: *index, version: 0, checksum: *checksum },
         });
         let batches = commits.chunks(if is_one_transaction { 2 } else { 1 });
-        batches.for_each(|batch| writer.apply(batch).unwrap());
+        for batch in batches {
+            writer.apply(batch).unwrap();
+        }
         assert!(writer.close().unwrap());
         assert!(std::fs::read(paths(dir.path()).database).unwrap() == grown.bytes);
     }
@@ -67,15 +71,17 @@ fn pages_that_grow_back_start_as_zeros() {
 
 #[test]
 fn a_wrong_delta_is_refused_and_changes_nothing() {
-    let (history, dir) = (History::generate(2, 512, 8), tempfile::tempdir().unwrap());
+    let history = History::generate(2, 512, 8);
+    let dir = tempfile::tempdir().unwrap();
     let mut writer = history.create(&paths(dir.path()), 7);
     let (good, _) = history.image(7).clone().delta_to(history.image(8));
     let mut random = Rng::with_seed(2);
     for _ in 0..2000 {
         let mut bytes = good.clone();
-        match random.bool() {
-            true => bytes[random.usize(..good.len().min(64))] ^= 1 << random.u8(..8),
-            false => bytes.truncate(random.usize(..good.len())),
+        if random.bool() {
+            bytes[random.usize(..good.len().min(64))] ^= 1 << random.u8(..8);
+        } else {
+            bytes.truncate(random.usize(..good.len()))
         }
         let Ok(delta) = Delta::parse(&bytes) else { continue };
         let error = writer.apply(&[Commit { delta, position: history.position(8) }]).unwrap_err();
@@ -87,7 +93,8 @@ fn a_wrong_delta_is_refused_and_changes_nothing() {
 
 #[test]
 fn no_commit_can_leave_wal_mode() {
-    let (history, dir) = (History::generate(4, 512, 1), tempfile::tempdir().unwrap());
+    let history = History::generate(4, 512, 1);
+    let dir = tempfile::tempdir().unwrap();
     let mut writer = history.create(&paths(dir.path()), 0);
     let mut page = history.image(0).bytes.clone();
     page[18] = 1;
@@ -102,7 +109,8 @@ fn no_commit_can_leave_wal_mode() {
 
 #[test]
 fn a_large_transaction_is_applied_in_chunks_and_appears_at_once() {
-    let (history, dir) = (History::generate(3, 512, 3), tempfile::tempdir().unwrap());
+    let history = History::generate(3, 512, 3);
+    let dir = tempfile::tempdir().unwrap();
     let mut writer = history.create(&paths(dir.path()), 3);
     let mut reader = Reader::open(&paths(dir.path())).unwrap();
     // Several regions of the WAL's index, and more than a transaction keeps in memory.
@@ -121,7 +129,9 @@ fn a_large_transaction_is_applied_in_chunks_and_appears_at_once() {
     chunks.extend([last, chunks[0].clone()]);
     for commits in [false, true] {
         let mut transaction = writer.begin().unwrap();
-        chunks.iter().for_each(|chunk| transaction.apply(Delta::parse(chunk).unwrap()).unwrap());
+        for chunk in chunks.iter() {
+            transaction.apply(Delta::parse(chunk).unwrap()).unwrap();
+        }
         assert_eq!(reader.begin().unwrap(), history.position(3));
         if commits {
             transaction.commit(Position { index: 4, version: 4, checksum }).unwrap();
@@ -142,13 +152,16 @@ mod slow {
         let dir = tempfile::tempdir().unwrap();
         let paths = paths(dir.path());
         let mut writer = Writer::create(&paths, 65_536).unwrap();
-        let (shape, page) = (Shape { page_size: 65_536, page_count: 16_386 }, vec![7; 65_536]);
+        let shape = Shape { page_size: 65_536, page_count: 16_386 };
+        let page = vec![7; 65_536];
         let checksum = [writer.page_checksums()[0], page_checksum(16_386, &page)];
         let checksum = checksum.into_iter().fold(shape.checksum(), u64::wrapping_add);
         let position = Position { index: 1, version: 1, checksum };
         let mut transaction = writer.begin().unwrap();
         transaction.resize(shape).unwrap();
-        [16_385, 16_386].into_iter().for_each(|number| transaction.put(number, &page).unwrap());
+        for number in [16_385, 16_386] {
+            transaction.put(number, &page).unwrap();
+        }
         transaction.commit(position).unwrap();
         assert!(writer.close().unwrap());
         let mut writer = Writer::open(&paths, None).unwrap();

@@ -26,7 +26,9 @@ fn paths(root: &Path) -> Paths {
 
 fn new_root() -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
-    ["app", "node"].iter().for_each(|name| fs::create_dir(root.path().join(name)).unwrap());
+    for name in ["app", "node"].iter() {
+        fs::create_dir(root.path().join(name)).unwrap();
+    }
     root
 }
 
@@ -61,7 +63,8 @@ impl Node<'_> {
 
     /// Applies the log from `submitted` on, with syncs, checkpoints, snapshots and restarts.
     fn work(&mut self, watch: &Watch, seed: u64, submitted: &mut u64) -> Result<()> {
-        let (mut random, mut writer) = (Rng::with_seed(seed), self.recover(*submitted)?);
+        let mut random = Rng::with_seed(seed);
+        let mut writer = self.recover(*submitted)?;
         let mut reader = Reader::open(&self.paths)?;
         while *submitted < COMMITS {
             let first = *submitted + 1;
@@ -114,7 +117,8 @@ fn keep_stamp_valid(paths: &Paths) {
 
 /// Cuts the power after each of `ops` from `first` on, and recovers.
 fn cut_power(history: &History, mut disk: Disk, ops: &[Op], first: usize, random: &mut Random) {
-    let (mut synced, mut submitted) = (None, 0);
+    let mut synced = None;
+    let mut submitted = 0;
     for (step, op) in ops.iter().enumerate() {
         disk.perform(op);
         match op {
@@ -149,7 +153,8 @@ fn cut_power(history: &History, mut disk: Disk, ops: &[Op], first: usize, random
 }
 
 fn cut_power_everywhere(seed: u64) {
-    let (history, root) = (History::generate(seed, 512, COMMITS as usize), new_root());
+    let history = History::generate(seed, 512, COMMITS as usize);
+    let root = new_root();
     let watch = Watch::new(root.path());
     let mut node = Node { history: &history, paths: paths(root.path()), synced: None };
     node.work(&watch, seed, &mut 0).unwrap();
@@ -163,8 +168,8 @@ fn fail_everywhere(seed: u64, fault: fn(usize) -> Fault) {
     for number in 1.. {
         let root = new_root();
         let watch = Watch::failing(root.path(), Some(fault(number)));
-        let (mut node, mut submitted) =
-            (Node { history: &history, paths: paths(root.path()), synced: None }, 0);
+        let mut node = Node { history: &history, paths: paths(root.path()), synced: None };
+        let mut submitted = 0;
         match node.work(&watch, seed, &mut submitted) {
             Ok(()) if watch.injected() == 0 => return assert!(number > 10),
             result => assert!(
@@ -205,7 +210,8 @@ fn a_failed_sync_is_reported_and_loses_nothing() {
 /// Random losses almost never have the patterns that need these syncs.
 #[test]
 fn the_wal_starts_again_only_after_syncs_of_all_files_and_of_its_new_header() {
-    let (history, root) = (History::generate(6, 512, 3), new_root());
+    let history = History::generate(6, 512, 3);
+    let root = new_root();
     let watch = Watch::new(root.path());
     let mut writer = history.create(&paths(root.path()), 2);
     writer.sync().unwrap();
@@ -222,7 +228,8 @@ fn the_wal_starts_again_only_after_syncs_of_all_files_and_of_its_new_header() {
 
 #[test]
 fn a_writer_refuses_all_work_after_a_failed_sync() {
-    let (history, root) = (History::generate(4, 512, 3), new_root());
+    let history = History::generate(4, 512, 3);
+    let root = new_root();
     let watch = Watch::new(root.path());
     let mut writer = history.create(&paths(root.path()), 2);
     watch.arm(Fault::Sync(1));
@@ -232,7 +239,8 @@ fn a_writer_refuses_all_work_after_a_failed_sync() {
 
 #[test]
 fn a_transaction_with_a_failed_write_cannot_commit() {
-    let (history, root) = (History::generate(7, 4096, 1), new_root());
+    let history = History::generate(7, 4096, 1);
+    let root = new_root();
     let watch = Watch::new(root.path());
     let mut writer = history.create(&paths(root.path()), 1);
     let mut new = history.image(1).clone();

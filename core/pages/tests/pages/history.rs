@@ -34,7 +34,9 @@ impl Image {
     /// The delta from this to `new`, and the checksum after it.
     pub fn delta_to(&mut self, new: &Image) -> (Vec<u8>, u64) {
         let mut encoder = DeltaEncoder::new(self, new.shape().page_count).unwrap();
-        new.pages().for_each(|(number, page)| encoder.add(number, page).unwrap());
+        for (number, page) in new.pages() {
+            encoder.add(number, page).unwrap();
+        }
         encoder.finish()
     }
 
@@ -82,7 +84,8 @@ pub struct History(Vec<Step>);
 impl History {
     /// Runs `commits` random transactions that grow, change and shrink a database.
     pub fn generate(seed: u64, page_size: u32, commits: usize) -> History {
-        let (mut random, dir) = (Rng::with_seed(seed), tempfile::tempdir().unwrap());
+        let mut random = Rng::with_seed(seed);
+        let dir = tempfile::tempdir().unwrap();
         let empty = Image::of(&mut Writer::create(&paths(dir.path()), page_size).unwrap()).unwrap();
         let path = dir.path().join("source.db");
         let source = Connection::open(&path).unwrap();
@@ -157,7 +160,8 @@ impl History {
 }
 
 fn random_statement(random: &mut Rng, page_size: u32) -> String {
-    let (n, step) = (random.u32(..1000), random.u32(2..5));
+    let n = random.u32(..1000);
+    let step = random.u32(2..5);
     let text =
         format!("printf('%.*c', {}, '{}')", random.u32(1..2 * page_size), random.lowercase());
     match random.u8(..10) {
@@ -184,11 +188,12 @@ pub fn connect(paths: &Paths) -> Connection {
 pub fn rows(connection: &Connection) -> String {
     let text = |sql| connection.query_row(sql, [], |row| row.get::<_, String>(0)).unwrap();
     assert_eq!(text("PRAGMA integrity_check"), "ok");
-    match connection.table_exists(None, "t").unwrap() {
-        true => text(
+    if connection.table_exists(None, "t").unwrap() {
+        text(
             "SELECT count(*) || ifnull(group_concat(n || substr(text, -1) || length(text)), '') FROM t",
-        ),
-        false => String::new(),
+        )
+    } else {
+        String::new()
     }
 }
 

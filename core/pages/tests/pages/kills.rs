@@ -39,7 +39,9 @@ fn child_writer() {
 
 fn kill_repeatedly(kills: usize) {
     let (history, dir) = (history(), tempfile::tempdir().unwrap());
-    let (paths, is_done, seen) = (paths(dir.path()), AtomicBool::new(false), AtomicU64::new(0));
+    let paths = paths(dir.path());
+    let is_done = AtomicBool::new(false);
+    let seen = AtomicU64::new(0);
     let writer = history.create(&paths, 0);
     let first = Reader::open(&paths).unwrap();
     drop(writer);

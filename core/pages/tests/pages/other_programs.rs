@@ -12,7 +12,8 @@ const INSERT: &str = "INSERT INTO t(n, text) VALUES (1, 'from another program')"
 
 #[test]
 fn only_one_writer_has_the_database() {
-    let (history, dir) = (History::generate(1, 512, 3), tempfile::tempdir().unwrap());
+    let history = History::generate(1, 512, 3);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let writer = history.create(&paths, 3);
     assert!(matches!(Writer::open(&paths, None), Err(Error::Locked)));
@@ -38,7 +39,8 @@ fn only_one_writer_has_the_database() {
 #[cfg(target_os = "linux")]
 #[test]
 fn descriptors_are_reused_while_sqlite_has_the_file_open_and_closed_afterwards() {
-    let (history, dir) = (History::generate(9, 512, 4), tempfile::tempdir().unwrap());
+    let history = History::generate(9, 512, 4);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let descriptors = || {
         let targets =
@@ -59,7 +61,8 @@ fn descriptors_are_reused_while_sqlite_has_the_file_open_and_closed_afterwards()
 
 #[test]
 fn sqlite_cannot_checkpoint_under_a_reader_whose_writer_has_died() {
-    let (history, dir) = (History::generate(10, 512, 3), tempfile::tempdir().unwrap());
+    let history = History::generate(10, 512, 3);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let writer = history.create(&paths, 3);
     let mut reader = Reader::open(&paths).unwrap();
@@ -71,7 +74,8 @@ fn sqlite_cannot_checkpoint_under_a_reader_whose_writer_has_died() {
 
 #[test]
 fn a_connection_to_an_empty_file_sees_the_database_that_is_created_there() {
-    let (history, dir) = (History::generate(11, 512, 2), tempfile::tempdir().unwrap());
+    let history = History::generate(11, 512, 2);
+    let dir = tempfile::tempdir().unwrap();
     let other = connect(&paths(dir.path()));
     assert_eq!(rows(&other), "");
     let _writer = history.create(&paths(dir.path()), 2);
@@ -80,7 +84,8 @@ fn a_connection_to_an_empty_file_sees_the_database_that_is_created_there() {
 
 #[test]
 fn a_sync_fails_once_the_file_is_overwritten_but_not_if_it_is_only_touched() {
-    let (history, dir) = (History::generate(12, 512, 4), tempfile::tempdir().unwrap());
+    let history = History::generate(12, 512, 4);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let mut writer = history.create(&paths, 4);
     assert!(writer.truncate_wal().unwrap());
@@ -97,9 +102,11 @@ fn a_sync_fails_once_the_file_is_overwritten_but_not_if_it_is_only_touched() {
 
 #[test]
 fn sqlite_reads_a_larger_file_that_was_copied_over_a_checkpointed_one() {
-    let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
+    let history = History::generate(2, 1024, 9);
+    let dir = tempfile::tempdir().unwrap();
     let size = |index: &u64| history.image(*index).bytes.len();
-    let (small, large) = ((1..=9).min_by_key(size).unwrap(), (1..=9).max_by_key(size).unwrap());
+    let small = (1..=9).min_by_key(size).unwrap();
+    let large = (1..=9).max_by_key(size).unwrap();
     assert!(size(&small) < size(&large));
     let paths = paths(dir.path());
     let mut writer = history.create(&paths, small);
@@ -110,7 +117,8 @@ fn sqlite_reads_a_larger_file_that_was_copied_over_a_checkpointed_one() {
 
 #[test]
 fn a_rewound_wal_is_not_applied_to_a_file_that_was_copied_over_the_database() {
-    let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
+    let history = History::generate(2, 1024, 9);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let mut writer = history.create(&paths, 9);
     assert!(writer.wal_bytes() > 0 && writer.rewind_wal().unwrap());
@@ -122,7 +130,8 @@ fn a_rewound_wal_is_not_applied_to_a_file_that_was_copied_over_the_database() {
 
 #[test]
 fn sqlite_recovers_the_wal_and_its_checkpoint_is_no_change() {
-    let (history, dir) = (History::generate(2, 1024, 9), tempfile::tempdir().unwrap());
+    let history = History::generate(2, 1024, 9);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     drop(history.create(&paths, 8));
     assert_eq!(rows(&connect(&paths)), history.rows(8));
@@ -138,7 +147,8 @@ fn sqlite_recovers_the_wal_and_its_checkpoint_is_no_change() {
 #[test]
 fn a_write_while_the_database_was_closed_is_noticed_and_kept() {
     for (is_sealed, stays_open) in [(false, false), (false, true), (true, false), (true, true)] {
-        let (history, dir) = (History::generate(3, 512, 6), tempfile::tempdir().unwrap());
+        let history = History::generate(3, 512, 6);
+        let dir = tempfile::tempdir().unwrap();
         let paths = paths(dir.path());
         let writer = history.create(&paths, 4);
         let mut reader = stays_open.then(|| Reader::open(&paths).unwrap());
@@ -151,7 +161,9 @@ fn a_write_while_the_database_was_closed_is_noticed_and_kept() {
         other.execute_batch(INSERT).unwrap();
         let changed = rows(&other);
         drop(other);
-        reader.iter_mut().for_each(|it| assert!(matches!(it.begin(), Err(Error::NotOpen))));
+        for it in reader.iter_mut() {
+            assert!(matches!(it.begin(), Err(Error::NotOpen)));
+        }
         let mut writer = Writer::open(&paths, Some(history.position(4))).unwrap();
         writer.apply(&history.commits(5..=6)).unwrap();
         assert_eq!(writer.position(), None);
@@ -162,7 +174,8 @@ fn a_write_while_the_database_was_closed_is_noticed_and_kept() {
 
 #[test]
 fn an_older_copy_is_not_taken_for_the_synced_state() {
-    let (history, dir) = (History::generate(4, 512, 4), tempfile::tempdir().unwrap());
+    let history = History::generate(4, 512, 4);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     assert!(history.create(&paths, 4).close().unwrap());
     fs::write(&paths.database, &history.image(2).bytes).unwrap();
@@ -171,7 +184,8 @@ fn an_older_copy_is_not_taken_for_the_synced_state() {
 
 #[test]
 fn a_database_with_frames_of_sqlite_is_adopted_where_it_is() {
-    let (history, dir) = (History::generate(5, 4096, 3), tempfile::tempdir().unwrap());
+    let history = History::generate(5, 4096, 3);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let other = connect(&paths);
     let large = "CREATE TABLE t(n, text); INSERT INTO t VALUES (1, printf('%.*c', 50000, 'x'))";
@@ -207,7 +221,8 @@ fn other_files_are_refused_and_left_alone() {
 
 #[test]
 fn a_new_database_does_not_inherit_the_wal_of_a_deleted_one() {
-    let (history, dir) = (History::generate(6, 512, 3), tempfile::tempdir().unwrap());
+    let history = History::generate(6, 512, 3);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     drop(history.create(&paths, 3));
     fs::remove_file(&paths.database).unwrap();
@@ -220,7 +235,8 @@ fn a_sync_fails_once_a_file_is_deleted_or_replaced() {
     for (name, is_replaced) in
         [("app.db", false), ("app.db", true), ("app.db-wal", false), ("app.db-shm", true)]
     {
-        let (history, dir) = (History::generate(7, 512, 3), tempfile::tempdir().unwrap());
+        let history = History::generate(7, 512, 3);
+        let dir = tempfile::tempdir().unwrap();
         let mut writer = history.create(&paths(dir.path()), 3);
         fs::remove_file(dir.path().join(name)).unwrap();
         if is_replaced {
@@ -235,7 +251,8 @@ fn a_sync_fails_once_a_file_is_deleted_or_replaced() {
 fn new_files_get_the_permissions_of_the_database() {
     use std::os::unix::fs::PermissionsExt;
 
-    let (history, dir) = (History::generate(8, 512, 1), tempfile::tempdir().unwrap());
+    let history = History::generate(8, 512, 1);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     fs::write(&paths.database, &history.image(1).bytes).unwrap();
     fs::set_permissions(&paths.database, fs::Permissions::from_mode(0o660)).unwrap();

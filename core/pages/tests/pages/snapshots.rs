@@ -11,18 +11,22 @@ use crate::history::{History, connect, paths, rows};
 #[test]
 fn snapshots_keep_their_content_through_commits_and_checkpoints() {
     for (seed, page_size) in [(1, 512), (2, 1024), (3, 4096), (4, 65_536)] {
-        let (mut random, dir) = (Rng::with_seed(seed), tempfile::tempdir().unwrap());
-        let (history, paths) = (History::generate(seed, page_size, 12), paths(dir.path()));
+        let mut random = Rng::with_seed(seed);
+        let dir = tempfile::tempdir().unwrap();
+        let history = History::generate(seed, page_size, 12);
+        let paths = paths(dir.path());
         let mut writer = history.create(&paths, 0);
         let first = Reader::open(&paths).unwrap();
         // There are more snapshots than read marks. Each has its index while it lasts.
         let mut readers: Vec<_> = (0..4).map(|_| (first.try_clone().unwrap(), None)).collect();
         let mut connections: Vec<_> = (0..2).map(|_| (connect(&paths), None)).collect();
-        let (mut index, mut restarts) = (0, 0);
+        let mut index = 0;
+        let mut restarts = 0;
         for _ in 0..if page_size > 4096 { 150 } else { 1500 } {
             match random.u8(..9) {
                 0 | 1 => {
-                    let (last, before) = (index + random.u64(1..4), writer.wal_bytes());
+                    let last = index + random.u64(1..4);
+                    let before = writer.wal_bytes();
                     writer.apply(&history.commits(index + 1..=last)).unwrap();
                     restarts += usize::from(writer.wal_bytes() <= before);
                     index = last;
@@ -71,13 +75,16 @@ fn snapshots_keep_their_content_through_commits_and_checkpoints() {
 
 #[test]
 fn readers_in_other_threads_see_only_whole_commits_in_order() {
-    let (history, dir) = (History::generate(5, 512, 20), tempfile::tempdir().unwrap());
-    let (paths, is_done) = (paths(dir.path()), AtomicBool::new(false));
+    let history = History::generate(5, 512, 20);
+    let dir = tempfile::tempdir().unwrap();
+    let paths = paths(dir.path());
+    let is_done = AtomicBool::new(false);
     let mut writer = history.create(&paths, 0);
     std::thread::scope(|threads| {
         for _ in 0..3 {
             threads.spawn(|| {
-                let (mut reader, mut last) = (Reader::open(&paths).unwrap(), 0);
+                let mut reader = Reader::open(&paths).unwrap();
+                let mut last = 0;
                 while !is_done.load(Ordering::Relaxed) {
                     let index = reader.begin().unwrap().index;
                     assert!(index >= std::mem::replace(&mut last, index));
@@ -96,7 +103,8 @@ fn readers_in_other_threads_see_only_whole_commits_in_order() {
 
 #[test]
 fn a_snapshot_delays_the_checkpoint_but_no_commit() {
-    let (history, dir) = (History::generate(6, 512, 6), tempfile::tempdir().unwrap());
+    let history = History::generate(6, 512, 6);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let mut writer = history.create(&paths, 2);
     let mut reader = Reader::open(&paths).unwrap();
@@ -111,7 +119,8 @@ fn a_snapshot_delays_the_checkpoint_but_no_commit() {
 
 #[test]
 fn a_reader_needs_the_writer_only_to_open() {
-    let (history, dir) = (History::generate(7, 512, 4), tempfile::tempdir().unwrap());
+    let history = History::generate(7, 512, 4);
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     drop(history.create(&paths, 2));
     assert!(matches!(Reader::open(&paths), Err(Error::NotOpen)));

@@ -29,7 +29,9 @@ pub fn open() -> (Store, TempDir) {
 
 /// Commits this many changes of 1 MiB.
 pub fn write(store: &Store, mebibytes: u8) {
-    (1..=mebibytes).for_each(|byte| fill(store, 3..259, byte));
+    for byte in 1..=mebibytes {
+        fill(store, 3..259, byte);
+    }
 }
 
 /// Commits a change that sets every byte of these pages.

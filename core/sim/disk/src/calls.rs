@@ -147,7 +147,9 @@ impl Watch {
     /// Enables `fault` and resets the call and sync counters.
     pub fn arm(&self, fault: Fault) {
         let mut state = lock(&self.0.state);
-        (state.calls, state.syncs, state.fault) = (0, 0, Some(fault));
+        state.calls = 0;
+        state.syncs = 0;
+        state.fault = Some(fault);
     }
 
     /// Sets the current workload phase.
@@ -170,7 +172,9 @@ impl Watch {
     pub fn into_disk(self) -> Disk {
         let mut state = lock(&self.0.state);
         let mut disk = std::mem::take(&mut state.begin);
-        state.ops.drain(..).for_each(|op| disk.perform(&op));
+        for op in state.ops.drain(..) {
+            disk.perform(&op);
+        }
         disk
     }
 

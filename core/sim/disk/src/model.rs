@@ -156,7 +156,9 @@ impl Disk {
     /// Drops the directory entries lost by a failed sync. Returns the files that remain linked.
     pub(crate) fn reopen(&mut self) -> BTreeMap<PathBuf, FileId> {
         let mut names = self.names.clone();
-        self.unsynced_names.iter().for_each(|change| change.apply(&mut names));
+        for change in self.unsynced_names.iter() {
+            change.apply(&mut names);
+        }
         self.current = names.clone();
         self.current.retain(|path, _| is_reached(&names, path));
         let files = self.current.iter().filter_map(|(path, entry)| match entry {
@@ -215,7 +217,9 @@ impl Disk {
                                 !matches!(earlier,
                                 NameChange::Add(path, _) | NameChange::Remove(path) if path == from)
                             });
-                            later.iter_mut().for_each(|earlier| earlier.follow(from, to));
+                            for earlier in later.iter_mut() {
+                                earlier.follow(from, to);
+                            }
                         }
                     } else {
                         later.push(change);
@@ -355,7 +359,8 @@ fn apply(bytes: &mut Vec<u8>, change: &Change) {
     match change {
         Change::SetLen(len) => bytes.resize(*len as usize, 0),
         Change::Write(offset, new) => {
-            let (from, to) = (*offset as usize, *offset as usize + new.len());
+            let from = *offset as usize;
+            let to = *offset as usize + new.len();
             if bytes.len() < to {
                 bytes.resize(to, 0);
             }
@@ -372,7 +377,9 @@ fn change_boot_id(mark: &mut [u8]) {
     let Some((checked, rest)) = mark.split_at_mut_checked(CHECKED) else { return };
     let Some(crc) = rest.first_chunk_mut::<4>() else { return };
     if *crc == crc32c::crc32c(checked).to_le_bytes() {
-        checked[BOOT].iter_mut().for_each(|byte| *byte = !*byte);
+        for byte in checked[BOOT].iter_mut() {
+            *byte = !*byte;
+        }
         *crc = crc32c::crc32c(checked).to_le_bytes();
     }
 }
@@ -397,7 +404,9 @@ impl NameChange {
             NameChange::Add(path, _) | NameChange::Remove(path) => vec![path],
             NameChange::Rename(old, new, _) => vec![old, new],
         };
-        paths.into_iter().for_each(|path| *path = moved(path, from, to));
+        for path in paths {
+            *path = moved(path, from, to);
+        }
     }
 
     /// Whether a sync of `dir` makes it durable. A rename is one step, in both directories.

@@ -15,7 +15,8 @@ pub struct Committed(BTreeMap<u64, u64>);
 impl Committed {
     /// Records that a node considers this entry and all earlier ones committed.
     pub fn see(&mut self, index: u64, term: u64, entries: &Entries) {
-        let (mut index, mut term) = (index, term);
+        let mut index = index;
+        let mut term = term;
         loop {
             if let Some(known) = self.0.insert(index, term) {
                 require!(
@@ -25,7 +26,8 @@ impl Committed {
                 return;
             }
             let Some(before) = entries.term_before(index, term) else { return };
-            (index, term) = (index - 1, before);
+            index -= 1;
+            term = before;
         }
     }
 

@@ -98,12 +98,16 @@ impl Register {
 
     /// Checks the newest report, so that a trace ends at the violation.
     pub fn check_last(&self, name: &str) {
-        self.reports.last().into_iter().for_each(|report| self.check(name, report));
+        for report in self.reports.last() {
+            self.check(name, report);
+        }
     }
 
     /// Checks all reports, including those of a write that has failed since.
     pub fn check_all(&self, name: &str) {
-        self.reports.iter().for_each(|report| self.check(name, report));
+        for report in self.reports.iter() {
+            self.check(name, report);
+        }
     }
 
     fn check(&self, name: &str, report: &Report) {

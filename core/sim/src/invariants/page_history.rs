@@ -51,7 +51,8 @@ impl Chain {
     }
 
     fn see(&mut self, position: i64, id: i64) {
-        let (node, first) = (current_node(), *self.known.entry(position).or_insert(id));
+        let node = current_node();
+        let first = *self.known.entry(position).or_insert(id);
         require!(first == id, "{node} has {id} at position {position}, where {first} was");
         require!((0..=self.last_id).contains(&id), "{node} has {id}, which plain SQLite wrote");
         require!(!self.failed.contains(&id), "{node} has the failed commit {id}");

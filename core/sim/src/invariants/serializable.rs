@@ -44,9 +44,13 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
     // one edge per timestamp instead of one per pair.
     let moments = history.iter().map(|t| t.ended.unwrap_or(t.began) + 1).max().unwrap_or(0);
     let mut graph = Graph(vec![Vec::new(); history.len() + moments]);
-    (history.len() + 1..graph.0.len()).for_each(|moment| graph.add(moment - 1, moment));
+    for moment in (history.len() + 1..graph.0.len()) {
+        graph.add(moment - 1, moment);
+    }
     for writers in writers.values() {
-        writers.windows(2).for_each(|pair| graph.add(pair[0], pair[1]));
+        for pair in writers.windows(2) {
+            graph.add(pair[0], pair[1]);
+        }
     }
     for (id, transaction) in history.iter().enumerate().filter(|(id, _)| is_committed[*id]) {
         graph.add(history.len() + transaction.began, id);
@@ -76,8 +80,12 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
                     "transaction {id} had appended {own:?} to list {key}, and read {seen:?}"
                 ));
             }
-            writers[..seen.len()].last().into_iter().for_each(|before| graph.add(*before, id));
-            writers.get(seen.len()).into_iter().for_each(|after| graph.add(id, *after));
+            for before in writers[..seen.len()].last() {
+                graph.add(*before, id);
+            }
+            for after in writers.get(seen.len()) {
+                graph.add(id, *after);
+            }
         }
     }
     let Some(cycle) = graph.cycle() else { return Ok(()) };
@@ -121,9 +129,12 @@ fn committed(
     writers: &BTreeMap<i64, Vec<usize>>,
 ) -> Result<Vec<bool>, String> {
     let mut present = vec![0; history.len()];
-    writers.values().flatten().for_each(|id| present[*id] += 1);
+    for id in writers.values().flatten() {
+        present[*id] += 1;
+    }
     let judge = |(id, transaction): (usize, &Transaction)| {
-        let (present, all) = (present[id], appends(transaction).count());
+        let present = present[id];
+        let all = appends(transaction).count();
         match transaction.outcome {
             Outcome::NotApplied | Outcome::Unknown if present == 0 => Ok(false),
             Outcome::Applied | Outcome::Unknown if present == all => Ok(true),
@@ -158,7 +169,9 @@ impl Graph {
         let mut waits: Vec<_> = self.0.iter().map(Vec::len).collect();
         let mut after = vec![Vec::new(); waits.len()];
         for (node, before) in self.0.iter().enumerate() {
-            before.iter().for_each(|before| after[*before].push(node));
+            for before in before.iter() {
+                after[*before].push(node);
+            }
         }
         let mut free: Vec<_> = (0..waits.len()).filter(|node| waits[*node] == 0).collect();
         while let Some(node) = free.pop() {

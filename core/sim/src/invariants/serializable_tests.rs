@@ -26,7 +26,8 @@ fn concurrent(all: &[(Outcome, &[Step])]) -> Vec<Transaction> {
 fn sequential(all: &[(Outcome, &[Step])]) -> Vec<Transaction> {
     let mut history = concurrent(all);
     for (i, transaction) in history.iter_mut().enumerate() {
-        (transaction.began, transaction.ended) = (2 * i, Some(2 * i + 1));
+        transaction.began = 2 * i;
+        transaction.ended = Some(2 * i + 1);
     }
     history
 }
@@ -152,7 +153,8 @@ fn one_stale_read_is_found_in_a_long_history() {
         steps.push([read(X, &(0..i).collect::<Vec<_>>()), Append(X, i), read(Y, &[])]);
     }
     let all: Vec<_> = steps.iter().map(|steps| (Applied, &steps[..])).collect();
-    let (mut history, list) = (sequential(&all), (0..1000).collect::<Vec<_>>());
+    let mut history = sequential(&all);
+    let list = (0..1000).collect::<Vec<_>>();
     assert_eq!(judge(&history, &list, &[]), Ok(()));
     history[700].steps[0] = read(X, &list[..699]);
     assert_anomaly(&history, &list, &[], CYCLE);

@@ -34,7 +34,8 @@ impl Clocks {
 
     /// The wall clock's reading at simulated time `now`, since the Unix epoch.
     pub fn wall(&self, now: Duration) -> Duration {
-        let (unset, by) = (EPOCH + self.since_boot(now), self.ahead_ms.unsigned_abs());
+        let unset = EPOCH + self.since_boot(now);
+        let by = self.ahead_ms.unsigned_abs();
         match self.ahead_ms {
             0.. => unset + Duration::from_millis(by),
             _ => unset - Duration::from_millis(by),

@@ -29,7 +29,8 @@ fn with_owner(layout: Layout) -> (Layout, usize) {
 // SAFETY: each block lies within one of the system's, aligned as `Layout::extend` says, and is freed with the same layout.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let ((whole, offset), owner) = (with_owner(layout), this_process().0 % PROCESSES);
+        let (whole, offset) = with_owner(layout);
+        let owner = this_process().0 % PROCESSES;
         // SAFETY: the layout is not empty, and begins with a `usize`.
         unsafe {
             let block = System.alloc(whole);

@@ -297,7 +297,9 @@ impl Kernel {
         self.switches += 1;
         self.clock_reads = 0;
         self.now += Duration::from_nanos(self.random.u64(..SWITCH_NS));
-        let (mut ready, mut chosen, mut first) = (0, None, None);
+        let mut ready = 0;
+        let mut chosen = None;
+        let mut first = None;
         for (i, live) in self.threads.iter().enumerate() {
             let due = match live.state {
                 _ if self.paused.contains(&live.thread.process) => continue,

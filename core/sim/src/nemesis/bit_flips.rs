@@ -23,11 +23,10 @@ pub fn flip() {
     }
     let earlier = world().all().find(|machine| world().machine(*machine).has_flipped_bits);
     let machine = earlier.unwrap_or_else(victim);
-    let file = match world().plan.has_places && rng::one_in(2) {
-        true => rng::pick(&["0.db", "0.db", "0.db-wal", ".checksums"]),
-        false => {
-            rng::pick(&[".system", ".system", "main.db", "main.db", "main.db-wal", ".log", ".log"])
-        }
+    let file = if world().plan.has_places && rng::one_in(2) {
+        rng::pick(&["0.db", "0.db", "0.db-wal", ".checksums"])
+    } else {
+        rng::pick(&[".system", ".system", "main.db", "main.db", "main.db-wal", ".log", ".log"])
     };
     if [".system", "main.db"].contains(&file) {
         // The system database keeps a result of up to 4 KiB under its key. Both are otherwise in no
@@ -42,7 +41,8 @@ pub fn flip() {
         });
         liveness::check();
     }
-    let (before, mut must_rejoin) = (identity(machine), false);
+    let before = identity(machine);
+    let mut must_rejoin = false;
     keep_down(&[machine], false, || {
         liveness::check_on(&world().all().filter(|other| *other != machine).collect::<Vec<_>>());
         note!("FAULT a bit flips in the {file} file of {}", name(machine));

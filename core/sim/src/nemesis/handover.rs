@@ -23,7 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// inserts 1 or 2. It may not be refused for a row that is lost, and its later transactions must commit.
 /// The cluster must be idle.
 pub fn lose_inherited_commit() {
-    let (leader, plan) = (world().leader(), &world().plan);
+    let leader = world().leader();
+    let plan = &world().plan;
     // On slower links, the followers would elect another leader before the lock arrives.
     let is_suitable =
         plan.machines >= 3 && plan.latency <= Duration::from_millis(20) && is_healthy();
@@ -32,12 +33,14 @@ pub fn lose_inherited_commit() {
         Client::new(machine, node).write("CREATE TABLE IF NOT EXISTS heirs(id UNIQUE)").await.ok()
     });
     let step = (plan.latency + plan.sync + plan.apply) * 6 + Duration::from_millis(30);
-    let ((ready, is_ready), (commit, may_commit)) = (mpsc::channel(), oneshot::channel());
+    let (ready, is_ready) = mpsc::channel();
+    let (commit, may_commit) = oneshot::channel();
     let before_commit = async move {
         _ = ready.send(());
         _ = may_commit.await;
     };
-    let (id, mut result) = (rng::pick(&[1, 2]), None);
+    let id = rng::pick(&[1, 2]);
+    let mut result = None;
     scope(|threads| {
         threads.spawn(|| world().call(leader, TIMEOUT, |node| insert(node, 1, before_commit)));
         if is_ready.recv_timeout(TIMEOUT).is_err() {

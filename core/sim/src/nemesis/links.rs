@@ -73,9 +73,10 @@ pub fn partition() {
 
 pub fn one_way() {
     let machine = victim();
-    match rng::one_in(2) {
-        true => mute_during(machine, wait),
-        false => cut(format!("{} cannot receive", name(machine)), wait, |_, to| to == machine),
+    if rng::one_in(2) {
+        mute_during(machine, wait)
+    } else {
+        cut(format!("{} cannot receive", name(machine)), wait, |_, to| to == machine)
     }
 }
 

@@ -52,17 +52,12 @@ fn remove() {
     let machine = victim();
     let id = name(machine);
     world().machine(machine).may_be_removed = true;
-    match rng::one_in(3) {
-        true => {
-            admin_call(
-                machine,
-                "leave",
-                |node| async move { node.leave(false, Some(TIMEOUT)).await },
-            )
-        }
-        false => admin_call(any_machine(), &format!("remove {id}"), |node| async move {
+    if rng::one_in(3) {
+        admin_call(machine, "leave", |node| async move { node.leave(false, Some(TIMEOUT)).await })
+    } else {
+        admin_call(any_machine(), &format!("remove {id}"), |node| async move {
             node.remove_member(&id, false, Some(TIMEOUT)).await
-        }),
+        })
     }
 }
 
@@ -97,7 +92,9 @@ pub fn begin_alone() {
             client.read("SELECT 1", Consistency::Strong).await;
         }
     });
-    world().every_machine().skip(1).for_each(|machine| world().machine(machine).holds -= 1);
+    for machine in world().every_machine().skip(1) {
+        world().machine(machine).holds -= 1;
+    }
 }
 
 /// Isolates `machine` for longer than an election takes, as soon as it has the beginning of the log.
@@ -115,7 +112,8 @@ fn empty_disk() {
     if !world().wait_until(TIMEOUT, is_healthy) {
         return;
     }
-    let (machine, mut other) = (victim(), Default::default());
+    let machine = victim();
+    let mut other = Default::default();
     keep_down(&[machine], rng::one_in(2), || {
         note!("FAULT {} has lost its disk", name(machine));
         world().count("empty-disks");

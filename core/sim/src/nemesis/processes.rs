@@ -42,7 +42,9 @@ pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce())
         supervisor::stop(machine, loss);
     }
     meanwhile();
-    machines.iter().for_each(|machine| world().machine(*machine).holds -= 1);
+    for machine in machines.iter() {
+        world().machine(*machine).holds -= 1;
+    }
 }
 
 pub fn crash(cuts_power: bool) {
@@ -69,7 +71,9 @@ pub fn close() {
         note!("FAULT {} gets SIGTERM", name(machine));
         let mut machine = world().machine(machine);
         machine.down_until = kernel::now() + fault_duration() / 2;
-        machine.running.iter().for_each(|running| running.terminate.notify_one());
+        for running in machine.running.iter() {
+            running.terminate.notify_one();
+        }
     }
     sleep(fault_duration());
 }
@@ -118,9 +122,9 @@ pub fn jump_clock() {
     let set = |ahead_ms: i64| {
         note!("FAULT the clock of {} is {ahead_ms} ms ahead", name(machine));
         world().machine(machine).clock_ahead_ms = ahead_ms;
-        process_of(machine)
-            .into_iter()
-            .for_each(|process| kernel::jump_wall_clock(process, ahead_ms));
+        for process in process_of(machine) {
+            kernel::jump_wall_clock(process, ahead_ms);
+        }
     };
     set(by);
     sleep(fault_duration());
@@ -136,11 +140,10 @@ pub fn change_addresses() {
         for &machine in &machines {
             let mut this = world().machine(machine);
             // Connections to the old address are refused or time out.
-            this.address = match rng::one_in(2) {
-                true => SocketAddr::new(this.address.ip(), this.address.port() + 1),
-                false => {
-                    ([10, 0, machine as u8 + 1, this.starts as u8 + 1], this.address.port()).into()
-                }
+            this.address = if rng::one_in(2) {
+                SocketAddr::new(this.address.ip(), this.address.port() + 1)
+            } else {
+                ([10, 0, machine as u8 + 1, this.starts as u8 + 1], this.address.port()).into()
             };
         }
         note!("FAULT {} will have other addresses", names(&machines));
@@ -149,7 +152,8 @@ pub fn change_addresses() {
 }
 
 pub fn stall_disk() {
-    let (machines, time) = (victims(), fault_duration() / 2);
+    let machines = victims();
+    let time = fault_duration() / 2;
     note!("FAULT the disks of {} stall for {time:.3?}", names(&machines));
     for machine in machines {
         world().machine(machine).disk_stalls_until = kernel::now() + time;
@@ -163,7 +167,9 @@ pub fn freeze_disks(machines: &[usize], period: Duration, time: Duration) {
     let end = kernel::now() + time;
     while kernel::now() < end {
         let until = end.min(kernel::now() + period);
-        machines.iter().for_each(|machine| world().machine(*machine).disk_frozen_until = until);
+        for machine in machines.iter() {
+            world().machine(*machine).disk_frozen_until = until;
+        }
         sleep(until - kernel::now() + world().plan.sync * 2);
     }
 }
@@ -177,21 +183,28 @@ pub fn fill_disks() {
     note!("FAULT the disks of {} fill up", names(&machines));
     for &machine in &machines {
         let fault = DiskFault::Space(rng::within(1..=rng::pick(&[3, 40])));
-        world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));
+        for running in world().machine(machine).running.iter() {
+            running.watch.arm(fault);
+        }
     }
     sleep(fault_duration());
     note!("REPAIRED the disks of {} have space", names(&machines));
     for machine in machines {
-        world().machine(machine).running.iter().for_each(|running| running.watch.free_space());
+        for running in world().machine(machine).running.iter() {
+            running.watch.free_space();
+        }
     }
 }
 
 pub fn fail_disk() {
-    let (machine, after) = (victim(), rng::within(1..=rng::pick(&[3, 40])));
+    let machine = victim();
+    let after = rng::within(1..=rng::pick(&[3, 40]));
     let fault = rng::pick(&[DiskFault::Sync(after), DiskFault::Io(after)]);
     let Some(process) = process_of(machine) else { return };
     note!("FAULT the disk of {} fails: {fault:?}", name(machine));
-    world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));
+    for running in world().machine(machine).running.iter() {
+        running.watch.arm(fault);
+    }
     sleep(fault_duration());
     // The disk works again for the next process.
     if process_of(machine) == Some(process) {

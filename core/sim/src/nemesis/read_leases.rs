@@ -26,14 +26,16 @@ const LEVEL: Consistency = Consistency::Acknowledged;
 const GRANT_DELAY: Duration = Duration::from_millis(400);
 
 pub fn disturb_holder() {
-    let (leader, holder) = (world().leader(), any_machine());
+    let leader = world().leader();
+    let holder = any_machine();
     let Some(writer) = other_than(holder).filter(|_| acquire(holder)) else { return };
     world().count("read-leases");
     let write = || {
         slow_down(holder);
-        match rng::one_in(2) {
-            true => _ = increment(writer),
-            false => increment_with_lock(writer),
+        if rng::one_in(2) {
+            _ = increment(writer);
+        } else {
+            increment_with_lock(writer)
         }
     };
     let write_and_read = || {
@@ -120,7 +122,8 @@ fn increment_with_lock(machine: usize) {
 
 /// Repeats a write with its key, while the first attempt is still waiting for the holder.
 fn repeat_with_key(holder: usize, writer: usize) {
-    let (key, is_transaction) = (format!("lease-{}", kernel::now().as_nanos()), rng::one_in(2));
+    let key = format!("lease-{}", kernel::now().as_nanos());
+    let is_transaction = rng::one_in(2);
     // Returns the counter's new value. A transaction sends it to `seen` before it commits.
     let attempt = |seen: mpsc::Sender<i64>| {
         let key = Some(key.clone());

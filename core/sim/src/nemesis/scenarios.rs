@@ -76,7 +76,8 @@ pub fn elect_lagging_node() {
 
 /// Lets the leader look a write up, and run it only after its successor has been sent the same write.
 pub fn delay_batch() {
-    let (leader, writer) = (world().leader(), any_machine());
+    let leader = world().leader();
+    let writer = any_machine();
     let Some(next) = other_than(leader) else { return };
     let time = rng::millis(rng::pick(&[0..=50, 200..=1500])) + world().plan.latency * 10;
     note!("FAULT the next writes wait {time:.3?} on {}", name(leader));
@@ -94,7 +95,8 @@ pub fn delay_batch() {
 }
 
 pub fn run_away() {
-    let (writer, timeout) = (any_machine(), rng::millis(100..=2000));
+    let writer = any_machine();
+    let timeout = rng::millis(100..=2000);
     note!("FAULT {} sends a write that runs away", name(writer));
     world().call(writer, TIMEOUT * 2, move |node| tally::run_away(writer, node, timeout));
 }

@@ -118,7 +118,8 @@ fn slow_all_disks(leader: usize) {
     let term = || world().status(leader).map(|status| status.term);
     let (all, before) = (world().all().collect::<Vec<_>>(), term());
     let applied = || world().status(leader).map_or(0, |status| status.applied_index);
-    let (time, start) = (FAULT_TIME * 2, applied());
+    let time = FAULT_TIME * 2;
+    let start = applied();
     // A checkpoint takes many periods of such a disk, so the callers may time out meanwhile.
     let end = scope(|threads| {
         threads.spawn(|| freeze_disks(&all, SLOW_DISK_PERIOD, time));
@@ -146,7 +147,8 @@ impl Channel for Pipe {
 /// A client process of the node on `holder` keeps the write lock while it is idle, and loses it when it
 /// is suspended.
 fn suspend_client((holder, writer): (usize, usize)) {
-    let ((requests, received), (replies, answers)) = (unbounded_channel(), mpsc::channel());
+    let (requests, received) = unbounded_channel();
+    let (replies, answers) = mpsc::channel();
     let is_stopped = Arc::new(AtomicBool::new(false));
     let flag = is_stopped.clone();
     world().call(holder, BOUND, |node| async move {
@@ -172,7 +174,8 @@ fn suspend_client((holder, writer): (usize, usize)) {
             if is_suspended {
                 sound_majority::check_named(holder);
             }
-            let (database, base_version) = (MAIN.to_owned(), head.version);
+            let database = MAIN.to_owned();
+            let base_version = head.version;
             let change = Some(Change { database, base_version, ..Change::default() });
             call(Call::Commit(Commit { change, ..Commit::default() })).failure.is_none()
         });

@@ -19,9 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 pub fn slow_apply() {
     let time = rng::millis(500..=6000);
     note!("FAULT the next entry takes {time:.3?}");
-    world().all().for_each(|machine| world().machine(machine).next_apply_takes = Some(time));
+    for machine in world().all() {
+        world().machine(machine).next_apply_takes = Some(time);
+    }
     sleep(time);
-    world().all().for_each(|machine| world().machine(machine).next_apply_takes = None);
+    for machine in world().all() {
+        world().machine(machine).next_apply_takes = None;
+    }
 }
 
 /// Writes more than a log keeps, and waits until the leader has purged some.

@@ -178,7 +178,8 @@ impl Pipe {
     pub(super) fn finish(&mut self) -> bool {
         let was_open = self.has_writer();
         if was_open {
-            (self.writing, self.waiting_writer) = (End::Finished, None);
+            self.writing = End::Finished;
+            self.waiting_writer = None;
         }
         was_open
     }
@@ -198,13 +199,15 @@ impl Pipe {
     }
 
     pub(super) fn lose_reader(&mut self) {
-        (self.reading, self.waiting_reader) = (End::Gone, None);
+        self.reading = End::Gone;
+        self.waiting_reader = None;
         self.arrived = VecDeque::new();
     }
 
     /// Drops the writer and a random number of packets that had not left its machine.
     pub(super) fn lose_writer(&mut self) {
-        (self.writing, self.waiting_writer) = (End::Gone, None);
+        self.writing = End::Gone;
+        self.waiting_writer = None;
         self.in_flight.truncate(rng::within(0..=self.in_flight.len()));
     }
 }
@@ -233,7 +236,8 @@ impl Messages {
         while at < bytes.len() {
             if self.missing > 0 {
                 let skipped = self.missing.min(bytes.len() - at);
-                (self.missing, at) = (self.missing - skipped, at + skipped);
+                self.missing -= skipped;
+                at += skipped;
                 continue;
             }
             self.length.push(bytes[at]);
@@ -254,7 +258,8 @@ impl Messages {
 
     /// The duplicates to send before the current write.
     fn due_duplicates(&mut self) -> Vec<u8> {
-        let (is_between, now) = (self.missing == 0 && self.length.is_empty(), kernel::now());
+        let is_between = self.missing == 0 && self.length.is_empty();
+        let now = kernel::now();
         let due = self.again.extract_if(.., |(due, _)| is_between && *due <= now);
         due.flat_map(|(_, message)| message).collect()
     }

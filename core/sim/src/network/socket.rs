@@ -117,7 +117,9 @@ impl Drop for Port {
     fn drop(&mut self) {
         self.network.change(|state| {
             let backlog = state.listeners.remove(&self.address).expect("it listens");
-            backlog.waiting.iter().for_each(|(pipe, _)| state.close(*pipe));
+            for (pipe, _) in backlog.waiting.iter() {
+                state.close(*pipe);
+            }
         });
     }
 }

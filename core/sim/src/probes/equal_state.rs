@@ -61,7 +61,8 @@ fn compare_pages(store: &Store, database: &str) -> Option<()> {
     let hash = hash_pages(&store.places().paths(database).database)?;
     (store.snapshot(database).ok()??.1.version == state.version).then_some(())?;
     let (other, first) = *VERSIONS.locked().entry(state.version).or_insert((caller(), hash));
-    let (node, index) = (current_node(), state.index);
+    let node = current_node();
+    let index = state.index;
     require!(first == hash, "{} and {node} have other pages of {database} at {index}", name(other));
     if other != caller() {
         world().count("compared-versions");
@@ -71,7 +72,8 @@ fn compare_pages(store: &Store, database: &str) -> Option<()> {
 
 fn hash_pages(path: &Path) -> Option<u64> {
     let plain = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY).ok()?;
-    let (mut size, mut hasher) = (0, DefaultHasher::new());
+    let mut size = 0;
+    let mut hasher = DefaultHasher::new();
     // SAFETY: the connection is open, and SQLite allocates `size` bytes for the caller.
     unsafe {
         let pages = ffi::sqlite3_serialize(plain.handle(), c"main".as_ptr(), &raw mut size, 0);
@@ -84,7 +86,8 @@ fn hash_pages(path: &Path) -> Option<u64> {
 /// The log index and the rows of `system`, without the ID of its directory. `None` while an
 /// unfinished transfer keeps an older image.
 fn system_rows(system: &Database) -> Option<(u64, SystemRows)> {
-    let (image, path) = (system.image().ok()?, world().root.join(current_node()));
+    let image = system.image().ok()?;
+    let path = world().root.join(current_node());
     (image.applied().index() == system.applied_index()).then_some(())?;
     std::fs::write(&path, image.read(0, usize::MAX).ok()?).expect("a file");
     let read = |copy: Connection| -> rusqlite::Result<SystemRows> {
@@ -99,7 +102,8 @@ pub fn check_all() {
     let read = |_, node: Node| async move {
         let consensus = simulation::core(&node)?.consensus.clone();
         let read = move || {
-            let (store, rows) = (consensus.store(), system_rows(consensus.database())?);
+            let store = consensus.store();
+            let rows = system_rows(consensus.database())?;
             store.catalog().iter().try_for_each(|(database, _)| compare_pages(store, database))?;
             Some(rows)
         };
@@ -112,7 +116,8 @@ pub fn check_all() {
             note!("{} has {} system rows at {index}", name(machine), rows.len());
             let (other, first) = by_index.entry(index).or_insert((machine, rows.clone()));
             let key = first.keys().chain(rows.keys()).find(|key| first.get(*key) != rows.get(*key));
-            let (key, other) = (key.map(|key| key.escape_ascii().to_string()), name(*other));
+            let key = key.map(|key| key.escape_ascii().to_string());
+            let other = name(*other);
             require!(key.is_none(), "{other} and {} differ in {key:?} at {index}", name(machine));
         }
         by_index.len() == 1

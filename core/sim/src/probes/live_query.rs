@@ -21,7 +21,8 @@ fn is_planned() -> bool {
 
 /// Watches the counter until `node` is closed.
 pub async fn run(machine: usize, node: Node) {
-    let (client, mut last) = (Client::new(machine, node), 0);
+    let client = Client::new(machine, node);
+    let mut last = 0;
     while is_planned() && client.node.status().is_ok() {
         sleep(RETRY_DELAY).await;
         let Some(()) = workloads::create_schema(&client).await else { continue };

@@ -61,7 +61,8 @@ pub fn count_commits(machines: &[usize], time: Duration) -> usize {
     let end = kernel::now() + time;
     let count = |machine| {
         let writer = move |node| async move {
-            let (client, mut commits) = (Client::new(machine, node), 0);
+            let client = Client::new(machine, node);
+            let mut commits = 0;
             while kernel::now() < end {
                 let result = counter::increment_with_lock(&client, FAULT_TIME, async {}).await;
                 commits += usize::from(result.is_ok() && kernel::now() <= end);

@@ -31,7 +31,8 @@ fn allowance() -> Duration {
 /// cluster must be idle.
 pub fn check_runaway() {
     let [first, second] = [(); 2].map(|()| rng::below(world().plan.machines));
-    let (began, timeout) = (kernel::now(), Duration::from_secs(1) + allowance());
+    let began = kernel::now();
+    let timeout = Duration::from_secs(1) + allowance();
     scope(|threads| {
         threads.spawn(|| {
             world().call(first, BOUND, move |node| tally::run_away(first, node, timeout))

@@ -17,11 +17,13 @@ const LARGE_BYTES: usize = 1_200_000;
 pub async fn write(machine: usize, node: Node, bytes: usize) -> Option<()> {
     let client = Client::new(machine, node);
     super::create_schema(&client).await?;
-    let (mut written, has_chunks) = (0, rng::one_in(8));
+    let mut written = 0;
+    let has_chunks = rng::one_in(8);
     while written < bytes {
-        let (slot, len) = match has_chunks && written == 0 {
-            true => (1, LARGE_BYTES),
-            false => (rng::within(1..=3) as i64, rng::within(20_000..=200_000)),
+        let (slot, len) = if has_chunks && written == 0 {
+            (1, LARGE_BYTES)
+        } else {
+            (rng::within(1..=3) as i64, rng::within(20_000..=200_000))
         };
         let sql = "REPLACE INTO ballast VALUES (?, ?)";
         client.write(Statement::new(sql, params![slot, rng::bytes(len)])).await.ok()?;

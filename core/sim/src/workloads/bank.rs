@@ -19,7 +19,8 @@ fn balance_of(account: usize) -> String {
 }
 
 pub async fn step(client: &Client) -> Option<()> {
-    let (accounts, amount) = (rng::order(ACCOUNTS), rng::within(1..=120) as i64);
+    let accounts = rng::order(ACCOUNTS);
+    let amount = rng::within(1..=120) as i64;
     let changes = [(accounts[0], amount), (accounts[1], -amount)];
     let what = format!("transfer {changes:?}");
     let client = &client.expecting(&[ErrorKind::Constraint]);

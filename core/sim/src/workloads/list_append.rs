@@ -38,7 +38,8 @@ impl History {
     }
 
     fn begin(&mut self) -> usize {
-        let (began, outcome) = (self.moment(), Outcome::NotApplied);
+        let began = self.moment();
+        let outcome = Outcome::NotApplied;
         self.transactions.push(serializable::Transaction {
             began,
             ended: None,
@@ -106,9 +107,10 @@ async fn transaction(client: &Client, kind: Kind, list: i64) -> Option<()> {
     }
     let work = client.call(format!("transaction {id} ({kind:?})"), prepare(client, id, kind, list));
     // Cancel some transactions, which may be waiting for the lock or holding it.
-    let connection = match rng::one_in(12) {
-        true => timeout(rng::millis(0..=100), work).await.ok()?.ok()?,
-        false => work.await.ok()?,
+    let connection = if rng::one_in(12) {
+        timeout(rng::millis(0..=100), work).await.ok()?.ok()?
+    } else {
+        work.await.ok()?
     };
     if rng::one_in(8) {
         return client.call(format!("roll back {id}"), connection.rollback()).await.ok();
@@ -146,7 +148,8 @@ async fn prepare(client: &Client, id: usize, kind: Kind, list: i64) -> Result<Co
 
 async fn run_statements(connection: &Connection, id: usize, kind: Kind, first: i64) -> Result<()> {
     let steps = rng::within(1..=4);
-    let (must_write, pauses) = (rng::below(steps), rng::one_in(2));
+    let must_write = rng::below(steps);
+    let pauses = rng::one_in(2);
     for step in 0..steps {
         let list = if step == 0 { first } else { histories().lists.any_list() };
         let writes = kind == Kind::Writer && (step == must_write || rng::one_in(3));

@@ -22,7 +22,8 @@ pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS guarded(lock, token)"]
 const NAMES: [&str; 2] = ["job", ACTIVE_LOCK];
 
 pub async fn step(client: &Client) -> Option<()> {
-    let (client, number) = (&client.expecting(&[ErrorKind::Forbidden]), rng::below(NAMES.len()));
+    let client = &client.expecting(&[ErrorKind::Forbidden]);
+    let number = rng::below(NAMES.len());
     let ttl = rng::millis(rng::pick(&[100..=500, 2000..=2000]));
     let options = LockOptions { ttl: Some(ttl), timeout: Some(client::timeout()) };
     let lock = client.call(NAMES[number], client.node.lock(NAMES[number], options)).await.ok()?;

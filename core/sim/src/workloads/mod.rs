@@ -144,7 +144,8 @@ impl Workload {
 
 /// Runs the clients of `machine` until the run quiesces.
 pub async fn run_clients(machine: usize, node: Node) {
-    let (client, plan) = (Client::new(machine, node), &world().plan);
+    let client = Client::new(machine, node);
+    let plan = &world().plan;
     while create_schema(&client).await.is_none() {
         sleep(rng::millis(50..=200)).await;
     }

@@ -59,6 +59,8 @@ pub async fn verify(client: &Client) -> Option<()> {
     let claims = client.numbers("SELECT claim FROM names", Consistency::Linearizable).await?;
     let names = &mut histories().names;
     names.claims.check("names", &claims);
-    claims.into_iter().for_each(|claim| names.grant(claim));
+    for claim in claims {
+        names.grant(claim);
+    }
     Some(())
 }

@@ -39,7 +39,8 @@ pub async fn run(device: usize, client: Client) {
 }
 
 async fn step(device: usize, client: &Client) -> Option<()> {
-    let (outbox, is_valid) = (client.node.outbox(), !rng::one_in(8));
+    let outbox = client.node.outbox();
+    let is_valid = !rng::one_in(8);
     let number = history(device, |history| history.ledger.begin());
     let sql = format!("INSERT INTO sent VALUES (iif({is_valid}, {device}, NULL), {number})");
     let id = client.call(format!("add {number} to the outbox"), outbox.add(sql, ())).await.ok()?;
@@ -65,7 +66,8 @@ async fn applied(device: usize, client: &Client, level: Consistency) -> Option<V
 
 /// Checks the outcome of every write. `None` while some are pending.
 pub async fn verify(device: usize, node: Node) -> Option<()> {
-    let (outbox, client) = (node.outbox(), Client::new(device, node));
+    let outbox = node.outbox();
+    let client = Client::new(device, node);
     client.call("flush the outbox", outbox.flush(None)).await.ok()?;
     let found = applied(device, &client, Consistency::Linearizable).await?;
     history(device, |history| history.ledger.check("sent", &found));

@@ -141,8 +141,8 @@ impl Client {
             let (position, _) = head(&self.connection, sql)?;
             require!(position >= floor, "{} builds on {position} after {floor}", current_node());
             sleep(rng::up_to(Duration::from_millis(rng::pick(&[0, 0, 5]))));
-            let (next, bytes) =
-                (position + 1, if rng::one_in(150) { 1_200_000 } else { rng::below(6000) });
+            let next = position + 1;
+            let bytes = if rng::one_in(150) { 1_200_000 } else { rng::below(6000) };
             self.connection.execute("REPLACE INTO ballast VALUES (0, ?)", [rng::bytes(bytes)])?;
             self.connection.execute_batch(&format!(
                 "UPDATE head SET position = {next}, id = {id};

@@ -37,7 +37,8 @@ pub async fn commit(
 ) -> Result<u64> {
     let mount = core(client)?.reads.pool.mount().clone();
     let work = move || {
-        let (timeout, consistency) = (client::timeout(), Consistency::Session);
+        let timeout = client::timeout();
+        let consistency = Consistency::Session;
         let options = Options { timeout, consistency, fence, ..Options::default() };
         let mut connection = Connection::open(&mount, MAIN, options)?;
         let limits = Limits::new(deadline(), &Cancel::new());

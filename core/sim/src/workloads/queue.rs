@@ -79,6 +79,8 @@ pub async fn verify(client: &Client) -> Option<()> {
     let taken = rows.values().iter().filter_map(|row| row[0].as_i64().zip(row[1].as_i64()));
     let (jobs, tickets): (Vec<_>, Vec<_>) = taken.unzip();
     queue.tickets.check("the tickets of jobs", &tickets);
-    jobs.into_iter().zip(tickets).for_each(|(job, ticket)| queue.give(job, ticket));
+    for (job, ticket) in jobs.into_iter().zip(tickets) {
+        queue.give(job, ticket);
+    }
     Some(())
 }

@@ -39,7 +39,8 @@ pub async fn step(client: &Client) -> Option<()> {
 async fn claim(client: &Client, name: i64) {
     let claim = histories().unique.ledger.begin();
     let sql = format!("INSERT INTO logins VALUES ({name}, {claim})");
-    let (id, kind) = (process::request_id(), rng::below(6));
+    let id = process::request_id();
+    let kind = rng::below(6);
     let insert = async {
         match kind {
             0 => client.node.execute(&sql, ()).await.map(drop),

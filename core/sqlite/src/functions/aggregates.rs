@@ -20,7 +20,8 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     ] {
         conn.create_aggregate_function(name, 1, DETERMINISTIC, operator).map_err(error::convert)?;
     }
-    let (name, flags) = (c"any_value".as_ptr(), DETERMINISTIC.bits());
+    let name = c"any_value".as_ptr();
+    let flags = DETERMINISTIC.bits();
     // SAFETY: the connection is open, and the two functions form an aggregate of one argument.
     unsafe {
         let db = conn.handle();

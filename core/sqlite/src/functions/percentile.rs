@@ -124,7 +124,8 @@ impl WindowAggregate<Sample, Option<f64>> for Percentile {
         };
         sample.sort();
         let rank = sample.fraction * (sample.values.len() - 1) as f64;
-        let (lower, weight) = (sample.values[rank as usize], rank.fract());
+        let lower = sample.values[rank as usize];
+        let weight = rank.fract();
         if weight == 0.0 || self.name == "percentile_disc" {
             return Ok(Some(lower));
         }

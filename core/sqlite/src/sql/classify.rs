@@ -37,7 +37,8 @@ pub fn pragma(sql: &str) -> Option<(String, Option<String>)> {
 /// The setting that the PRAGMA `sql` changes, and its new value.
 pub fn setting_of(sql: &str) -> Option<(ConnectionSetting, bool)> {
     let (name, value) = pragma(sql)?;
-    let (setting, value) = (ConnectionSetting::named(&name)?, value?);
+    let setting = ConnectionSetting::named(&name)?;
+    let value = value?;
     let is_on = is_one_of(&value, &["on", "yes", "true"])
         || setting == ConnectionSetting::SecureDelete && value == "fast";
     Some((setting, value.parse().map_or(is_on, |n: u64| n != 0)))
@@ -57,7 +58,8 @@ pub fn verb(sql: &str) -> &str {
         return keyword;
     }
     // A CTE may be named like a verb, but no name follows a closing parenthesis.
-    let (mut depth, mut before) = (0, "");
+    let mut depth = 0;
+    let mut before = "";
     let verb = tokens(sql).find(|token| {
         let follows = std::mem::replace(&mut before, token) == ")" && depth == 0;
         depth += i64::from(*token == "(") - i64::from(*token == ")");
@@ -68,7 +70,8 @@ pub fn verb(sql: &str) -> &str {
 
 /// Whether `sql` contains the lower-case `word`, ignoring case.
 pub fn mentions(sql: &str, word: &str) -> bool {
-    let (sql, word) = (sql.as_bytes(), word.as_bytes());
+    let sql = sql.as_bytes();
+    let word = word.as_bytes();
     let mut from = 0;
     while let Some(at) = sql[from..].iter().position(|b| b | 0x20 == word[0]) {
         from += at + 1;

@@ -228,7 +228,8 @@ mod tests {
         crate::initialize().unwrap();
         let conn = rusqlite::Connection::open_in_memory().unwrap();
         conn.execute_batch("CREATE TABLE t(e, \"e;\", \"e;\"\"\")").unwrap();
-        let (mut state, mut compiled) = (1_u64, 0);
+        let mut state = 1_u64;
+        let mut compiled = 0;
         let mut below = |n: usize| {
             state = state
                 .wrapping_mul(6_364_136_223_846_793_005)
@@ -244,7 +245,8 @@ mod tests {
                 _ => format!("{select};SELECT '\""),
             };
             let text = std::ffi::CString::new(sql.clone()).unwrap();
-            let (mut statement, mut tail) = (std::ptr::null_mut(), std::ptr::null());
+            let mut statement = std::ptr::null_mut();
+            let mut tail = std::ptr::null();
             // SAFETY: the connection is open, the text is terminated and outlives the call, and the
             // statement is finalized before the connection closes.
             let (code, rest) = unsafe {

@@ -36,7 +36,8 @@ pub(crate) fn load(
     options: LoadOptions,
 ) -> Boxed<'_, Result<BackupSummary>> {
     boxed(async move {
-        let (cancel, timeout) = (node.cancel_with(&options.cancel), options.timeout);
+        let cancel = node.cancel_with(&options.cancel);
+        let timeout = options.timeout;
         let read = ReadOptions {
             consistency: Some(Consistency::Linearizable),
             timeout,
@@ -47,7 +48,9 @@ pub(crate) fn load(
         let name = &node.sql().database.to_string();
         let is_new = node.sql().pool.mount().places().has_place(name)
             && !node.find_databases(vec![name.clone()]).await?.contains(name);
-        let (_on_drop, in_flight, own) = (cancel.on_drop(), node.writes().token(), node.clone());
+        let _on_drop = cancel.on_drop();
+        let in_flight = node.writes().token();
+        let own = node.clone();
         let limits = Limits { cancel, ..Limits::none() };
         let (index, bytes) = blocking(move || {
             (replace(&own, &absolute(path), is_new, timeout, limits), in_flight).0
@@ -65,7 +68,8 @@ fn replace(
     timeout: Option<Duration>,
     mut limits: Limits,
 ) -> Result<(u64, u64)> {
-    let (folder, sql) = (Scratch::new(node)?, node.sql());
+    let folder = Scratch::new(node)?;
+    let sql = node.sql();
     let path = folder.path().join("copy");
     let mut copy = with_decompressed(file, folder.path(), &limits.cancel, |file| {
         checked_copy(file, &path, &limits).map_err(|error| match error.code() {

@@ -118,7 +118,8 @@ impl Job {
                 "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
             return Err(Error::invalid(message));
         }
-        let (cancel, in_flight) = (node.cancel_with(&options.cancel), node.writes().token());
+        let cancel = node.cancel_with(&options.cancel);
+        let in_flight = node.writes().token();
         let read =
             ReadOptions { consistency: Some(Consistency::Session), ..ReadOptions::default() };
         cancel.unless(node.catch_up(&read, options.after)).await?;
@@ -167,7 +168,8 @@ impl Job {
 
     /// Only this stage holds a snapshot. Returns its log index.
     fn copy(&self, file: &Path) -> Result<u64> {
-        let (sql, position) = (self.node.sql(), self.node.position().max(self.options.after));
+        let sql = self.node.sql();
+        let position = self.node.position().max(self.options.after);
         let mut connection =
             Connection::open(sql.pool.mount(), &sql.database, self.node.vfs_options(None))?;
         connection.native().set_speculative(true);

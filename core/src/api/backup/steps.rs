@@ -39,7 +39,8 @@ enum State {
 impl Backup {
     /// See [`Node::begin_backup`](crate::Node::begin_backup).
     pub(crate) fn new(node: &Backend, path: Option<PathBuf>, options: BackupOptions) -> Backup {
-        let (cancel, node) = (node.cancel_with(&options.cancel), node.clone());
+        let cancel = node.cancel_with(&options.cancel);
+        let node = node.clone();
         let options = BackupOptions { cancel: Some(cancel.clone()), ..options };
         let (sender, progress) = watch::channel(BackupProgress::default());
         let on_progress = move |now| _ = sender.send_replace(now);

@@ -119,7 +119,8 @@ impl Upload {
     /// Takes the file out of `state`, and appends `bytes`.
     async fn take(&self, state: &mut State, bytes: Vec<u8>) -> Result<Received> {
         self.node.check_open()?;
-        let (before, node) = (std::mem::replace(state, State::Closed), self.node.clone());
+        let before = std::mem::replace(state, State::Closed);
+        let node = self.node.clone();
         blocking(move || {
             let mut received = match before {
                 State::Open(received) => received,

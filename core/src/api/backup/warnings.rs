@@ -56,7 +56,9 @@ pub(crate) async fn log_load_warnings(node: &Backend) -> Vec<String> {
     let warnings = load_warnings(node).await.unwrap_or_else(|error| {
         vec![format!("cannot compare the loaded schema with the settings: {error}")]
     });
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in warnings.iter() {
+        tracing::warn!("{warning}");
+    }
     warnings
 }
 

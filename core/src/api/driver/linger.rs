@@ -233,7 +233,8 @@ impl Entry {
         }
         usage.is_closing = true;
         drop(usage);
-        let (entry, close) = (self.clone(), self.node.close());
+        let entry = self.clone();
+        let close = self.node.close();
         let task = self.node.backend.runtime().spawn(async move {
             let result = close.await;
             ENTRIES.get().lock().retain(|other| !Arc::ptr_eq(other, &entry));

@@ -39,11 +39,13 @@ pub fn connection_defaults() -> SessionOptions {
 /// # Errors
 /// As [`parse_url`] and [`Config::validate`].
 pub fn connection_options(url: &str) -> Result<(Config, SessionOptions)> {
-    let (dir, options) = match url.starts_with("quorumlite:") {
-        true => parse(url, CONNECTION_OPTIONS)?,
-        false => (url.to_owned(), BTreeMap::new()),
+    let (dir, options) = if url.starts_with("quorumlite:") {
+        parse(url, CONNECTION_OPTIONS)?
+    } else {
+        (url.to_owned(), BTreeMap::new())
     };
-    let (mut config, mut session) = (Config::new(dir), connection_defaults());
+    let mut config = Config::new(dir);
+    let mut session = connection_defaults();
     for (name, value) in options {
         match (name.as_str(), value) {
             ("consistency", UrlValue::Text(v)) => session.consistency = Some(v.parse()?),

@@ -79,7 +79,8 @@ impl Delivery {
             )));
         }
         let Some(commit) = batch.commits.pop_front() else { return Ok(None) };
-        (self.token, self.outstanding) = (token, Some(commit.position));
+        self.token = token;
+        self.outstanding = Some(commit.position);
         Ok(Some(commit))
     }
 }
@@ -105,7 +106,8 @@ impl Feed {
             closed: AtomicBool::new(false),
             released: CancellationToken::new(),
         };
-        let (stop, released) = (consumer.stop.clone(), consumer.released.clone().drop_guard());
+        let stop = consumer.stop.clone();
+        let released = consumer.released.clone().drop_guard();
         consumer.node.runtime().spawn(async move {
             let Err(error) = stop.unless(fetcher.run()).await;
             stop.fail(error);
@@ -174,7 +176,8 @@ impl Feed {
     /// permanent errors of [`Feed::next`]; those of [`Node::execute`](crate::Node::execute).
     pub fn ack(&self, position: u64) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
-            let (node, token) = (&self.0.node, self.token_for(position)?);
+            let node = &self.0.node;
+            let token = self.token_for(position)?;
             node.command(
                 feeds::acknowledge(self.0.feed.name(), position, Some(token)),
                 node.deadline(None),
@@ -191,7 +194,8 @@ impl Feed {
     /// `Conflict` (`CONFLICT_FEED`) on a standby; `Closed` after [`Feed::close`]; the permanent
     /// errors of [`Feed::next`].
     pub fn ack_statement(&self, position: u64) -> Result<Statement> {
-        let (name, token) = (self.0.feed.name().to_owned(), self.token_for(position)?);
+        let name = self.0.feed.name().to_owned();
+        let token = self.token_for(position)?;
         Ok(condition_statement(&Condition { name, token, position: Some(position) }).into())
     }
 

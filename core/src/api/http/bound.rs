@@ -89,9 +89,10 @@ fn advertised_url(
         if local.ip().is_unspecified() { member_address } else { options.address.as_deref() };
     let loopback = if local.is_ipv4() { "127.0.0.1" } else { "::1" };
     let host = named.and_then(split_address).map_or(loopback, |(host, _)| host);
-    match host.contains(':') {
-        true => format!("{scheme}://[{host}]:{}", local.port()),
-        false => format!("{scheme}://{host}:{}", local.port()),
+    if host.contains(':') {
+        format!("{scheme}://[{host}]:{}", local.port())
+    } else {
+        format!("{scheme}://{host}:{}", local.port())
     }
 }
 

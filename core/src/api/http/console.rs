@@ -30,7 +30,8 @@ enum Server {
 
 impl Console {
     async fn start(node: &LocalNode, port: u16) -> Result<Console> {
-        let (address, token) = (format!("127.0.0.1:{port}"), hex(&random_id()?));
+        let address = format!("127.0.0.1:{port}");
+        let token = hex(&random_id()?);
         let options = HttpOptions {
             address: Some(address.clone()),
             token: Some(token.clone()),

@@ -27,7 +27,8 @@ async fn create(node: &Node, migrations: Option<Migrations>) -> Result<()> {
         Some(migrations) => migrations.load().await?,
         None => Vec::new(),
     };
-    let (all, name) = (&all, &*node.backend.sql().database);
+    let all = &all;
+    let name = &*node.backend.sql().database;
     let fill = move |transaction: Transaction| async move {
         let transaction = transaction.managed();
         if transaction.call(|state, _| Ok(state.connection()?.native().exists())).await? {
@@ -50,7 +51,8 @@ fn already_exists(name: &str) -> Error {
 }
 
 async fn apply(node: &Node, transaction: &Transaction, migration: &Migration) -> Result<()> {
-    let (statements, defaults) = (Statements::of(migration, None)?, node.backend.sql().settings);
+    let statements = Statements::of(migration, None)?;
+    let defaults = node.backend.sql().settings;
     let keys_off = statements.are_keys_off();
     run_statements(transaction, statements, defaults).await?;
     match &migration.work {
@@ -117,7 +119,8 @@ impl Node {
         migrations: impl Into<Migrations>,
         mut on_progress: impl FnMut(MigrationProgress),
     ) -> Result<u32> {
-        let (run, mut migrated) = (self.databases_migrator(pattern, migrations.into()), 0);
+        let run = self.databases_migrator(pattern, migrations.into());
+        let mut migrated = 0;
         while let Some(progress) = run.next().await? {
             migrated = progress.migrated;
             on_progress(progress);
@@ -203,7 +206,8 @@ impl Run {
                 self.error.get_or_insert(error);
             }
         }
-        (progress.database, progress.done) = (name, progress.done + 1);
+        progress.database = name;
+        progress.done += 1;
         Ok(Some(progress.clone()))
     }
 }

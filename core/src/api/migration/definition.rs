@@ -102,7 +102,8 @@ impl Migrations {
         };
         all.sort_by_key(|migration| migration.version);
         if let Some([one, other]) = all.windows(2).find(|two| two[0].version == two[1].version) {
-            let (one, other) = (one.title(), other.title());
+            let one = one.title();
+            let other = other.title();
             return Err(invalid_migration(format!(
                 "{one} and {other} have the same version: renumber one"
             )));
@@ -146,7 +147,8 @@ fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
         let entry = entry.map_err(|e| failed(folder, e))?;
-        let (path, file) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let file = entry.file_name();
         let file = file.to_string_lossy();
         let Some(stem) = stem(&file) else { continue };
         let (version, name) = numbered(stem).ok_or_else(|| {

@@ -83,7 +83,8 @@ impl History {
 }
 
 fn changed(migration: &Migration, name: &str) -> Error {
-    let (title, checksum) = (migration.title(), migration.checksum());
+    let title = migration.title();
+    let checksum = migration.checksum();
     let how = match checksum {
         _ if migration.name != name => format!("it was called {name:?}"),
         Some(checksum) => format!("its SQL now has the checksum {checksum}"),

@@ -292,7 +292,8 @@ impl Run {
 
     fn read_options(&self) -> ReadOptions {
         // A node lags for as long as it takes to apply a migration.
-        let (timeout, consistency) = (Some(self.timeout), Some(Consistency::Session));
+        let timeout = Some(self.timeout);
+        let consistency = Some(Consistency::Session);
         ReadOptions { timeout, consistency, ..ReadOptions::default() }
     }
 
@@ -338,12 +339,15 @@ impl Run {
                 self.done.push(migration.version);
                 if !self.dry_run {
                     tracing::info!(migration.version, migration.name, "applied a migration");
-                    (self.transaction, self.attempts, self.losses) = (None, None, 0);
+                    self.transaction = None;
+                    self.attempts = None;
+                    self.losses = 0;
                 }
             }
             Err(error) if error.code() == ErrorCode::LockLost && self.losses < MAX_LOCK_LOSSES => {
                 self.roll_back().await;
-                (self.lock, self.losses) = (None, self.losses + 1);
+                self.lock = None;
+                self.losses += 1;
             }
             Err(error) if error.kind() == ErrorKind::Conflict && self.prepare_retry().await => {}
             Err(error) => return Err(error.context(migration.title())),
@@ -413,8 +417,8 @@ pub(super) async fn check_references(
         "SELECT min(\"table\"), parent, count(*) FROM pragma_foreign_key_check HAVING count(*) > 0";
     let rows = transaction.query(sql, ()).await?;
     let Some(row) = rows.get(0) else { return Ok(()) };
-    let ([table, parent], count) =
-        ([0, 1].map(|it| row[it].as_str().unwrap_or_default()), row[2].as_i64().unwrap_or(0));
+    let [table, parent] = [0, 1].map(|it| row[it].as_str().unwrap_or_default());
+    let count = row[2].as_i64().unwrap_or(0);
     let detail =
         format!("a row of {table} refers to one that {parent} does not have ({count} in all)");
     Err(deferred_violation().with_advice(detail))

@@ -37,7 +37,8 @@ impl Statements {
             .with(ConnectionSetting::ForeignKeys, migration.keys_off.then_some(false));
         let mut statements = Statements { all, settings };
         let Work::Sql(text) = &migration.work else { return Ok(statements) };
-        let (mut rest, mut line) = (text.trim_start_matches('\u{feff}'), 1);
+        let mut rest = text.trim_start_matches('\u{feff}');
+        let mut line = 1;
         loop {
             let next = after_blanks(rest);
             if rest[..rest.len() - next.len()].lines().any(starts_down_section) {

@@ -25,7 +25,8 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Boxed<'_, Result<()>> {
-        let (name, node_id) = (name.to_owned(), target.to_owned());
+        let name = name.to_owned();
+        let node_id = target.to_owned();
         let call = Call::Command(protocol::AdminCommand { name, node_id, force });
         boxed(async move { self.ask(call, timeout).await.map(drop) })
     }
@@ -53,7 +54,8 @@ async fn answer(
     call: Call,
     timeout: Option<Duration>,
 ) -> Result<Option<Body>> {
-    let (core, deadline) = (node.core()?, node.deadline(timeout));
+    let core = node.core()?;
+    let deadline = node.deadline(timeout);
     Ok(match call {
         Call::Members(_) => Some(Body::Records(Records::of(core.reporter.ping_members().await))),
         Call::WaitForLeader(_) => Some(Body::Text(core.replica.wait_for_leader(deadline).await?)),
@@ -67,7 +69,8 @@ async fn answer(
             None
         }
         Call::IssueToken(protocol::IssueToken { name, rights, expires_us, databases }) => {
-            let (rights, expires) = (rights.parse()?, expires_us.map(from_micros));
+            let rights = rights.parse()?;
+            let expires = expires_us.map(from_micros);
             Some(Body::Text(core.tokens.issue(&name, rights, expires, databases, deadline).await?))
         }
         Call::RevokeToken(name) => core.tokens.revoke(&name, deadline).await.map(|()| None)?,
@@ -106,7 +109,8 @@ async fn run(
     fence: Option<Fence>,
     deadline: Instant,
 ) -> Result<()> {
-    let (protocol::AdminCommand { name, node_id, force }, core) = (command, node.core()?);
+    let protocol::AdminCommand { name, node_id, force } = command;
+    let core = node.core()?;
     let membership = &core.membership;
     let position = match name.as_str() {
         "transfer_leadership" => return membership.transfer_leadership(&node_id, deadline).await,

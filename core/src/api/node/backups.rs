@@ -119,7 +119,8 @@ impl Node {
     /// # Errors
     /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
-        let (backup, mut content) = (self.begin_backup(None, BackupOptions::default()), Vec::new());
+        let backup = self.begin_backup(None, BackupOptions::default());
+        let mut content = Vec::new();
         loop {
             match backup.next().await? {
                 BackupStep::Progress(_) => {}

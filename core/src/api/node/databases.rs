@@ -82,11 +82,12 @@ impl Node {
                     && self.backend.is_dial_out() => {}
             caught_up => caught_up?,
         }
-        let unknown = || match self.backend.sql().has_token {
-            true => {
+        let unknown = || {
+            if self.backend.sql().has_token {
                 names::unknown(name).with_advice("a device has only those that its token names")
+            } else {
+                names::unknown(name)
             }
-            false => names::unknown(name),
         };
         is_known().await?.then_some(()).ok_or_else(unknown)
     }

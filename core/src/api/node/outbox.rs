@@ -91,7 +91,8 @@ impl Outbox {
     }
 
     fn add_record(&self, record: OutboxRecord) -> Boxed<'static, Result<u64>> {
-        let (this, (done, next)) = (self.clone(), oneshot::channel());
+        let this = self.clone();
+        let (done, next) = oneshot::channel();
         let previous = self.node.last_outbox_add.lock().replace(next);
         let task = self.node.backend.runtime().spawn(async move {
             let _done = done;
@@ -167,7 +168,8 @@ impl Outbox {
 }
 
 async fn run(node: &LocalNode, call: Call, timeout: Option<Duration>) -> Result<Option<Body>> {
-    let (outbox, deadline) = (&node.core()?.outbox, node.deadline(timeout));
+    let outbox = &node.core()?.outbox;
+    let deadline = node.deadline(timeout);
     let list = |records| Some(Body::OutboxRecords(OutboxRecords { records }));
     match call {
         Call::Add(record) => {

@@ -30,7 +30,8 @@ impl Node {
         expires: Option<Duration>,
         databases: Option<Vec<String>>,
     ) -> impl Future<Output = Result<String>> + Send {
-        let (name, rights) = (name.to_owned(), rights.to_string());
+        let name = name.to_owned();
+        let rights = rights.to_string();
         let databases = databases.unwrap_or_else(|| vec![self.backend.sql().database.to_string()]);
         let token = IssueToken { name, rights, expires_us: expires.map(to_micros), databases };
         boxed(async move { body_of!(Text, self.ask(Call::IssueToken(token), None).await?) })

@@ -200,7 +200,8 @@ impl Session {
 
     /// `statement` with the session's settings, if it is a query that any connection answers alike.
     fn for_pool(&self, statement: &Statement) -> Option<Statement> {
-        let (status, node) = (self.connection.status(), self.connection.node());
+        let status = self.connection.status();
+        let node = self.connection.node();
         let is_own = status.in_transaction || status.has_temporary || status.has_extensions;
         let needs_state = ["changes", "last_insert_rowid", "pragma_"]
             .iter()

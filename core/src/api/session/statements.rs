@@ -41,17 +41,23 @@ pub(crate) fn execute(
                        leader runs its writes: use GLOB";
         return Err(Error::new(ErrorCode::ForbiddenPragma, message));
     }
-    let run = |state: &mut State, statement| match streams {
-        true => state.run_streaming(statement, limits),
-        false => state.run(statement, limits).map(|result| (result, None)),
+    let run = |state: &mut State, statement| {
+        if streams {
+            state.run_streaming(statement, limits)
+        } else {
+            state.run(statement, limits).map(|result| (result, None))
+        }
     };
     if Verb::of(&statement.sql) == Verb::Change
         || is(&["CREATE", "ALTER", "DROP", "ANALYZE", "REINDEX"])
         || is_stored_pragma(&statement.sql)
     {
-        return write(state, limits, |state| match state.uses_vectors(&statement.sql, limits)? {
-            true => state.atomically(|state| run(state, statement.clone())),
-            false => run(state, statement.clone()),
+        return write(state, limits, |state| {
+            if state.uses_vectors(&statement.sql, limits)? {
+                state.atomically(|state| run(state, statement.clone()))
+            } else {
+                run(state, statement.clone())
+            }
         });
     }
     reporting(state, |state| run(state, statement))
@@ -89,7 +95,8 @@ pub(super) fn write<T>(
         if state.transaction().is_some() {
             return work(state);
         }
-        let (mut attempts, mut may_be_stale) = (0, true);
+        let mut attempts = 0;
+        let mut may_be_stale = true;
         loop {
             state.begin(TransactionMode::Deferred, limits)?;
             let result = work(state).and_then(|result| state.commit(limits).map(|_| result));
@@ -141,7 +148,8 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
         && let Some(error) = state.check().err().or_else(|| state.failed_commit.take())
     {
         let error = Some(error).filter(|_| control == Some(Control::Commit));
-        (state.failure, state.failed_commit) = (None, error.clone());
+        state.failure = None;
+        state.failed_commit = error.clone();
         return error.map_or(Ok(()), Err);
     }
     let mut commits = false;
@@ -160,10 +168,10 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
                     state.begin(default, limits)?;
                 }
                 state.run_own(&format!("SAVEPOINT {}", quote(&name)))?;
-                state.transaction().into_iter().for_each(|open| {
+                if let Some(open) = state.transaction() {
                     open.is_savepoint |= is_first;
                     open.savepoints.push(name.clone());
-                });
+                }
                 Ok(())
             }
             (Some(Control::Rollback), Some(_)) => state.roll_back(),

@@ -109,8 +109,8 @@ impl Transaction {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<RowStream> {
-        let (statement, closing) =
-            (only_read(Statement::new(sql, params))?, self.connection.node().closing());
+        let statement = only_read(Statement::new(sql, params))?;
+        let closing = self.connection.node().closing();
         if let Some(streams) = &self.streams {
             return self.connection.open_cursor(statement, &streams.0).await;
         }
@@ -135,12 +135,13 @@ impl Transaction {
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
         self.call(|state, limits| {
-            match mentions(&statement.sql, "fail")
+            if mentions(&statement.sql, "fail")
                 || Verb::of(&statement.sql) == Verb::Change
                     && state.uses_vectors(&statement.sql, limits)?
             {
-                true => state.atomically(|state| state.run(statement, limits)),
-                false => state.run(statement, limits),
+                state.atomically(|state| state.run(statement, limits))
+            } else {
+                state.run(statement, limits)
             }
         })
         .await
@@ -208,10 +209,9 @@ impl Transaction {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         self.call(move |state, _| {
             state.run_own("SAVEPOINT quorumlite_nested")?;
-            state
-                .transaction()
-                .into_iter()
-                .for_each(|open| open.savepoints.push(number.to_string()));
+            if let Some(open) = state.transaction() {
+                open.savepoints.push(number.to_string());
+            }
             Ok(number)
         })
         .await
@@ -251,7 +251,9 @@ impl Transaction {
     /// Commits even a [managed](Transaction::managed) transaction.
     pub(crate) async fn commit_managed(&self) -> Result<u64> {
         self.check()?;
-        self.streams.iter().for_each(|streams| streams.end());
+        for streams in self.streams.iter() {
+            streams.end();
+        }
         let position = self.connection.node().position();
         self.connection
             .call(move |state, limits| {
@@ -275,7 +277,9 @@ impl Transaction {
         if self.check().is_err() {
             return Ok(());
         }
-        self.streams.iter().for_each(|streams| streams.end());
+        for streams in self.streams.iter() {
+            streams.end();
+        }
         let rolled_back = self.connection.call(|state, _| {
             let result = state.roll_back();
             state.abort(result.clone().err().unwrap_or_else(over));

@@ -44,7 +44,8 @@ impl LazyDispatcher {
             return Ok(dispatcher);
         }
         let index = written_after(node, None, false).await?.index;
-        let (channels, stopped) = (Channels::default(), Cancel::child([node.closing()]));
+        let channels = Channels::default();
+        let stopped = Cancel::child([node.closing()]);
         let dispatcher =
             Arc::new(Dispatcher { channels: channels.clone(), stopped: stopped.clone() });
         let task = dispatch(node.clone(), channels, index);
@@ -86,9 +87,9 @@ async fn dispatch(node: Backend, channels: Channels, mut index: u64) -> Result<I
             (Some(tables), channels) => {
                 let changed =
                     tables.names.into_iter().map(Dependency::Table).chain([Dependency::AnyTable]);
-                changed
-                    .filter_map(|it| channels.get(&it))
-                    .for_each(|channel| channel.send_replace(()));
+                for channel in changed.filter_map(|it| channels.get(&it)) {
+                    channel.send_replace(());
+                }
             }
             (None, channels) => channels.clear(),
         }

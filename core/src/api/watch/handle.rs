@@ -81,7 +81,8 @@ impl Watch {
     fn begin_next(&self, timeout: Option<Duration>) -> Next {
         let deadline = timeout.map(|timeout| env::now() + timeout.min(env::FOREVER));
         let query = self.query.lock().clone();
-        let (closed, cancel) = (self.closed.clone(), self.cancel.clone());
+        let closed = self.closed.clone();
+        let cancel = self.cancel.clone();
         boxed(async move {
             let Some(query) = query else { return Ok(None) };
             let work = async {

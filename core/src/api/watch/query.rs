@@ -89,7 +89,8 @@ impl LiveQuery {
             let _ = changed.await;
             self.is_stale = true;
         }
-        let (consistency, timeout) = (Some(Consistency::Session), Some(env::FOREVER));
+        let consistency = Some(Consistency::Session);
+        let timeout = Some(env::FOREVER);
         self.node.catch_up(&ReadOptions { consistency, timeout, ..ReadOptions::default() }, 0).await
     }
 
@@ -114,8 +115,8 @@ impl LiveQuery {
     async fn subscribe(&self) -> Result<Vec<watch::Receiver<()>>> {
         // Subscribe before compiling, in order to notice a concurrent schema change.
         let mut subscriptions = vec![self.dispatcher.subscribe(Dependency::Schema)];
-        let (statement, settings) =
-            (self.statement.clone(), self.statement.settings.or(self.node.sql().settings));
+        let statement = self.statement.clone();
+        let settings = self.statement.settings.or(self.node.sql().settings);
         let tables = self.node.inspect(move |connection, limits| {
             connection.configure(settings)?;
             connection.tables_read(&statement, limits)

@@ -18,10 +18,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 impl RemoteNode {
     pub(crate) fn events(&self) -> Result<EventStream> {
         self.check_open()?;
-        let (events, stop) = (Events::default(), Cancel::child([self.closing()]));
+        let events = Events::default();
+        let stop = Cancel::child([self.closing()]);
         let stream = events.subscribe(Vec::new(), &stop).with_producer(&stop);
         // Subscribe before returning, so that the events of the caller's next call are included.
-        let (link, subscribe) = (self.last_link(), request::Body::from(Call::Events(Empty {})));
+        let link = self.last_link();
+        let subscribe = request::Body::from(Call::Events(Empty {}));
         let first = created(&link, link.call_blocking(&subscribe));
         self.keep_object(subscribe, first, stop, move |source| copy(source, events.clone()));
         Ok(stream)

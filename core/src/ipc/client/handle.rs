@@ -206,9 +206,11 @@ impl Handle {
         }
         // Also fires if the runtime drops the task.
         let ended = self.ended.clone().drop_guard();
-        let (attachment, host) = (self.attachment.clone(), self.host.clone());
-        let (queue, writes, memory) =
-            (self.queue.clone(), self.writes.clone(), self.memory.clone());
+        let attachment = self.attachment.clone();
+        let host = self.host.clone();
+        let queue = self.queue.clone();
+        let writes = self.writes.clone();
+        let memory = self.memory.clone();
         self.closing.close();
         self.pool.close();
         if let Some(promoted) = attachment.dialer.promoted() {

@@ -46,7 +46,8 @@ impl RemoteNode {
         }
         let node = self.clone();
         self.runtime().spawn(async move {
-            let (refreshed, cache) = (node.refresh_status().await, node.status_cache());
+            let refreshed = node.refresh_status().await;
+            let cache = node.status_cache();
             if let Err(error) = refreshed
                 && let Some(status) = &mut *cache.status.lock()
             {

@@ -73,7 +73,8 @@ impl GroupSender for RemoteNode {
 }
 
 fn encode((write, request): (Write, &RequestId)) -> proto::Write {
-    let (id, key) = (Some(request.to_proto()), write.key.map(Key::to_bytes).unwrap_or_default());
+    let id = Some(request.to_proto());
+    let key = write.key.map(Key::to_bytes).unwrap_or_default();
     proto::Write {
         receipt: Some(Receipt { id, key, ..Receipt::default() }),
         statements: write.statements.iter().map(statement_to_proto).collect(),

@@ -17,7 +17,8 @@ type Table = (Arc<str>, Arc<[String]>);
 
 impl Commits {
     pub(crate) fn new(commits: Vec<changes::Commit>) -> Commits {
-        let (mut tables, mut numbers) = (Vec::new(), HashMap::<Table, u32>::new());
+        let mut tables = Vec::new();
+        let mut numbers = HashMap::<Table, u32>::new();
         let row = |row: Option<Vec<Value>>| row.iter().flatten().map(value_to_proto).collect();
         let mut encode_change = |change: changes::Change| {
             let entry = numbers.entry((change.table, change.columns));

@@ -60,7 +60,8 @@ fn frames_of_any_size_can_share_a_read() {
     let replies =
         [0, 5, 9_000, 1 << 20, 7].map(|size| Reply::from(reply::Body::Text("a".repeat(size))));
     let all: Vec<u8> = replies.iter().flat_map(|reply| frame(reply).to_vec()).collect();
-    let (mut reader, mut bytes) = (FrameReader::new(2 << 20), &all[..]);
+    let mut reader = FrameReader::new(2 << 20);
+    let mut bytes = &all[..];
     let mut next = || reader.read_with::<Reply>(|buffer| io::Read::read(&mut bytes, buffer));
     for reply in replies {
         assert!(next().unwrap() == reply);

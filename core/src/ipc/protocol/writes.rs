@@ -42,7 +42,8 @@ impl ClaimSet {
         write: impl Future<Output = CommandResult>,
     ) -> CommandResult {
         let Some(claim) = claim_of(action) else { return write.await };
-        let (holder, is_release) = (claim.holder, matches!(action, Action::ReleaseLock(_)));
+        let holder = claim.holder;
+        let is_release = matches!(action, Action::ReleaseLock(_));
         let was_recorded = is_release || self.record(claim.clone())?;
         let result = write.await;
         let may_hold = match &result {

@@ -8,7 +8,8 @@ use crate::ipc::client::CallError;
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_a_call_cancels_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, endless) = (open(dir.path()).await, read(ENDLESS));
+    let node = open(dir.path()).await;
+    let endless = read(ENDLESS);
     let link = link_to(dir.path()).await;
     let mut call = link.call(&endless, None);
     assert!((&mut call).now_or_never().is_none());

@@ -24,7 +24,8 @@ fn link_of(client: &Node) -> Link {
 async fn a_transaction_commits_through_the_next_owner_unless_that_has_written() {
     for writes in [false, true] {
         let dir = tempfile::tempdir().unwrap();
-        let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+        let node = open(dir.path()).await;
+        let client = client_of(dir.path()).await;
         let session = begin_insert(&client).await;
         tokio::time::timeout(TIMEOUT / 4, node.close()).await.unwrap().unwrap();
         let node = open(dir.path()).await;
@@ -66,7 +67,8 @@ async fn a_transaction_that_has_only_begun_outlives_the_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_requested_disconnect_keeps_the_locks() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+    let node = open(dir.path()).await;
+    let client = client_of(dir.path()).await;
     let lock = client.lock("job", LockOptions::default()).await.unwrap();
     let outcome = link_of(&client).call(&request::Body::Disconnect(Empty {}), None).await;
     assert!(matches!(outcome, Err(CallError::Lost)));
@@ -79,7 +81,8 @@ async fn a_requested_disconnect_keeps_the_locks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clients_reads_fail_from_the_failure_of_the_node_until_it_is_opened_again() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+    let node = open(dir.path()).await;
+    let client = client_of(dir.path()).await;
     client.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let read = async || client.query("SELECT a FROM t", ()).await;
     read().await.unwrap();

@@ -39,7 +39,8 @@ async fn client_of(dir: &Path) -> Node {
 /// Its timeout outlasts [`until`], so a read that ends was cancelled.
 fn hello() -> Hello {
     let (min_version, max_version) = VERSIONS.into_inner();
-    let (timeout_us, consistency) = (to_micros(10 * TIMEOUT), "session".to_owned());
+    let timeout_us = to_micros(10 * TIMEOUT);
+    let consistency = "session".to_owned();
     Hello { min_version, max_version, timeout_us, consistency, ..Hello::default() }
 }
 

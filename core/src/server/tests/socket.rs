@@ -54,7 +54,8 @@ impl Raw {
 async fn the_socket_is_private_and_created_on_demand() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("long".repeat(40));
-    let (node, socket) = (open(&dir).await, dir.join(SOCKET));
+    let node = open(&dir).await;
+    let socket = dir.join(SOCKET);
     let has_wake_socket = cfg!(target_os = "linux");
     assert_eq!(socket.exists(), !has_wake_socket);
     let mode = until("the socket exists", async || {
@@ -104,7 +105,8 @@ async fn clients_connect_when_the_wake_socket_is_taken() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_do_not_keep_a_node_open_and_outlive_single_handles() {
     let dir = tempfile::tempdir().unwrap();
-    let (first, node) = (open(dir.path()).await, open(dir.path()).await);
+    let first = open(dir.path()).await;
+    let node = open(dir.path()).await;
     let (mut busy, _) = Raw::greet(dir.path(), hello()).await;
     first.close().await.unwrap();
     busy.send(1, read(ENDLESS)).await;
@@ -118,7 +120,8 @@ async fn clients_do_not_keep_a_node_open_and_outlive_single_handles() {
 #[tokio::test(flavor = "multi_thread")]
 async fn versions_are_negotiated_and_unknown_calls_fail() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, newest) = (open(dir.path()).await, *VERSIONS.end());
+    let node = open(dir.path()).await;
+    let newest = *VERSIONS.end();
     for (min_version, max_version) in [(0, 0), (newest + 1, newest + 2)] {
         let (_, welcome) =
             Raw::greet(dir.path(), Hello { min_version, max_version, ..hello() }).await;
@@ -162,7 +165,8 @@ async fn malformed_input_disconnects_only_its_client() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_clients_is_limited() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, mut clients) = (open(dir.path()).await, Vec::new());
+    let node = open(dir.path()).await;
+    let mut clients = Vec::new();
     for _ in 0..MAX_CLIENTS {
         clients.push(Raw::greet(dir.path(), hello()).await);
     }
@@ -200,7 +204,8 @@ async fn a_client_that_does_not_read_pauses_only_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_handshake_releases_no_lock() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+    let node = open(dir.path()).await;
+    let client = client_of(dir.path()).await;
     let lock = client.lock("job", Default::default()).await.unwrap();
     let Route::Remote(remote) = client.backend.route() else { panic!("not a client") };
     let hello = Hello { claims: remote.dialer().claims.to_vec(), ..hello() };

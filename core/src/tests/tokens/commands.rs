@@ -33,7 +33,8 @@ async fn only_rows_can_change() {
                   CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM quorumlite_migrations; END";
     node.execute_script(schema, Default::default()).await.unwrap();
     node.create_feed("f", FeedOptions::default()).await.unwrap();
-    let (device, before) = (Caller::new(&node, &token), node.content_hash().await.unwrap().hash);
+    let device = Caller::new(&node, &token);
+    let before = node.content_hash().await.unwrap().hash;
 
     // A member has just left each of these in the statement cache.
     for sql in ["DELETE FROM quorumlite_migrations", "DELETE FROM sqlite_sequence", "DELETE FROM u"]
@@ -103,7 +104,8 @@ async fn only_rows_can_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn implausible_fields_are_refused() {
     let (_dir, node, token) = start().await;
-    let (device, insert) = (Caller::new(&node, &token), || command(&[INSERT.into()]));
+    let device = Caller::new(&node, &token);
+    let insert = || command(&[INSERT.into()]);
     let huge = proto::Write { statements: vec![proto::Statement::default(); 400_000], ..insert() };
     assert_eq!(device.execute(huge).await, "FORBIDDEN_RIGHTS");
     let step = proto::Step { timestamp_us: i64::MIN, ..Default::default() };

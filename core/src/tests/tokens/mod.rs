@@ -96,7 +96,8 @@ fn with_id(write: proto::Write, change: impl FnOnce(&mut RequestId)) -> proto::W
 }
 
 fn request(writes: Vec<proto::Write>) -> Bytes {
-    let (database, timeout_ms) = ("main".to_owned(), 30_000);
+    let database = "main".to_owned();
+    let timeout_ms = 30_000;
     codec::encode(&proto::ExecuteRequest {
         writes,
         database,

@@ -33,7 +33,8 @@ fn required(method: Method) -> Option<Rights> {
 
 /// A request that succeeds if it is allowed.
 fn body(method: Option<Method>) -> Bytes {
-    let (write, timeout_ms) = (command(&["INSERT INTO t VALUES (1)".into()]), 30_000);
+    let write = command(&["INSERT INTO t VALUES (1)".into()]);
+    let timeout_ms = 30_000;
     match method {
         Some(Method::ReadIndex) => codec::encode(&proto::BarrierRequest { timeout_ms }),
         Some(Method::Execute) => request(vec![write]),
@@ -59,11 +60,13 @@ async fn every_request_type_against_every_kind_of_token() {
     let nodes = cluster(dir.path()).await;
     let other = member(dir.path(), "other", &free_address(), &[]).await;
     // The follower issues the tokens and relays the requests.
-    let (leader, follower) = (&nodes[0], &nodes[1]);
+    let leader = &nodes[0];
+    let follower = &nodes[1];
     let issue = async |name, rights| follower.issue_token(name, rights, None, None).await.unwrap();
     let brief = Some(Duration::from_micros(1));
     let replaced = issue("write", Rights::Write).await;
-    let (read, write) = (issue("read", Rights::Read).await, issue("write", Rights::Write).await);
+    let read = issue("read", Rights::Read).await;
+    let write = issue("write", Rights::Write).await;
     let kinds = [
         ("read", read.clone(), Some(Rights::Read)),
         ("write", write.clone(), Some(Rights::Write)),

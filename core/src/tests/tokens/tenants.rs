@@ -21,7 +21,8 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 }
 
 async fn write_as_other_tenant(node: &Node, round: u32) {
-    let (other, name) = (node.database(OTHER).await.unwrap(), format!("{MARKER}-{round}"));
+    let other = node.database(OTHER).await.unwrap();
+    let name = format!("{MARKER}-{round}");
     let options = WriteOptions { key: Some(name.clone()), ..Default::default() };
     other
         .execute_with("INSERT INTO t VALUES ('of-bob') RETURNING a".into(), options)
@@ -34,7 +35,8 @@ async fn write_as_other_tenant(node: &Node, round: u32) {
 }
 
 fn execute(database: &str, sql: &str) -> Bytes {
-    let (writes, database) = (vec![command(&[sql.into()])], database.to_owned());
+    let writes = vec![command(&[sql.into()])];
+    let database = database.to_owned();
     codec::encode(&proto::ExecuteRequest {
         writes,
         database,

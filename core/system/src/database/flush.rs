@@ -87,7 +87,8 @@ impl Database {
 
     /// Ends any image, and writes all changes. The caller must hold `flushing`.
     pub(crate) fn write(&self) -> Result<()> {
-        let (shared, rows) = (&self.0, &self.0.rows);
+        let shared = &self.0;
+        let rows = &self.0.rows;
         self.end_image();
         let applying = shared.applying.lock();
         // After a fault, the state may have a part of an entry.

@@ -84,10 +84,14 @@ impl Database {
 
     /// Continues with the content of `file`.
     pub(crate) fn load(&self, file: File) -> Result<Applied> {
-        let (shared, applied) = (&self.0, Applied::load(&file)?);
-        let (dedup, keys) = (DedupTable::load(&file)?, file.load(Table::KeyTotals)?);
-        let (leases, tokens) = (file.load_named(Table::Locks)?, file.load_named(Table::Tokens)?);
-        let (feeds, imported) = (file.load(Table::Feeds)?, file.load(Table::Imported)?);
+        let shared = &self.0;
+        let applied = Applied::load(&file)?;
+        let dedup = DedupTable::load(&file)?;
+        let keys = file.load(Table::KeyTotals)?;
+        let leases = file.load_named(Table::Locks)?;
+        let tokens = file.load_named(Table::Tokens)?;
+        let feeds = file.load(Table::Feeds)?;
+        let imported = file.load(Table::Imported)?;
         *shared.view.lock() = file.load(Table::View)?;
         shared.rows.reset(file);
         *shared.dedup.lock() = dedup;

@@ -23,7 +23,8 @@ impl Database {
 
     /// Measures the disk again.
     pub fn measure_disk(&self) -> Usage {
-        let (disk, ballast) = (Space::at(&self.0.dir), ballast::len(&self.0.dir));
+        let disk = Space::at(&self.0.dir);
+        let ballast = ballast::len(&self.0.dir);
         let mut usage = self.0.usage.lock();
         *usage = Usage { disk, ballast, ..*usage };
         *usage

@@ -72,7 +72,8 @@ pub fn create(
     if definition.encoded_len() > MAX_DEFINITION_BYTES {
         return Err(invalid("the definition of the feed is larger than 1 MiB: list fewer tables"));
     }
-    let (name, cluster_id) = (full_name(database, name)?, cluster_id.to_owned());
+    let name = full_name(database, name)?;
+    let cluster_id = cluster_id.to_owned();
     Ok(Action::CreateFeed(CreateFeed { name, definition: Some(definition), cluster_id }))
 }
 

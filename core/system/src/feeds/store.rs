@@ -67,7 +67,8 @@ impl Feeds {
         records: FeedRecords,
         at: (u64, i64),
     ) -> Result<()> {
-        let (id, start) = (records.feed, self.rest.lock().next_start);
+        let id = records.feed;
+        let start = self.rest.lock().next_start;
         let stored = StoredFeed { id, name, definition, cluster_id, start, ..Default::default() };
         let feed = FeedState::from(StoredFeed { position: start, acknowledged: start, ..stored });
         if let Ok(existing) = self.find(&feed.name) {
@@ -136,7 +137,8 @@ impl Feeds {
     /// Those of the file.
     pub(crate) fn acknowledge(&self, rows: &Rows, name: &str, position: u64) -> Result<()> {
         let Some(feed) = self.find(name).ok().filter(|feed| !feed.lost) else { return Ok(()) };
-        let (id, is_new) = (feed.id, (feed.acknowledged + 1..=feed.position).contains(&position));
+        let id = feed.id;
+        let is_new = (feed.acknowledged + 1..=feed.position).contains(&position);
         let read = || read_part(rows, id, position - feed.start, 0)?.ok_or_else(missing);
         let last = is_new.then(read).transpose()?.map(|(_, part)| part);
         self.change(id, |feed| {
@@ -190,7 +192,10 @@ impl Feeds {
             }
             let Some(end) = end else { continue };
             if end.is_lost {
-                self.change(id, |feed| (feed.lost, feed.bytes) = (true, 0));
+                self.change(id, |feed| {
+                    feed.lost = true;
+                    feed.bytes = 0;
+                });
                 discard(rows, id);
                 continue;
             }
@@ -200,7 +205,8 @@ impl Feeds {
             }
             self.change(id, |feed| {
                 feed.bytes += end.total_bytes.saturating_sub(feed.total_bytes);
-                (feed.position, feed.total_bytes) = (feed.start + end.last, end.total_bytes);
+                feed.position = feed.start + end.last;
+                feed.total_bytes = end.total_bytes;
             });
         }
     }
@@ -219,7 +225,9 @@ impl Feeds {
                 Ok(feed) => feed,
                 Err(error) => return Ok(Err(error)),
             };
-            let (first, mut records, mut bytes) = (after.max(feed.acknowledged) + 1, Vec::new(), 0);
+            let first = after.max(feed.acknowledged) + 1;
+            let mut records = Vec::new();
+            let mut bytes = 0;
             let mut is_complete = true;
             for position in first..=feed.position {
                 let Some(record) = read_record(rows, &feed, position)? else {

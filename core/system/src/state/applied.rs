@@ -82,7 +82,8 @@ impl Applied {
             return Err(Error::new(ErrorCode::FormatTooNew, message));
         }
         let position = |at: StoredPosition| Position { term: at.term, index: at.index };
-        let (feature_version, after) = (stored.feature_version, stored.raised_after);
+        let feature_version = stored.feature_version;
+        let after = stored.raised_after;
         Ok(Applied {
             position: stored.position.map(position),
             membership: (stored.membership)

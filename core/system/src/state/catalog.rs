@@ -11,9 +11,10 @@ use crate::storage::rows::{Rows, Table};
 pub type Catalog = Vec<(String, State)>;
 
 pub(crate) fn store(rows: &Rows, name: &str, state: State) {
-    match state.exists() {
-        true => rows.put(Table::Catalog.named(name), &state),
-        false => rows.delete(Table::Catalog.named(name)),
+    if state.exists() {
+        rows.put(Table::Catalog.named(name), &state)
+    } else {
+        rows.delete(Table::Catalog.named(name))
     }
 }
 

@@ -120,14 +120,17 @@ impl Key {
         outcome: &[u8],
     ) -> Result<()> {
         let outcome = if self.request == [0; 16] { Vec::new() } else { outcome.to_vec() };
-        let (number, row, request) = (totals.end, self.row(database), self.request.to_vec());
+        let number = totals.end;
+        let row = self.row(database);
+        let request = self.request.to_vec();
         let bytes = (OVERHEAD + outcome.len()) as u64;
         rows.put(row.clone(), &StoredKey { number, timestamp_us, index, request, outcome });
         rows.put(Table::KeyArrivals.key(&[number]), &KeyArrival { row, timestamp_us, bytes });
         if totals.first == number {
             totals.oldest_us = timestamp_us;
         }
-        (totals.end, totals.bytes) = (number + 1, totals.bytes + bytes);
+        totals.end = number + 1;
+        totals.bytes += bytes;
         for removed in 0.. {
             let has_expired = removed < EXPIRED_PER_KEY && totals.age(timestamp_us) >= RETENTION_US;
             let is_surplus = totals.exceeds(0) && !totals.is_young(timestamp_us);
@@ -174,13 +177,15 @@ impl KeyTotals {
             let arrival = rows.get::<KeyArrival>(&Table::KeyArrivals.key(&[number]))?;
             arrival.ok_or_else(|| damaged("an idempotency key is missing"))
         };
-        let (oldest, next) = (arrival(self.first)?, arrival(self.first + 1)?);
+        let oldest = arrival(self.first)?;
+        let next = arrival(self.first + 1)?;
         // A key that was used again has a new number, and stays.
         if rows.get::<StoredKey>(&oldest.row)?.is_some_and(|key| key.number == self.first) {
             rows.delete(oldest.row);
         }
         rows.delete(Table::KeyArrivals.key(&[self.first]));
-        (self.first, self.oldest_us) = (self.first + 1, next.timestamp_us);
+        self.first += 1;
+        self.oldest_us = next.timestamp_us;
         self.bytes -= oldest.bytes;
         Ok(())
     }

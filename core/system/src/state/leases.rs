@@ -30,9 +30,10 @@ pub const LONGEST_NAME: usize = 255;
 
 /// Returns `name`, or a hash of it if it is too long for a lock.
 pub fn fit_name(name: String) -> String {
-    match name.len() <= LONGEST_NAME {
-        true => name,
-        false => Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect(),
+    if name.len() <= LONGEST_NAME {
+        name
+    } else {
+        Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 
@@ -237,7 +238,9 @@ impl Leases {
 
     pub(crate) fn release_all(&self, rows: &Rows) {
         let all = self.0.send_replace(BTreeMap::new());
-        all.keys().for_each(|name| rows.delete(Table::Locks.named(name)));
+        for name in all.keys() {
+            rows.delete(Table::Locks.named(name));
+        }
     }
 }
 

@@ -53,7 +53,8 @@ pub(super) fn vfs_name() -> &'static CStr {
     fork::once(&REGISTERED, || unsafe {
         let base = ffi::sqlite3_vfs_find(BASE.as_ptr());
         let Some(mut own) = base.as_ref().copied() else { return };
-        (own.pNext, own.zName) = (ptr::null_mut(), NAME.as_ptr());
+        own.pNext = ptr::null_mut();
+        own.zName = NAME.as_ptr();
         own.xOpen = Some(open);
         own.szOsFile = (methods_offset(&own) + size_of::<Methods>()) as c_int;
         ffi::sqlite3_vfs_register(Box::into_raw(Box::new(Vfs { own, base })).cast(), 0);
@@ -110,7 +111,8 @@ unsafe extern "C" fn read(
             return read(file, data, length, offset);
         }
         // It reads the content of an overflow page without the reserved bytes.
-        let (mut page, skipped) = ([0; PAGE], offset as usize % PAGE);
+        let mut page = [0; PAGE];
+        let skipped = offset as usize % PAGE;
         let start = offset - skipped as i64;
         let code = read(file, page.as_mut_ptr().cast(), PAGE as c_int, start);
         match page.get(skipped..skipped + length as usize) {

@@ -52,7 +52,8 @@ fn lacks_descriptors() -> bool {
 }
 
 pub(crate) fn disk_error(verb: &str, path: &Path, error: io::Error) -> Error {
-    let (text, cause) = (format!("cannot {verb} {}: {error}", path.display()), Cause::of(&error));
+    let text = format!("cannot {verb} {}: {error}", path.display());
+    let cause = Cause::of(&error);
     let advised = format!("{text}; {}", cause.advice());
     match cause {
         Cause::TooManyFiles => disk::too_many_files(text),

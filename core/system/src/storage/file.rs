@@ -118,16 +118,20 @@ impl File {
 
     /// SQLite does not reveal its descriptor, but that of another file will hardly report the same size.
     fn check_descriptor(&self) -> io::Result<()> {
-        let (mut file, mut size, path) = (null_mut::<ffi::sqlite3_file>(), -1, self.tracked.path());
+        let mut file = null_mut::<ffi::sqlite3_file>();
+        let mut size = -1;
+        let path = self.tracked.path();
         // SAFETY: the connection is open, and so is the file to which this operation returns a pointer.
         unsafe {
-            let (operation, argument) = (ffi::SQLITE_FCNTL_FILE_POINTER, (&raw mut file).cast());
+            let operation = ffi::SQLITE_FCNTL_FILE_POINTER;
+            let argument = (&raw mut file).cast();
             ffi::sqlite3_file_control(self.conn.handle(), c"main".as_ptr(), operation, argument);
             (*(*file).pMethods).xFileSize.map(|size_of| size_of(file, &raw mut size));
         }
-        match u64::try_from(size) == Ok(files::len(path)?) {
-            true => Ok(()),
-            false => Err(io::Error::other(replaced(path))),
+        if u64::try_from(size) == Ok(files::len(path)?) {
+            Ok(())
+        } else {
+            Err(io::Error::other(replaced(path)))
         }
     }
 
@@ -146,7 +150,8 @@ impl File {
             let sql = "SELECT key, value FROM entries WHERE key >= ?1 AND key < ?2 ORDER BY key";
             let mut select = self.conn.prepare_cached(sql)?;
             let rows = select.query_map([[table], [table + 1]], |row| {
-                let (key, value): (Vec<u8>, Vec<u8>) = (row.get(0)?, row.get(1)?);
+                let key: Vec<u8> = row.get(0)?;
+                let value: Vec<u8> = row.get(1)?;
                 Ok((key.into_iter().skip(1).collect(), value.into()))
             });
             rows?.collect::<rusqlite::Result<_>>()
@@ -193,7 +198,8 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
     let mut reserved = RESERVED as c_int;
     // SAFETY: the connection is open, and this operation takes a pointer to an `int`.
     unsafe {
-        let (operation, argument) = (ffi::SQLITE_FCNTL_RESERVE_BYTES, (&raw mut reserved).cast());
+        let operation = ffi::SQLITE_FCNTL_RESERVE_BYTES;
+        let argument = (&raw mut reserved).cast();
         ffi::sqlite3_file_control(conn.handle(), c"main".as_ptr(), operation, argument);
     }
     let synchronous = if TemporaryFolder::contains(path) { "OFF" } else { "FULL" };

@@ -21,7 +21,8 @@ fn with_feed() -> Replica {
 
 /// A whole record of a commit of its own, which counts 100 bytes.
 fn record(number: u64, changes: &[u8]) -> RecordPart {
-    let (total_bytes, changes) = (100 * number, changes.to_vec());
+    let total_bytes = 100 * number;
+    let changes = changes.to_vec();
     RecordPart { number, first: number, total_bytes, is_last: true, changes, ..Default::default() }
 }
 

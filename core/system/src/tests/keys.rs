@@ -50,7 +50,8 @@ fn a_failed_write_leaves_its_key_unused() {
 
 #[test]
 fn a_transaction_whose_key_has_committed_is_not_applied_again() {
-    let (mut r, key) = (Replica::new(), Key::of_transaction("k").unwrap());
+    let mut r = Replica::new();
+    let key = Key::of_transaction("k").unwrap();
     let mut commit = || r.write(Receipt { key: key.to_bytes(), ..r.receipt() });
     assert_eq!([code(commit()), code(commit())], ["ok", "CONFIG_KEY_COMMITTED"]);
     assert_eq!(r.database.used_key(r.name, &key, 1).unwrap().unwrap().index(), Some(1));

@@ -17,7 +17,8 @@ fn ask(r: &mut Replica, action: Action, (renewal, seconds): (u64, i64)) -> Claim
 
 #[test]
 fn a_lock_passes_on_only_once_its_last_renewal_has_aged_by_its_ttl() {
-    let (mut r, [first, second]) = (Replica::new(), [1, 2].map(|holder| claim("job", holder)));
+    let mut r = Replica::new();
+    let [first, second] = [1, 2].map(|holder| claim("job", holder));
     let refused = |seconds| ClaimResult::Refused { left_us: seconds * SECOND };
     assert_eq!(ask(&mut r, first.take(), (0, 0)), ClaimResult::Held { token: 1 });
     assert_eq!(ask(&mut r, first.renew(), (0, 0)), ClaimResult::Held { token: 1 });
@@ -40,7 +41,8 @@ fn a_lock_passes_on_only_once_its_last_renewal_has_aged_by_its_ttl() {
 
 #[test]
 fn a_replaced_instance_gets_its_earlier_results_and_changes_nothing() {
-    let (mut r, active) = (Replica::new(), claim(ACTIVE_LOCK, 7));
+    let mut r = Replica::new();
+    let active = claim(ACTIVE_LOCK, 7);
     r.command(active.take()).unwrap();
     let early = Receipt { fence: Some(7), ..r.receipt() };
     r.write(early.clone()).unwrap();

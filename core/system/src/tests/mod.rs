@@ -55,7 +55,8 @@ impl Replica {
     }
 
     fn commit(&mut self, commits: Commits) {
-        let (timestamp_us, database) = (self.now_us, self.name.to_owned());
+        let timestamp_us = self.now_us;
+        let database = self.name.to_owned();
         self.apply(EntryKind::Commits(Commits { timestamp_us, database, ..commits }));
     }
 
@@ -66,7 +67,8 @@ impl Replica {
 
     /// Runs a write that succeeds, unless it has an answer. Its rowid counts the runs.
     fn write(&mut self, receipt: Receipt) -> CommandResult {
-        let (last_insert_rowid, index) = (self.runs + 1, self.next());
+        let last_insert_rowid = self.runs + 1;
+        let index = self.next();
         self.write_as(
             receipt,
             Ok(vec![ExecuteResult { last_insert_rowid, index, ..Default::default() }]),

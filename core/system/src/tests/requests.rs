@@ -93,7 +93,9 @@ fn the_clients_of_a_device_share_one_limit_and_never_run_a_write_twice() {
     let of_device = |client: u128, sequence| request(7 << 64 | client, sequence, 0);
     for client in 0..20 {
         let mut receipts = Vec::new();
-        (1..=1000).for_each(|sequence| of_device(client, sequence).append_to(&mut receipts));
+        for sequence in 1..=1000 {
+            of_device(client, sequence).append_to(&mut receipts);
+        }
         r.commit(Commits { receipts: receipts.into(), ..Commits::default() });
         if client == 10 {
             r.reopen();

@@ -10,7 +10,9 @@ use crate::{FeatureVersions, check_database};
 
 fn with_locks(names: &[&str]) -> Replica {
     let mut r = Replica::new();
-    names.iter().for_each(|name| drop(r.command(claim(name, 1).take()).unwrap()));
+    for name in names.iter() {
+        drop(r.command(claim(name, 1).take()).unwrap());
+    }
     r
 }
 
@@ -55,7 +57,8 @@ fn a_flipped_bit_in_any_page_or_a_lost_page_is_found() {
 fn damage_pauses_a_replica_until_it_installs_a_sound_image_of_at_least_its_index() {
     let mut r = with_locks(&["own", "another"]);
     r.writer.set_owner([1; 16]);
-    let (image, path) = (r.database.image().unwrap(), Database::path_in(r.dir.path()));
+    let image = r.database.image().unwrap();
+    let path = Database::path_in(r.dir.path());
     let mut bytes = fs::read(&path).unwrap();
     bytes[5000] ^= 1;
     fs::write(&path, &bytes).unwrap();

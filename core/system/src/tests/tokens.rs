@@ -5,7 +5,8 @@ use super::*;
 use crate::proto::{Device, IssueToken};
 
 pub(super) fn issue(r: &mut Replica, key: u8, may_write: bool) -> Device {
-    let (name, key_hash) = ("phone".to_owned(), vec![key]);
+    let name = "phone".to_owned();
+    let key_hash = vec![key];
     let token = IssueToken {
         databases: vec!["main".into()],
         name: name.clone(),

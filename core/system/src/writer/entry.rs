@@ -40,9 +40,11 @@ pub enum EntryKind {
 
 impl Writer {
     pub(super) fn apply_entry(&mut self, entry: Entry) -> Result<Option<CommandResult>> {
-        let (Entry { position, kind }, mut result) = (entry, None);
+        let Entry { position, kind } = entry;
+        let mut result = None;
         if self.applied.position.is_some_and(|last| position.index <= last.index) {
-            let (index, last) = (position.index, self.applied.index());
+            let index = position.index;
+            let last = self.applied.index();
             return Err(fault(ErrorCode::NodeStopped, format!("entry {index} came after {last}")));
         }
         match kind {
@@ -83,7 +85,8 @@ impl Writer {
     /// The leader has checked all of it, so nothing is decided here.
     fn apply_commits(&self, commits: Commits, at @ (index, now_us): (u64, i64)) -> Result<()> {
         let Commits { changes, database, receipts, acknowledgements, records, .. } = commits;
-        let (shared, rows) = (&self.database.0, &self.database.0.rows);
+        let shared = &self.database.0;
+        let rows = &self.database.0.rows;
         if let Some(change) = changes.last().filter(|change| !change.is_chunk) {
             catalog::store(rows, &database, State { index, ..change.result() });
         }
@@ -136,11 +139,14 @@ impl Writer {
         else {
             return Err(unreadable(index));
         };
-        let (shared, rows) = (&self.database.0, &self.database.0.rows);
+        let shared = &self.database.0;
+        let rows = &self.database.0.rows;
         if let Some(answer) = shared.dedup.lock().answer(&id) {
             return Ok(answer);
         }
-        let (leases, feeds, no_rows) = (&shared.leases, &shared.feeds, |()| Rows::default());
+        let leases = &shared.leases;
+        let feeds = &shared.feeds;
+        let no_rows = |()| Rows::default();
         let decided = match action {
             Action::Refuse(error) => Err(error.into()),
             _ if leases.check_fence(fence).is_err() => leases.check_fence(fence).map(no_rows),

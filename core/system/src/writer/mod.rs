@@ -45,8 +45,10 @@ impl Database {
         if path.exists() {
             file::sync_after_crash(&path)?;
         }
-        let (database, file) = (Database::new(dir), File::open(&path)?);
-        let (owner, applied) = (applied::load_owner(&file)?, database.load(file)?);
+        let database = Database::new(dir);
+        let file = File::open(&path)?;
+        let owner = applied::load_owner(&file)?;
+        let applied = database.load(file)?;
         let feature_versions = FeatureVersions::default();
         Ok((database.clone(), Writer { database, applied, owner, feature_versions }))
     }
@@ -58,7 +60,8 @@ impl Database {
         imported: Option<&str>,
         adopt: impl FnOnce(u64) -> Result<(String, State)>,
     ) -> Result<()> {
-        let ((name, state), (database, _)) = (adopt(FIRST.index)?, Database::open(dir)?);
+        let (name, state) = adopt(FIRST.index)?;
+        let (database, _) = Database::open(dir)?;
         catalog::store(&database.0.rows, &name, state);
         imported.inspect(|hash| database.0.rows.put(Table::Imported.key(&[]), &hash.to_string()));
         database.publish(&Applied { position: Some(FIRST), ..Applied::default() });
@@ -138,9 +141,11 @@ impl Writer {
     /// `MALFORMED_MESSAGE`, `CONFLICT`, `SQLITE_FULL`, or those of [`FeatureVersions::check`], which change
     /// nothing. This node must stop if [`Database::failure`] is set.
     pub fn install(&mut self, path: &Path, prepare: impl FnOnce(Catalog, u64)) -> Result<Applied> {
-        let (database, incoming) = (self.database.clone(), verify_image(path)?);
+        let database = self.database.clone();
+        let incoming = verify_image(path)?;
         if incoming.index() < self.applied.index() {
-            let (theirs, ours) = (incoming.index(), self.applied.index());
+            let theirs = incoming.index();
+            let ours = self.applied.index();
             let message =
                 format!("the snapshot ends at index {theirs}, but this node is at {ours}");
             let error = Error::new(ErrorCode::Conflict, message);
@@ -154,8 +159,10 @@ impl Writer {
         drop(file);
         files::sync(path).map_err(|e| disk_error("sync", path, e))?;
 
-        let (shared, target) = (&database.0, Database::path_in(&database.0.dir));
-        let (_flushing, _applying) = (shared.flushing.lock(), shared.applying.lock());
+        let shared = &database.0;
+        let target = Database::path_in(&database.0.dir);
+        let _flushing = shared.flushing.lock();
+        let _applying = shared.applying.lock();
         database.end_image();
         shared.rows.file.lock().take().ok_or_else(Error::closed)?;
         let loaded = file::replace(&target, path).and_then(|()| {

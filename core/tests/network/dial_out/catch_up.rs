@@ -70,7 +70,8 @@ async fn damaged_files_are_replaced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_loads_and_vacuums_without_a_new_image() {
     let site = Site::start(|config| config).await;
-    let (phone, backup) = (site.open_replica().await, site.dir.path().join("backup.db"));
+    let phone = site.open_replica().await;
+    let backup = site.dir.path().join("backup.db");
     insert(&phone).await;
     phone.backup(&backup, Default::default()).await.unwrap();
     insert(&phone).await;

@@ -52,7 +52,8 @@ async fn an_offline_replica_opens_reads_and_reports_its_state() {
     phone.close().await.unwrap();
 
     let phone = site.open_replica().await;
-    let (status, events) = (phone.status().unwrap(), phone.events().unwrap());
+    let status = phone.status().unwrap();
+    let events = phone.events().unwrap();
     assert_eq!((status.connected, status.staleness_us), (false, None));
     assert_eq!(local_count(&phone).await, 1);
     assert_eq!(phone.execute("DELETE FROM t", ()).await.unwrap_err().code().as_str(), "OFFLINE");
@@ -65,7 +66,8 @@ async fn an_offline_replica_opens_reads_and_reports_its_state() {
         assert_eq!(events.next().await.unwrap().kind, kind);
     }
     until(&phone, "an idle period", |s| s.connected && s.staleness_us > Some(700_000)).await;
-    let (consistency, max_staleness) = (Some(Consistency::None), Some(Duration::from_millis(700)));
+    let consistency = Some(Consistency::None);
+    let max_staleness = Some(Duration::from_millis(700));
     let recent = ReadOptions { consistency, max_staleness, ..Default::default() };
     assert_eq!(integer(&phone.query_with(COUNT.into(), recent).await.unwrap()), 2);
 
@@ -85,7 +87,8 @@ async fn an_offline_replica_does_not_wait_for_the_write_lock() {
     let phone = site.open_replica().await;
     let refusal = async || {
         // Only the request for the lock needs the network.
-        let (consistency, timeout) = (Some(Consistency::None), Some(10 * TEST_TIMEOUT));
+        let consistency = Some(Consistency::None);
+        let timeout = Some(10 * TEST_TIMEOUT);
         let options = SessionOptions { consistency, timeout, ..Default::default() };
         let session = phone.session(options).unwrap();
         session.execute("BEGIN", ()).await.unwrap();

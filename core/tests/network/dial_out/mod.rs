@@ -54,7 +54,8 @@ struct Site {
 
 impl Site {
     async fn start(adjust: fn(Config) -> Config) -> Site {
-        let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+        let dir = tempfile::tempdir().unwrap();
+        let address = free_address();
         let proxy = Proxy::slow(address.clone(), 4 << 20).await;
         let config = adjust(member(dir.path(), "n1", &address, &[]).advertise(proxy.address()));
         let server = Node::open(config.clone()).await.unwrap();

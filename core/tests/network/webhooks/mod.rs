@@ -63,7 +63,8 @@ fn rowids(request: &Request) -> Vec<i64> {
 async fn rqlite_format() {
     let mut receiver = Receiver::start(None);
     let node = open(with_credential(Config::new(":memory:")), &receiver).await;
-    let (old, new) = (json!({"id": 1, "v": "AP8="}), json!({"id": 1, "v": "\"\n"}));
+    let old = json!({"id": 1, "v": "AP8="});
+    let new = json!({"id": 1, "v": "\"\n"});
     for (sql, event) in [
         (
             "INSERT INTO t VALUES (1, x'00ff')",
@@ -233,7 +234,8 @@ async fn a_restored_copy_is_paused_until_it_is_resumed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_feed_goes_only_to_its_new_valid_url() {
-    let (mut old, mut new) = (Receiver::start(None), Receiver::start(None));
+    let mut old = Receiver::start(None);
+    let mut new = Receiver::start(None);
     let node = open(with_credential(Config::new(":memory:")), &old).await;
     run(&node, INSERT).await;
     let _unanswered = old.receive().await;

@@ -328,7 +328,8 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
         if has_other_verb || has_other_key || (expects && raw.error.is_some()) {
             return Err("a step has one verb and the keys that belong to it".into());
         }
-        let (outcomes, error) = (vec![outcome.decode(prefix)?], raw.error.clone());
+        let outcomes = vec![outcome.decode(prefix)?];
+        let error = raw.error.clone();
         return Ok(Step { call, outcomes, error, in_transaction: None });
     }
     if let Some(step) = session_step(raw, &outcome, prefix)? {
@@ -430,7 +431,8 @@ fn session_step(
     if raw.error.is_some() && (gives_rows || raw.rows_affected.is_some()) {
         return Err("a step expects an error or a result, not both".into());
     }
-    let (outcomes, error) = (vec![outcome.decode(prefix)?], raw.error.clone());
+    let outcomes = vec![outcome.decode(prefix)?];
+    let error = raw.error.clone();
     Ok(Some(Step { call, outcomes, error, in_transaction: raw.in_transaction }))
 }
 

@@ -229,7 +229,8 @@ fn report(failures: &[String], run: usize) {
 /// Runs every case through each of `nodes` and returns the failures. The cases share one database,
 /// since opening one for each would dominate the run time.
 async fn run_all(nodes: &[Node], place: &str) -> (Vec<String>, usize) {
-    let (mut failures, mut runs) = (Vec::new(), 0);
+    let mut failures = Vec::new();
+    let mut runs = 0;
     for (number, case) in cases().iter().enumerate().filter(|(_, c)| c.skipped().is_none()) {
         for via in 0..nodes.len() {
             runs += 1;

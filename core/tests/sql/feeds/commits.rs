@@ -86,7 +86,8 @@ async fn a_large_transaction_arrives_in_bounded_chunks_without_its_rolled_back_p
     let dir = tempfile::tempdir().unwrap();
     let node =
         Node::open(Config::new(dir.path().join("node")).timeout(TEST_TIMEOUT)).await.unwrap();
-    let (mut consumer, session) = (Consumer::create(&node, false).await, connect(&node).await);
+    let mut consumer = Consumer::create(&node, false).await;
+    let session = connect(&node).await;
     run(&session, &format!("BEGIN; {TABLE}; {FILL}; SAVEPOINT s; DELETE FROM t")).await;
     // These parameters send the statements above through the log before they are rolled back.
     insert_mebibytes(&session, 3).await;
@@ -115,7 +116,8 @@ async fn a_rebuilt_table_is_reset_under_its_final_name() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_load_keeps_earlier_commits_and_reports_the_difference() {
     let cluster = Cluster::start().await;
-    let (nodes, file) = (&cluster.nodes, cluster.dir.path().join("new.db"));
+    let nodes = &cluster.nodes;
+    let file = cluster.dir.path().join("new.db");
     let content = "CREATE TABLE t(w); CREATE TABLE u(x); INSERT INTO t VALUES ('loaded')";
     rusqlite::Connection::open(&file).unwrap().execute_batch(content).unwrap();
     nodes[0].execute_batch([TABLE, "CREATE TABLE dropped(x)"]).await.unwrap();

@@ -59,7 +59,8 @@ impl Mirror {
         let fields = row.columns.iter().copied().zip(row.values.iter().cloned());
         let (columns, values): (Vec<&str>, Vec<Value>) =
             fields.filter(|(column, _)| !generated.contains(&Value::from(*column))).unzip();
-        let (columns, marks) = (columns.join(", "), vec!["?"; values.len()].join(", "));
+        let columns = columns.join(", ");
+        let marks = vec!["?"; values.len()].join(", ");
         self.query(&format!("INSERT INTO {table}({columns}) VALUES ({marks})"), &values).map(drop)
     }
 
@@ -75,7 +76,8 @@ impl Mirror {
 
     /// Checks that `sql` returns the rows that it returned on the source, in any order.
     pub fn compare(&self, sql: &str, source: &Rows) -> Result<()> {
-        let (found, expected) = (sorted(&self.query(sql, &[])?), sorted(source.values()));
+        let found = sorted(&self.query(sql, &[])?);
+        let expected = sorted(source.values());
         let rows = 0..found.len().max(expected.len());
         match rows.map(|i| (found.get(i), expected.get(i))).find(|(a, b)| a != b) {
             Some((a, b)) => Err(format!("{sql}: the mirror has {a:?}, the source {b:?}").into()),

@@ -71,7 +71,8 @@ async fn apply(mirror: &Mirror, commits: &[Commit], node: &Node) {
             Err(_) => read("NULL").await.unwrap(),
         };
         for row in rows.values() {
-            let (columns, after) = (rows.columns()[1..].into(), Some(row[1..].to_vec()));
+            let columns = rows.columns()[1..].into();
+            let after = Some(row[1..].to_vec());
             run(Change {
                 op: ChangeOp::Insert,
                 columns,
@@ -89,7 +90,8 @@ async fn write_round(nodes: &[&Node], random: &mut Rng) {
 
 async fn replay(nodes: &[&Node], seed: u64, rounds: usize) {
     println!("seed {seed}");
-    let (mut random, mirror) = (Rng::with_seed(seed), Mirror::open().unwrap());
+    let mut random = Rng::with_seed(seed);
+    let mirror = Mirror::open().unwrap();
     nodes[0].execute_batch(generator::SCHEMA.iter().copied()).await.unwrap();
     write_round(nodes, &mut random).await;
     let mut consumer = Consumer::create(nodes[nodes.len() - 1], true).await;

@@ -37,7 +37,8 @@ async fn write_skew_and_phantoms_are_refused() {
         "CREATE TABLE booking(room INTEGER, hour INTEGER)",
     ])
     .await;
-    let (one, other) = (begin(&node), begin(&node));
+    let one = begin(&node);
+    let other = begin(&node);
     for (transaction, name) in [(&one, "ann"), (&other, "bob")] {
         assert_eq!(read(transaction, "SELECT sum(on_call) FROM doctor").await, 2);
         let sql = "UPDATE doctor SET on_call = 0 WHERE name = ?";
@@ -47,7 +48,8 @@ async fn write_skew_and_phantoms_are_refused() {
     conflict(other.commit().await);
 
     // Neither sees a row that it could have locked.
-    let (one, other) = (begin(&node), begin(&node));
+    let one = begin(&node);
+    let other = begin(&node);
     for transaction in [&one, &other] {
         let free = "SELECT count(*) FROM booking WHERE room = 1 AND hour = 9";
         assert_eq!(read(transaction, free).await, 0);
@@ -83,7 +85,8 @@ async fn inserts_do_not_conflict_unless_their_rowids_are_read() {
     let same = "SELECT count(*) FROM t JOIN u ON u.t = t.id AND u.a = t.a";
     assert_eq!(integer(&node.query(same, ()).await.unwrap()), 64);
 
-    let (one, other) = (begin(&node), begin(&node));
+    let one = begin(&node);
+    let other = begin(&node);
     for transaction in [&one, &other] {
         let result = transaction.execute("INSERT INTO t(a) VALUES (0)", ()).await.unwrap();
         assert_eq!(result.last_insert_rowid(), 65);

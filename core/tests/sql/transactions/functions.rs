@@ -37,7 +37,8 @@ async fn text(node: &Node, sql: &str) -> String {
 async fn nodes_without_the_function_get_its_results() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
-    let (here, away) = ((leader + 1) % 3, (leader + 2) % 3);
+    let here = (leader + 1) % 3;
+    let away = (leader + 2) % 3;
     cluster.nodes[away].close().await.unwrap();
     let session = calling(&cluster.nodes[here]).await;
     run(&session, &[
@@ -154,7 +155,8 @@ async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_that_another_function_has_filled_stops_no_node() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1), (2)"]).await;
-    let (old, new) = (calling(&node).await, node.session(Default::default()).unwrap());
+    let old = calling(&node).await;
+    let new = node.session(Default::default()).unwrap();
     new.create_function("twice", Some(1), true, |_| Ok("other".into())).await.unwrap();
     run(
         &old,

@@ -206,7 +206,8 @@ async fn an_immediate_transaction_holds_the_write_lock_until_it_ends() {
     let cluster = Cluster::start().await;
     let schema = ["CREATE TABLE t(n INTEGER)", "INSERT INTO t VALUES (0)"];
     cluster.nodes[0].execute_batch(schema).await.unwrap();
-    let (mode, idle_timeout) = (TransactionMode::Immediate, 10 * support::TEST_TIMEOUT);
+    let mode = TransactionMode::Immediate;
+    let idle_timeout = 10 * support::TEST_TIMEOUT;
     let mut expected = 0;
     for (i, commits) in [(0, true), (1, true), (2, false), (0, false)] {
         let options = TransactionOptions { mode, idle_timeout, ..TransactionOptions::default() };
@@ -365,7 +366,8 @@ async fn reads_are_serializable_while_leadership_moves() {
     let callers: Vec<_> = (0..6)
         .map(|i| tokio::spawn(append(cluster.nodes[i % 3].clone(), i, stopped.clone())))
         .collect();
-    let (each, total) = (Duration::from_millis(700), Duration::from_secs(6));
+    let each = Duration::from_millis(700);
+    let total = Duration::from_secs(6);
     let terms = support::churn::move_leadership(&cluster.nodes, each, total).await;
     stop.send_replace(true);
     let mut done = Vec::new();
@@ -416,9 +418,10 @@ async fn a_callback_may_end_its_transaction_by_itself() {
     for commits in [false, true] {
         let work = |tx: Transaction| async move {
             write(&tx, "INSERT INTO t VALUES (1)").await;
-            match commits {
-                true => _ = tx.commit().await?,
-                false => tx.rollback().await,
+            if commits {
+                _ = tx.commit().await?;
+            } else {
+                tx.rollback().await
             }
             Ok(commits)
         };

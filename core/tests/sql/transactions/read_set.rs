@@ -74,7 +74,8 @@ async fn a_read_with_a_function_conflicts_only_if_its_value_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_concurrent_load_invalidates_every_table() {
-    let ((_dir, node), beside) = (standalone(SCHEMA).await, tempfile::tempdir().unwrap());
+    let (_dir, node) = standalone(SCHEMA).await;
+    let beside = tempfile::tempdir().unwrap();
     let file = beside.path().join("copy.db");
     node.backup(&file, Default::default()).await.unwrap();
     node.execute("UPDATE t SET v = 2", ()).await.unwrap();

@@ -46,17 +46,19 @@ async fn a_failed_rollback_prevents_the_commit() {
         let idle_timeout = Duration::from_millis(50);
         let options = TransactionOptions { idle_timeout, ..TransactionOptions::default() };
         let transaction = node.begin(options).unwrap();
-        let number = match block {
-            true => transaction.begin_savepoint().await.unwrap(),
-            false => transaction.savepoint().await.map(|()| 0).unwrap(),
+        let number = if block {
+            transaction.begin_savepoint().await.unwrap()
+        } else {
+            transaction.savepoint().await.map(|()| 0).unwrap()
         };
         write(&transaction, "INSERT INTO t VALUES (1)").await;
         while transaction.query("SELECT 1", ()).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let returned = match block {
-            true => transaction.end_savepoint(number, false).await,
-            false => transaction.rollback_to_savepoint().await,
+        let returned = if block {
+            transaction.end_savepoint(number, false).await
+        } else {
+            transaction.rollback_to_savepoint().await
         };
         assert_eq!(returned.unwrap_err().code().as_str(), "BUSY_TRANSACTION_TIME");
         assert_eq!(

@@ -257,7 +257,8 @@ fn pem(label: &str, der: &[u8]) -> String {
 
 #[tokio::test]
 async fn only_the_configured_ca_is_trusted() {
-    let (ours, theirs) = (authority("ours"), authority("theirs"));
+    let ours = authority("ours");
+    let theirs = authority("theirs");
     let probe = probe();
     let server = serve(ours.tls("server", "127.0.0.1"), node("n1"), &probe).await;
     let code = "FORBIDDEN_CREDENTIALS";
@@ -271,7 +272,8 @@ async fn only_the_configured_ca_is_trusted() {
 
 #[tokio::test]
 async fn a_client_certificate_of_a_foreign_authority_is_refused_by_the_server() {
-    let (ours, theirs) = (authority("ours"), authority("theirs"));
+    let ours = authority("ours");
+    let theirs = authority("theirs");
     let probe = probe();
     let server = serve(ours.tls("server", "127.0.0.1"), node("n1"), &probe).await;
     // It trusts the server, so that the refusal comes from the server's side.
@@ -299,7 +301,8 @@ async fn a_certificate_for_another_host_or_use_is_refused() {
 
 #[tokio::test]
 async fn changed_certificates_are_reloaded() {
-    let (old, new) = (authority("old"), authority("new"));
+    let old = authority("old");
+    let new = authority("new");
     let [cert, key] = old.sign("server", "127.0.0.1", &BOTH);
     let load = |every| Certificates::load_checked_every(&old.ca(), &cert, &key, every).unwrap();
     let tls = Tls::from_certificates(load(Duration::ZERO));

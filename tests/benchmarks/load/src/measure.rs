@@ -143,12 +143,14 @@ where
     F: Fn(C, u64) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<C>> + Send,
 {
-    let (begin, end) = (window.start, window.end);
+    let begin = window.start;
+    let end = window.end;
     let meter = Meter::start(servers);
     let mut tasks = tokio::task::JoinSet::new();
     let count = callers.len() as u64;
     for (number, mut caller) in callers.into_iter().enumerate() {
-        let (act, over) = (act.clone(), over.clone());
+        let act = act.clone();
+        let over = over.clone();
         tasks.spawn(async move {
             let mut seen = Vec::new();
             let mut turn = number as u64;

@@ -144,8 +144,10 @@ async fn count<S: Subject>(
 ) -> Result<Value> {
     let flag = |name: &str| command[name].as_bool().unwrap_or(false);
     let number = |name: &str, default: u64| command[name].as_u64().unwrap_or(default) as usize;
-    let (own, transaction) = (flag("own"), flag("transaction"));
-    let (nodes, idle) = (number("nodes", 1).max(1), number("idle", 0));
+    let own = flag("own");
+    let transaction = flag("transaction");
+    let nodes = number("nodes", 1).max(1);
+    let idle = number("idle", 0);
     subject.caller(0).await?.make_counters(callers as i64 + 1).await?;
     // Open them concurrently: above the node's limit, each waits before evicting an older one.
     let mut opening = tokio::task::JoinSet::new();
@@ -159,9 +161,10 @@ async fn count<S: Subject>(
         all.push((subject.caller(number % nodes).await?, if own { number as i64 + 1 } else { 0 }));
     }
     let act = move |(mut caller, counter): (S::Caller, i64), _turn| async move {
-        match transaction {
-            true => caller.read_and_add(counter).await?,
-            false => caller.add(counter).await?,
+        if transaction {
+            caller.read_and_add(counter).await?
+        } else {
+            caller.add(counter).await?
         }
         Result::Ok((caller, counter))
     };

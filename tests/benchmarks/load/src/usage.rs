@@ -51,7 +51,9 @@ impl Usage {
 
     /// The increase since `earlier`.
     pub fn since(mut self, earlier: &Usage) -> Usage {
-        earlier.0.iter().for_each(|(name, n)| self.add(name, -n));
+        for (name, n) in earlier.0.iter() {
+            self.add(name, -n);
+        }
         self
     }
 }
@@ -175,13 +177,16 @@ mod tests {
 
     #[test]
     fn internal_and_external_measurements_agree() {
-        let (inside, outside) = (Meter::start(&[]), Meter::start(&[std::process::id()]));
+        let inside = Meter::start(&[]);
+        let outside = Meter::start(&[std::process::id()]);
         for _ in 0..100 {
             std::thread::sleep(std::time::Duration::from_micros(200));
         }
         let mut boxes = 0.0;
         while inside.read().0["cpu_us"] < 200_000.0 {
-            (0..10_000).for_each(|n| drop(std::hint::black_box(Box::new(n))));
+            for n in 0..10_000 {
+                drop(std::hint::black_box(Box::new(n)));
+            }
             boxes += 10_000.0;
         }
         let (outside, inside) = (outside.read().0, inside.read().0);

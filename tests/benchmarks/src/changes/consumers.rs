@@ -69,7 +69,8 @@ pub async fn watch(node: &Node, count: usize) -> Result<Value> {
 pub async fn watch_latency(writer: &Node, follower: &Node) -> Result<Value> {
     let watch = follower.watch(MAX_ID, ()).await?;
     watch.next(None).await?;
-    let (mut writes, mut yields) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut yields = Vec::new();
     for turn in 0..LATENCY_SAMPLES {
         tokio::time::sleep(Duration::from_millis(5)).await;
         let values = params![row(ROW_BYTES, turn as u64)];

@@ -43,7 +43,8 @@ impl Receiver {
 
     /// Waits for `expected` distinct rows. Returns how many arrived, and when the last one did.
     pub fn wait_for(&self, expected: usize) -> Result<(usize, Instant)> {
-        let (mut seen, mut last) = (HashSet::new(), None);
+        let mut seen = HashSet::new();
+        let mut last = None;
         while seen.len() < expected {
             let Ok((time, rowids)) = self.deliveries.recv_timeout(IDLE_TIMEOUT) else { break };
             seen.extend(rowids);

@@ -24,8 +24,10 @@ const REMOVED: &str = ".quorumlite-removed";
 
 impl FileId {
     pub fn of(file: &File) -> io::Result<FileId> {
-        let (handle, mut long) = (file.as_raw_handle(), FILE_ID_INFO::default());
-        let (place, size) = ((&raw mut long).cast(), size_of::<FILE_ID_INFO>() as u32);
+        let handle = file.as_raw_handle();
+        let mut long = FILE_ID_INFO::default();
+        let place = (&raw mut long).cast();
+        let size = size_of::<FILE_ID_INFO>() as u32;
         // Only this one is unique on ReFS, and not every file system has it.
         // SAFETY: the handle is open, and the output pointer is valid.
         if unsafe { GetFileInformationByHandleEx(handle, FileIdInfo, place, size) } != 0 {
@@ -135,7 +137,8 @@ mod tests {
     #[test]
     fn an_open_directory_cannot_be_moved() {
         let home = tempfile::tempdir().unwrap();
-        let (dir, moved) = (home.path().join("data"), home.path().join("moved"));
+        let dir = home.path().join("data");
+        let moved = home.path().join("moved");
         fs::create_dir(&dir).unwrap();
         let folder = Folder::open(&dir).unwrap();
         assert!(fs::rename(&dir, &moved).is_err());

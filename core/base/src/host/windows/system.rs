@@ -92,7 +92,8 @@ fn retry_while_in_use<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T
 
 /// Renames a file, or a directory with no open files.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-    let (old, new) = (wide(from.as_ref())?, wide(to.as_ref())?);
+    let old = wide(from.as_ref())?;
+    let new = wide(to.as_ref())?;
     let flags = MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH;
     retry_while_in_use(|| {
         // SAFETY: both names are terminated.
@@ -152,7 +153,8 @@ fn flush_dir(dir: &File) -> io::Result<()> {
 
 /// Locks `length` bytes at `start` exclusively. Fails with `WouldBlock` on a conflict.
 pub fn lock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
-    let (low, high) = (start as u32, (start >> 32) as u32);
+    let low = start as u32;
+    let high = (start >> 32) as u32;
     // SAFETY: the handle is open and the call takes no pointers.
     match check_win32(unsafe { LockFile(file.as_raw_handle(), low, high, length, 0) }) {
         Err(e) if is_one_of(&e, &[ERROR_LOCK_VIOLATION]) => Err(io::ErrorKind::WouldBlock.into()),
@@ -193,7 +195,9 @@ pub fn space(file: &File) -> io::Result<(u64, u64)> {
         dir.pop();
     }
     // The path of a network share must end with a backslash.
-    let (dir, mut free, mut all) = (wide(&dir.join(""))?, 0, 0);
+    let dir = wide(&dir.join(""))?;
+    let mut free = 0;
+    let mut all = 0;
     // SAFETY: the name is terminated, and the output pointers are valid.
     check_win32(unsafe {
         GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut all, null_mut())

@@ -63,7 +63,8 @@ impl Access {
 pub fn create_dir(path: &Path) -> io::Result<()> {
     let allowed =
         [&current_user_sid()?, "SY", "BA"].map(|who| format!("(A;OICI;FA;;;{who})")).concat();
-    let (access, path) = (Access::parse(&format!("D:P{allowed}"))?, wide(path)?);
+    let access = Access::parse(&format!("D:P{allowed}"))?;
+    let path = wide(path)?;
     // SAFETY: the name is terminated, and the attributes are valid during the call.
     check_win32(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })
 }
@@ -71,7 +72,8 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
 /// # Errors
 /// `PermissionDenied` if another user owns the object.
 pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
-    let (mut owner, mut all) = (null_mut(), Local(null_mut()));
+    let mut owner = null_mut();
+    let mut all = Local(null_mut());
     // SAFETY: the handle is open, and the output pointers are valid.
     let code = unsafe {
         GetSecurityInfo(
@@ -98,12 +100,15 @@ pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
 /// The user of this process, such as `S-1-5-18`.
 fn current_user_sid() -> io::Result<String> {
     // A TOKEN_USER and the identifier that it points to, which has 68 bytes at most.
-    let (mut token, mut user, mut length) = (null_mut(), [0_u64; 16], 0);
+    let mut token = null_mut();
+    let mut user = [0_u64; 16];
+    let mut length = 0;
     // SAFETY: the output pointers are valid, and the token is ours to close.
     unsafe {
         check_win32(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
         let _closed = OwnedHandle::from_raw_handle(token);
-        let (size, user) = (size_of_val(&user) as u32, user.as_mut_ptr());
+        let size = size_of_val(&user) as u32;
+        let user = user.as_mut_ptr();
         check_win32(GetTokenInformation(token, TokenUser, user.cast(), size, &raw mut length))?;
         sid_to_string((*user.cast::<TOKEN_USER>()).User.Sid)
     }

@@ -109,7 +109,9 @@ impl<'a> Printer<'a> {
             }
             Shape::Grid(grid) => rows.iter().try_for_each(|row| grid.row(row, out)),
             Shape::Plan(plan) => {
-                rows.iter().for_each(|row| plan.row(row));
+                for row in rows.iter() {
+                    plan.row(row);
+                }
                 Ok(())
             }
         }

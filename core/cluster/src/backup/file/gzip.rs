@@ -77,7 +77,8 @@ pub fn with_file_name(error: Error, file: &Path, name: &str) -> Error {
 fn open_gzip(path: &Path) -> Option<impl Read + use<>> {
     // Opening a pipe would block.
     path.is_file().then_some(())?;
-    let (mut file, mut head) = (File::open(path).ok()?, [0; MAGIC.len()]);
+    let mut file = File::open(path).ok()?;
+    let mut head = [0; MAGIC.len()];
     file.read_exact(&mut head).ok()?;
     (head == MAGIC).then(|| MultiGzDecoder::new(MAGIC.chain(file)))
 }

@@ -142,8 +142,8 @@ impl Databases {
 
     /// Waits for `interval`. A node without work waits for more, since a phone should not wake up for it.
     async fn pause(&self, interval: Duration) {
-        let (mut applied, mut activity) =
-            (self.replica.consensus.apply.applied(), self.activity.subscribe());
+        let mut applied = self.replica.consensus.apply.applied();
+        let mut activity = self.activity.subscribe();
         applied.mark_unchanged();
         let is_watched = !self.store.places().is_empty() || self.replica.server.is_some();
         if !is_watched && !self.store.has_work() {

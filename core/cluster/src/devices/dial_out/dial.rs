@@ -38,7 +38,8 @@ pub(super) async fn dial(
 ) -> Result<(Connection, FollowResponse)> {
     let mut addresses = candidates(replica, join).await;
     addresses.rotate_left(skip % addresses.len());
-    let (mut attempts, mut errors) = (FuturesUnordered::new(), Vec::new());
+    let mut attempts = FuturesUnordered::new();
+    let mut errors = Vec::new();
     while !addresses.is_empty() || !attempts.is_empty() {
         if let Some((address, is_configured)) = addresses.pop_front() {
             attempts.push(async move { (attempt(replica, &address).await, is_configured) });

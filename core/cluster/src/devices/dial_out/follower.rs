@@ -42,7 +42,8 @@ pub(crate) async fn enter(
     config: &Config,
     deadline: Instant,
 ) -> Result<()> {
-    let (consensus, database) = (&replica.consensus, replica.consensus.database());
+    let consensus = &replica.consensus;
+    let database = replica.consensus.database();
     if !consensus.is_fresh() && !consensus.has_dialled_out() {
         return Err(Error::invalid(
             "this directory belongs to a member or a standalone node: open it as before, or give \
@@ -83,7 +84,8 @@ async fn first_copy(
     timeout: Duration,
     mut deadline: Instant,
 ) -> Result<()> {
-    let (consensus, mut progress) = (&replica.consensus, (0, 0));
+    let consensus = &replica.consensus;
+    let mut progress = (0, 0);
     loop {
         replica.check_running()?;
         let applied = consensus.database().applied_index();
@@ -91,13 +93,15 @@ async fn first_copy(
         if has_its_databases(replica) && is_complete(&uplink.state.borrow()) {
             return Ok(());
         }
-        let (error, copy) = (uplink.error(), consensus.service.snapshot_progress());
+        let error = uplink.error();
+        let copy = consensus.service.snapshot_progress();
         let now = (applied, copy.as_ref().map_or(0, |copy| copy.present_bytes));
         let is_installing = applied == 0
             && error.is_none()
             && copy.is_some_and(|copy| copy.present_bytes == copy.total_bytes);
         if now > progress {
-            (progress, deadline) = (now, deadline.max(env::now() + timeout));
+            progress = now;
+            deadline = deadline.max(env::now() + timeout);
         }
         match error {
             Some(error) if is_refusal(&error) => return Err(error),
@@ -174,7 +178,8 @@ impl Follower {
 
     /// Uses `connection` until it fails.
     async fn serve(&self, connection: Connection, first: FollowResponse, failures: &mut u32) {
-        let (connection, traffic) = (Arc::new(connection), self.replica.identity.traffic());
+        let connection = Arc::new(connection);
+        let traffic = self.replica.identity.traffic();
         self.uplink.state.send_replace(UplinkState {
             connection: Some(connection.clone()),
             is_copying: first.needs_pages,
@@ -203,9 +208,10 @@ impl Follower {
         first: FollowResponse,
         failures: &mut u32,
     ) -> Result<Infallible> {
-        let (consensus, patterns) =
-            (&self.replica.consensus, self.replica.identity.token_databases());
-        let (mut term, mut needs_pages) = (self.note_leader(&first), first.needs_pages);
+        let consensus = &self.replica.consensus;
+        let patterns = self.replica.identity.token_databases();
+        let mut term = self.note_leader(&first);
+        let mut needs_pages = first.needs_pages;
         let mut member_index = first.applied_index;
         loop {
             if needs_pages {
@@ -218,7 +224,8 @@ impl Follower {
                 if term == 0 && response.term == 0 && response.entries.is_empty() {
                     return Err(leaderless(&connection.link));
                 }
-                (term, member_index) = (self.note_leader(&response), response.applied_index);
+                term = self.note_leader(&response);
+                member_index = response.applied_index;
                 match request.applied.filter(|_| !response.needs_pages) {
                     Some(_) if patterns.is_some() => {
                         consensus.apply_selected(response.entries).await.map(|()| true)

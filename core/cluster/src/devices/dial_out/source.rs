@@ -100,9 +100,10 @@ impl Source {
         self.replica.check_running()?;
         self.replica.check_not_claimed()?;
         let database = self.replica.consensus.database();
-        match database.health().get().is_paused() || database.applied_index() == 0 {
-            true => Err(not_ready("it is not applying the log at the moment")),
-            false => Ok(()),
+        if database.health().get().is_paused() || database.applied_index() == 0 {
+            Err(not_ready("it is not applying the log at the moment"))
+        } else {
+            Ok(())
         }
     }
 
@@ -119,8 +120,10 @@ impl Source {
     }
 
     async fn follow(&self, peer: &Peer, request: FollowRequest) -> Result<Bytes> {
-        let (consensus, received) = (&self.replica.consensus, env::now());
-        let (after, device) = (request.applied.map_or(0, |at| at.index), peer.device.as_ref());
+        let consensus = &self.replica.consensus;
+        let received = env::now();
+        let after = request.applied.map_or(0, |at| at.index);
+        let device = peer.device.as_ref();
         self.catch_up_with(after).await?;
         let check = || match device {
             Some(device) => consensus.entries_for(device, request.applied).map(|it| it.is_none()),
@@ -178,8 +181,8 @@ impl Source {
         deadline: Instant,
     ) -> Result<()> {
         let consensus = &self.replica.consensus;
-        let (mut applied, mut leader) =
-            (consensus.apply.applied(), consensus.leadership.watch_leader());
+        let mut applied = consensus.apply.applied();
+        let mut leader = consensus.leadership.watch_leader();
         let token = device.map(|it| consensus.database().token_of(it, consensus.log_time_us()));
         let patterns = token.transpose()?.map(|token| token.databases).unwrap_or_default();
         let mut commits = consensus.pages.index.subscribe(&patterns);

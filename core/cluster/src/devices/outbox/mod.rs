@@ -101,7 +101,8 @@ impl Outbox {
         }
         let device = token.map_or(0, |token| token.device_id);
         check_size(statements.iter().map(Statement::size).sum(), statements.len())?;
-        let (this, database) = (self.clone(), database.to_owned());
+        let this = self.clone();
+        let database = database.to_owned();
         let statements = statements.iter().map(codec::statement_to_proto).collect();
         self.with_store(move |store| {
             let id = store.add(device, database, statements)?;
@@ -143,9 +144,10 @@ impl Outbox {
             return Ok(());
         }
         self.replica.check_running()?;
-        let cause = match self.replica.is_connected() {
-            true => self.last_error.lock().clone(),
-            false => Some(self.replica.no_leader()),
+        let cause = if self.replica.is_connected() {
+            self.last_error.lock().clone()
+        } else {
+            Some(self.replica.no_leader())
         };
         let cause = cause.map(|e| format!(" ({}: {e})", e.code()));
         let message = format!(
@@ -164,7 +166,8 @@ impl Outbox {
         if self.stop.is_cancelled() {
             return Err(Error::closed());
         }
-        let (replica, dir) = (self.replica.clone(), self.data_dir.clone());
+        let replica = self.replica.clone();
+        let dir = self.data_dir.clone();
         blocking(move || {
             if !replica.identity.is_in_place() {
                 let message = format!("{} was moved or removed while it was open", dir.display());

@@ -121,12 +121,14 @@ impl Outbox {
     /// Returns the log index of the last outcome.
     async fn decide(&self, group: &mut Vec<OutboxRecord>) -> Result<u64> {
         let results = self.send(group).await?;
-        let (mut decided, mut last_index) = (0, 0);
+        let mut decided = 0;
+        let mut last_index = 0;
         for (record, result) in group.iter_mut().zip(results) {
             match outcome(result) {
                 Ok((index, error)) => {
                     record.error = error.as_ref().map(Into::into);
-                    (decided, last_index) = (decided + 1, index.max(last_index));
+                    decided += 1;
+                    last_index = index.max(last_index);
                 }
                 Err(error) if decided == 0 => return Err(error),
                 Err(_) => break,
@@ -139,7 +141,8 @@ impl Outbox {
     /// The writes get new request IDs each time, since their positions identify them.
     async fn send(&self, group: &[OutboxRecord]) -> Result<Vec<CommandResult>> {
         let ids: Vec<_> = group.iter().map(|_| self.writes.request_ids.begin()).collect();
-        let (mut writes, mut previous) = (Vec::new(), 0);
+        let mut writes = Vec::new();
+        let mut previous = 0;
         for (record, id) in group.iter().zip(&ids) {
             let outbox = record.position.map(|position| OutboxPosition { previous, ..position });
             let receipt = Receipt { id: Some(id.to_proto()), outbox, ..Receipt::default() };

@@ -118,7 +118,8 @@ impl Store {
     /// At most `limit` of the oldest pending writes, all of one epoch and database. A damaged one is alone.
     pub(super) fn next_group(&self, limit: usize) -> Result<Vec<OutboxRecord>> {
         let epoch = |record: &OutboxRecord| record.position.map(|at| at.epoch_nonce);
-        let (mut group, mut bytes) = (Vec::new(), 0);
+        let mut group = Vec::new();
+        let mut bytes = 0;
         for id in self.pending.iter().take(limit) {
             let record = self.read(*id, false)?;
             bytes += record.encoded_len();

@@ -76,12 +76,13 @@ impl Run {
             self.abort(refusal).await;
             return Ok(());
         }
-        let (writes, is_atomic) =
-            (plan.may_write(), self.options.transaction && plan.steps.len() > 1);
+        let writes = plan.may_write();
+        let is_atomic = self.options.transaction && plan.steps.len() > 1;
         let needs_session = writes && plan.needs_session(&self.options);
         if writes && self.options.level == Consistency::None {
             // A request must see its own writes.
-            (self.options.level, self.options.freshness) = (Consistency::Session, None);
+            self.options.level = Consistency::Session;
+            self.options.freshness = None;
         }
         if needs_session {
             Box::pin(self.run_in_session(plan.steps)).await?;

@@ -41,7 +41,8 @@ impl Run {
 
     /// Returns false if an error ended the request early.
     async fn run_steps(&mut self, session: &Session, steps: Steps) -> bool {
-        let (last, mut skips) = (steps.len() - 1, false);
+        let last = steps.len() - 1;
+        let mut skips = false;
         for (step, statement) in steps {
             if skips {
                 skips = !step.is_last;

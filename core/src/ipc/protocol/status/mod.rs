@@ -73,7 +73,9 @@ impl super::Event {
     pub(crate) fn into_event(self) -> Option<Event> {
         let mut event = Event::new(EventKind::from_name(&self.kind)?, self.message);
         event.node_id = self.node_id;
-        (event.term, event.index, event.missed) = (self.term, self.index, self.missed);
+        event.term = self.term;
+        event.index = self.index;
+        event.missed = self.missed;
         Some(event)
     }
 }
