@@ -121,7 +121,7 @@ check-dependencies: $(TOOLS)/cargo-deny ## Check the dependencies' licenses and 
 check-proto: ## Check that the Rust code for the .proto files is up to date
 	$(PROTOGEN) --check
 
-check-tools: python-build ## Test the generators, the lints and the packaging scripts
+check-tools: python-build $(TOOLS)/cargo-deb ## Test the generators, the lints and the packaging scripts
 	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint
 
 check-benchmarks: ## Test the benchmarks

@@ -351,6 +351,7 @@ def deb(dist):
         loaded = "sqlite3 :memory: '.load quorumlite' '.open other.db' .vfsinfo"
         machine.run(f"{loaded} | grep quorumlite")
         machine.run("test -s /usr/share/man/man1/quorumlite-shell.1.gz")
+        machine.run("grep -q openraft /usr/share/doc/quorumlite/copyright")
         machine.run("PATH=$PATH:/usr/sbin dpkg --purge quorumlite; test ! -e /usr/bin/quorumlite")
     return "installs, runs, serves the console, has the extension and uninstalls"
 

@@ -11,7 +11,7 @@ $(PACKAGING)/stamp: tools/packaging/requirements.txt
 # Two of its stages need this, and may run at the same time.
 test-full: $(PACKAGING)/stamp
 
-packages: $(PACKAGING)/stamp $(STAMPS)/node-tools ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
+packages: $(PACKAGING)/stamp $(STAMPS)/node-tools $(TOOLS)/cargo-deb ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
 	$(PACKAGING)/bin/python tools/packaging/build.py $(PACKAGE_FLAGS)
 
 release-version: ## Copy the version in Cargo.toml to every file that repeats it
@@ -64,7 +64,7 @@ package-check-targets: $(PACKAGING)/stamp ## Type-check the code for other platf
 		env -u PYO3_PYTHON PYO3_NO_PYTHON=1 PATH="$(PACKAGING)/bin:$$PATH" tools/packaging/cargo_for_targets.py check --locked \
 			--workspace --exclude quorumlite-sim --target-dir $(TARGET)/targets --target $$target || exit; done
 
-package-check-reproducible: $(PACKAGING)/stamp ## Build the packages again in another folder and compare the bytes
+package-check-reproducible: $(PACKAGING)/stamp $(TOOLS)/cargo-deb ## Build the packages again in another folder and compare the bytes
 	tools/packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
 
 package-check-install: $(PACKAGING)/stamp ## Install the packages as a new user would and follow the tutorials (CASES)
