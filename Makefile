@@ -184,10 +184,10 @@ rust-test: rust-build $(TOOLS)/cargo-nextest ## Run the quick Rust tests (NEXTES
 	$(NEXTEST) $(NEXTEST_FLAGS)
 
 rust-test-slow: rust-build $(TOOLS)/cargo-nextest $(TOOLS)/rclone $(TOOLS)/weed ## Run the slow and the timed Rust tests
-	$(NEXTEST) --ignore-default-filter -E 'not default()' $(NEXTEST_FLAGS)
+	$(NEXTEST) --profile slow --run-ignored only $(NEXTEST_FLAGS)
 
 upgrade-fixtures: rust-build $(TOOLS)/cargo-nextest ## Write this version's compatibility fixtures
-	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
+	QUORUMLITE_WRITE_FIXTURES=1 $(NEXTEST) --ignore-default-filter --run-ignored only -E 'test(=fixtures::write)'
 
 # ---- All bindings
 

@@ -13,10 +13,10 @@ else
 endif
 
 sim-bugs: ## Check that 200 seeds pass and reach rare events, and that the simulation finds every injected bug
-	$(if $(BUG),,cargo test $(CARGO_FLAGS) --profile $(SIM_PROFILE) -p quorumlite-sim --test seeds -- --ignored)
+	$(if $(BUG),,cargo test $(CARGO_FLAGS) --profile $(SIM_PROFILE) -p quorumlite-sim --test seeds -- --ignored two_hundred_seeds)
 	$(SIM) bugs --seeds $(SEEDS) $(BUG)
 
-LONG_RUN = $(NEXTEST) --profile long --ignore-default-filter --no-capture
+LONG_RUN = $(NEXTEST) --profile long --run-ignored all --no-capture
 LONG_RUN_NEEDS := rust-build $(TOOLS)/cargo-nextest
 
 REV ?= HEAD~1
@@ -29,7 +29,7 @@ MIRI_TESTS ?= recovery::a_frame recovery::a_newer durability::a_failed durabilit
 	basics::a_new basics::appends basics::truncation
 
 # Under Wine, the standalone SQL logic tests would take over half an hour.
-TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
+TESTS ?= --lib --test sql --test cluster --test storage -- --include-ignored --skip sql_logic::standalone
 
 long-test-failover: $(LONG_RUN_NEEDS) ## Kill, close and suspend the leader, and time the calls (FAILOVERS)
 	QUORUMLITE_FAILOVERS=$(or $(FAILOVERS),20) $(LONG_RUN) --test availability failover::

@@ -67,7 +67,7 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 22 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
-      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,cluster} --lib --test sql --test cluster --test storage -- --include-ignored
+      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,archive,consensus,cluster} --lib --test sql --test cluster --test storage -- --include-ignored
       - run: python -m pip wheel ./bindings-python --wheel-dir out
         env:
           MATURIN_PEP517_ARGS: --locked --profile dist --target ${{ matrix.target }}

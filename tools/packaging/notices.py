@@ -1,4 +1,8 @@
-"""Generates third-party licence notices and an SBOM."""
+"""Generates third-party licence notices and an SBOM.
+
+cargo-about 0.9 cannot replace this. It omits the NOTICE files of Arrow and object_store, which the
+Apache licence requires us to pass on, and it knows only crates.
+"""
 
 import hashlib
 import json

@@ -23,21 +23,20 @@ fn a_large_commit_over_slow_links_causes_no_election() {
     check("SlowLinks");
 }
 
-mod slow {
-    use super::check;
+#[test]
+#[ignore = "slow"]
+fn the_others_continue_within_five_seconds_if_the_leader_loses_large_packets() {
+    check("LeaderPackets");
+}
 
-    #[test]
-    fn the_others_continue_within_five_seconds_if_the_leader_loses_large_packets() {
-        check("LeaderPackets");
-    }
+#[test]
+#[ignore = "slow"]
+fn the_others_continue_within_five_seconds_if_a_follower_loses_large_packets() {
+    check("FollowerPackets");
+}
 
-    #[test]
-    fn the_others_continue_within_five_seconds_if_a_follower_loses_large_packets() {
-        check("FollowerPackets");
-    }
-
-    #[test]
-    fn the_others_keep_most_of_their_commits_beside_a_writing_follower_with_a_slow_disk() {
-        check("BusyFollowerDisk");
-    }
+#[test]
+#[ignore = "slow"]
+fn the_others_keep_most_of_their_commits_beside_a_writing_follower_with_a_slow_disk() {
+    check("BusyFollowerDisk");
 }

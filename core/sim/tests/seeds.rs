@@ -60,6 +60,7 @@ fn two_hundred_seeds_pass_and_cover_rare_events() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn traces_are_deterministic_and_differ_between_seeds() {
     let traces = [1, 2].map(|seed| {
         let (_, trace) = simulate(&format!("replay {seed}"));

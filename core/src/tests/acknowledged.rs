@@ -73,6 +73,7 @@ async fn a_new_leader_covers_what_its_predecessor_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn only_an_explicit_timeout_ends_the_wait_for_a_long_apply() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();

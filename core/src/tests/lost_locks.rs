@@ -53,23 +53,17 @@ async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
     assert_eq!(counted.values(), [[Value::Integer(1)]]);
 }
 
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_consumer_that_lost_its_lock_is_told_and_starts_again() {
-        let node = open().await;
-        node.create_feed("f", Default::default()).await.unwrap();
-        node.execute("CREATE TABLE t AS SELECT 1", ()).await.unwrap();
-        let feed = node.feed("f").await.unwrap();
-        let commit = feed.next(Some(TEST_TIMEOUT)).await.unwrap().unwrap();
-        release(&node, &lock_name("f")).await;
-        assert_eq!(
-            feed.next(Some(TEST_TIMEOUT)).await.unwrap_err().code().as_str(),
-            "CONFLICT_FEED"
-        );
-        assert_eq!(feed.ack(commit.position).await.unwrap_err().code().as_str(), "CONFLICT_FEED");
-        assert_eq!(feed.next(Some(TEST_TIMEOUT)).await.unwrap().as_ref(), Some(&commit));
-        feed.ack(commit.position).await.unwrap();
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_consumer_that_lost_its_lock_is_told_and_starts_again() {
+    let node = open().await;
+    node.create_feed("f", Default::default()).await.unwrap();
+    node.execute("CREATE TABLE t AS SELECT 1", ()).await.unwrap();
+    let feed = node.feed("f").await.unwrap();
+    let commit = feed.next(Some(TEST_TIMEOUT)).await.unwrap().unwrap();
+    release(&node, &lock_name("f")).await;
+    assert_eq!(feed.next(Some(TEST_TIMEOUT)).await.unwrap_err().code().as_str(), "CONFLICT_FEED");
+    assert_eq!(feed.ack(commit.position).await.unwrap_err().code().as_str(), "CONFLICT_FEED");
+    assert_eq!(feed.next(Some(TEST_TIMEOUT)).await.unwrap().as_ref(), Some(&commit));
+    feed.ack(commit.position).await.unwrap();
 }

@@ -117,6 +117,7 @@ async fn a_lagging_holder_misses_no_queued_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_lagging_holder_misses_no_commit_under_the_write_lock() {
     check_write(async |node| {
         let session = node.session(SessionOptions::default()).unwrap();

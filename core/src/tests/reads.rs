@@ -161,6 +161,7 @@ async fn a_transaction_waits_for_the_replica_before_it_compiles_a_write() {
 
 /// The read runs once and is not restarted at the resend interval of writes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_read_on_the_leader_may_take_long() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
@@ -221,6 +222,7 @@ async fn a_removed_leader_is_not_a_single_node_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn the_session_index_covers_transaction_reads() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
@@ -237,6 +239,7 @@ async fn the_session_index_covers_transaction_reads() {
 
 /// SQLite makes a transaction visible just before the applied index advances.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn the_session_index_covers_a_write_concurrent_with_its_read() {
     const WRITES: usize = 1500;
     let dir = tempfile::tempdir().unwrap();
@@ -277,6 +280,7 @@ async fn the_session_index_covers_a_write_concurrent_with_its_read() {
 
 /// The follower's next `session` read waits for that index, which keeps reads monotonic.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_forwarded_read_returns_an_index_that_covers_it() {
     const WRITES: usize = 600;
     let dir = tempfile::tempdir().unwrap();

@@ -171,6 +171,7 @@ fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn writes_resume_quickly_after_the_leader_is_killed() {
     let mut all = Processes::start(MEMBER, 3);
     let mut pauses = Vec::new();
@@ -193,6 +194,7 @@ fn writes_resume_quickly_after_the_leader_is_killed() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_rolling_restart_fails_no_call() {
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
@@ -212,6 +214,7 @@ fn a_rolling_restart_fails_no_call() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_call_in_flight_fails_over_when_its_leader_is_suspended() {
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
@@ -235,6 +238,7 @@ fn a_call_in_flight_fails_over_when_its_leader_is_suspended() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn five_nodes_survive_any_two_kills() {
     let mut all = Processes::start(MEMBER, 5);
     // The leader and another one, then two others.
@@ -256,6 +260,7 @@ fn five_nodes_survive_any_two_kills() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_minority_node_reports_it_and_serves_reads_until_quorum_returns() {
     let mut all = Processes::start(MEMBER, 3);
     let leader = all.leader();
@@ -275,6 +280,7 @@ fn a_minority_node_reports_it_and_serves_reads_until_quorum_returns() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn only_the_failure_of_the_leader_makes_others_wait() {
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();

@@ -441,6 +441,7 @@ async fn join_during_flood(target: &mut Target) {
 // ---- the tests ---------------------------------------------------------------------------------
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_cluster_with_a_secret_stays_available_under_attack() {
     let mut target = Target::start(member).await;
     let ports = target.addresses.clone();
@@ -459,6 +460,7 @@ async fn a_cluster_with_a_secret_stays_available_under_attack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_cluster_without_tls_stays_available_under_attack() {
     let target = Target::start(plain).await;
     let ports = target.addresses.clone();

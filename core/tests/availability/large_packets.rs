@@ -88,16 +88,14 @@ async fn check_others_continue(sick: &str) {
     }
 }
 
-mod slow {
-    use super::*;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
+async fn the_others_continue_without_a_leader_that_loses_large_packets() {
+    check_others_continue("n1").await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_others_continue_without_a_leader_that_loses_large_packets() {
-        check_others_continue("n1").await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_others_continue_without_a_follower_that_loses_large_packets() {
-        check_others_continue("n3").await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
+async fn the_others_continue_without_a_follower_that_loses_large_packets() {
+    check_others_continue("n3").await;
 }

@@ -42,6 +42,7 @@ fn child_node() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_holder_that_was_stopped_does_not_read_old_data() {
     let mut all = Processes::start(MEMBER, 3);
     for (rows, stops_leader) in [false, true, false, false].into_iter().enumerate() {
@@ -62,6 +63,7 @@ fn a_holder_that_was_stopped_does_not_read_old_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_distant_member_loses_its_lease_while_others_write() {
     let cluster = Cluster::start().await;
     let leader = &cluster.nodes[0];

@@ -208,16 +208,19 @@ fn check_leader_disk(what: &str, period: Duration) {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_follower_with_a_slow_disk_does_not_slow_the_others() {
     check_follower_disk("a follower's disk answers once a second", SLOW);
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_leader_whose_disk_hangs_is_replaced() {
     check_leader_disk("the leader's disk hangs", HANGING);
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_suspended_client_loses_the_write_lock_but_an_idle_one_keeps_it() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let mut client = Process::start(MEMBER, &cluster.all.setup(1));
@@ -247,85 +250,88 @@ fn a_suspended_client_loses_the_write_lock_but_an_idle_one_keeps_it() {
     eventually_sync("no problem", || cluster.ask(1, "problems").is_empty().then_some(()));
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn a_follower_whose_disk_hangs_does_not_slow_the_others() {
+    check_follower_disk("a follower's disk hangs", HANGING);
+}
 
-    #[test]
-    fn a_follower_whose_disk_hangs_does_not_slow_the_others() {
-        check_follower_disk("a follower's disk hangs", HANGING);
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn the_writes_of_a_follower_with_a_slow_disk_do_not_slow_the_others() {
+    let Some(mut cluster) = Cluster::start(&[2]) else { return };
+    (0..2).for_each(|i| _ = cluster.ask(i, "write"));
+    let frozen = cluster.disks[0].freeze(SLOW);
+    cluster.wait_for_problem([0, 1], "n3: ");
+    let before = cluster.rate([0, 1]);
+    cluster.ask(2, "write");
+    cluster.check_sound("a slow follower begins to write", [0, 1], before, "n3: ");
+    drop(frozen);
+    cluster.check_recovery();
+}
+
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn a_leader_with_a_slow_disk_is_replaced() {
+    check_leader_disk("the leader's disk answers once a second", SLOW);
+}
+
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn an_idle_leader_whose_disk_hangs_is_replaced_when_a_single_write_arrives() {
+    let Some(mut cluster) = Cluster::start(&[0]) else { return };
+    // Until then the leader has writes of its own to finish.
+    std::thread::sleep(Duration::from_secs(8));
+    let _frozen = cluster.disks[0].freeze(HANGING);
+    let began = Instant::now();
+    cluster.ask(1, "execute INSERT INTO t VALUES (1)");
+    check_time("an idle leader's disk hangs: a write waits", began.elapsed(), 5 * SLOW);
+}
+
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn disks_that_are_all_slow_cause_no_election() {
+    let Some(mut cluster) = Cluster::start(&[0, 1, 2]) else { return };
+    cluster.start_writing();
+    let term = cluster.ask(0, "term");
+    let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(SLOW)).collect();
+    cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
+    for _ in 0..2 {
+        cluster.wait_for_commits(&[0, 1, 2]);
     }
+    drop(frozen);
+    cluster.check_recovery();
+    assert_eq!(cluster.ask(0, "term"), term);
+    // This may cause an election, because a frozen file system can block all threads of the leader.
+    let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(HANGING)).collect();
+    // Longer than a handover takes.
+    std::thread::sleep(Duration::from_secs(8));
+    drop(frozen);
+    cluster.check_recovery();
+}
 
-    #[test]
-    fn the_writes_of_a_follower_with_a_slow_disk_do_not_slow_the_others() {
-        let Some(mut cluster) = Cluster::start(&[2]) else { return };
-        (0..2).for_each(|i| _ = cluster.ask(i, "write"));
-        let frozen = cluster.disks[0].freeze(SLOW);
-        cluster.wait_for_problem([0, 1], "n3: ");
-        let before = cluster.rate([0, 1]);
-        cluster.ask(2, "write");
-        cluster.check_sound("a slow follower begins to write", [0, 1], before, "n3: ");
-        drop(frozen);
-        cluster.check_recovery();
-    }
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn a_voter_cannot_stop_while_the_disk_of_an_idle_one_hangs() {
+    let Some(mut cluster) = Cluster::start(&[1]) else { return };
+    eventually_sync("it can stop", || (cluster.ask(2, "can_stop") == "true").then_some(()));
+    let _frozen = cluster.disks[0].freeze(HANGING);
+    assert_eq!([2, 1].map(|i| cluster.ask(i, "can_stop")), ["false", "true"]);
+    let says_so = || cluster.ask(1, "not_serving").contains("disk").then_some(());
+    eventually_sync("it reports that it does not serve", says_so);
+}
 
-    #[test]
-    fn a_leader_with_a_slow_disk_is_replaced() {
-        check_leader_disk("the leader's disk answers once a second", SLOW);
-    }
-
-    #[test]
-    fn an_idle_leader_whose_disk_hangs_is_replaced_when_a_single_write_arrives() {
-        let Some(mut cluster) = Cluster::start(&[0]) else { return };
-        // Until then the leader has writes of its own to finish.
-        std::thread::sleep(Duration::from_secs(8));
-        let _frozen = cluster.disks[0].freeze(HANGING);
+#[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
+fn a_holder_whose_disk_hangs_loses_the_write_lock() {
+    for holder in [0, 2] {
+        let Some(mut cluster) = Cluster::start(&[holder]) else { return };
+        cluster.ask(holder, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1");
+        let frozen = cluster.disks[0].freeze(HANGING);
         let began = Instant::now();
-        cluster.ask(1, "execute INSERT INTO t VALUES (1)");
-        check_time("an idle leader's disk hangs: a write waits", began.elapsed(), 5 * SLOW);
-    }
-
-    #[test]
-    fn disks_that_are_all_slow_cause_no_election() {
-        let Some(mut cluster) = Cluster::start(&[0, 1, 2]) else { return };
-        cluster.start_writing();
-        let term = cluster.ask(0, "term");
-        let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(SLOW)).collect();
-        cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
-        for _ in 0..2 {
-            cluster.wait_for_commits(&[0, 1, 2]);
-        }
+        cluster.ask(1, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1; COMMIT");
+        check_time("the holder's disk hangs: a writer waits", began.elapsed(), 6 * SLOW);
         drop(frozen);
-        cluster.check_recovery();
-        assert_eq!(cluster.ask(0, "term"), term);
-        // This may cause an election, because a frozen file system can block all threads of the leader.
-        let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(HANGING)).collect();
-        // Longer than a handover takes.
-        std::thread::sleep(Duration::from_secs(8));
-        drop(frozen);
-        cluster.check_recovery();
-    }
-
-    #[test]
-    fn a_voter_cannot_stop_while_the_disk_of_an_idle_one_hangs() {
-        let Some(mut cluster) = Cluster::start(&[1]) else { return };
-        eventually_sync("it can stop", || (cluster.ask(2, "can_stop") == "true").then_some(()));
-        let _frozen = cluster.disks[0].freeze(HANGING);
-        assert_eq!([2, 1].map(|i| cluster.ask(i, "can_stop")), ["false", "true"]);
-        let says_so = || cluster.ask(1, "not_serving").contains("disk").then_some(());
-        eventually_sync("it reports that it does not serve", says_so);
-    }
-
-    #[test]
-    fn a_holder_whose_disk_hangs_loses_the_write_lock() {
-        for holder in [0, 2] {
-            let Some(mut cluster) = Cluster::start(&[holder]) else { return };
-            cluster.ask(holder, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1");
-            let frozen = cluster.disks[0].freeze(HANGING);
-            let began = Instant::now();
-            cluster.ask(1, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1; COMMIT");
-            check_time("the holder's disk hangs: a writer waits", began.elapsed(), 6 * SLOW);
-            drop(frozen);
-            assert_eq!(cluster.ask(holder, "fail COMMIT"), "COMMIT_CONFLICT");
-        }
+        assert_eq!(cluster.ask(holder, "fail COMMIT"), "COMMIT_CONFLICT");
     }
 }

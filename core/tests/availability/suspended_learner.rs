@@ -338,11 +338,13 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
 const SMALL_LOG: u64 = 1024 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_suspended_learner_catches_up_by_the_log() {
     suspend("by the log", 64 * 1024 * 1024, 10, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_suspended_learner_catches_up_by_a_snapshot() {
     suspend("by a snapshot", SMALL_LOG, 4_000, true).await;
 }

@@ -243,6 +243,7 @@ fn wait_for_progress(all: &mut Processes) {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn transactions_are_serializable_while_leaders_are_killed_and_suspended() {
     let mut all = Processes::start(MEMBER, 3);
     all.others().next().expect("it runs").ask("create");

@@ -153,6 +153,7 @@ impl Busy {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn members_restart_and_write_during_a_connection_flood() {
     let seconds = std::env::var("QUORUMLITE_FLOOD_SECONDS").ok();
     let seconds = seconds.map(|seconds| seconds.parse::<u32>().expect("a number of seconds"));

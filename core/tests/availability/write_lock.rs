@@ -36,6 +36,7 @@ async fn finish(cluster: Cluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_holder_excludes_other_nodes_and_is_named() {
     let cluster = start().await;
     for (i, node) in cluster.nodes.iter().enumerate() {
@@ -63,6 +64,7 @@ async fn a_holder_excludes_other_nodes_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn nodes_are_served_in_order_whatever_their_busy_timeout() {
     let cluster = start().await;
     for [first, second, third] in [[0, 2, 1], [1, 2, 0], [2, 0, 1]] {
@@ -104,6 +106,7 @@ async fn no_node_starves_and_no_transaction_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn leadership_transfers_do_not_fail_the_holder() {
     let cluster = start().await;
     let nodes = &cluster.nodes;
@@ -125,6 +128,7 @@ async fn leadership_transfers_do_not_fail_the_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_waiter_outlasts_a_time_without_a_leader() {
     let mut cluster = start().await;
     let holder = connect(&cluster.nodes[2]).await;
@@ -150,6 +154,7 @@ async fn a_waiter_outlasts_a_time_without_a_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn restarts_of_the_leader_fail_no_transaction_on_other_nodes() {
     let mut cluster = start().await;
     let restarts = AtomicUsize::new(0);
@@ -182,6 +187,7 @@ async fn restarts_of_the_leader_fail_no_transaction_on_other_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn named_locks_and_the_lease_are_renewed_during_a_long_transaction() {
     let cluster = start().await;
     let holder = connect(&cluster.nodes[1]).await;
@@ -259,6 +265,7 @@ fn assert_all_read(all: &mut Processes, sql: &str, expected: &str) {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn the_death_of_the_leader_does_not_fail_the_holder() {
     // The followers campaign in a fixed order, so the holder and the waiter each get to lead.
     for (holder, waiter) in [(1, 2), (2, 1)] {
@@ -278,6 +285,7 @@ fn the_death_of_the_leader_does_not_fail_the_holder() {
 }
 
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_killed_holder_loses_the_lock() {
     for holder in [0, 1] {
         let (mut all, nodes) = start_processes();
@@ -291,6 +299,7 @@ fn a_killed_holder_loses_the_lock() {
 
 /// To the other nodes, a suspended process looks like one that is cut off.
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_suspended_holder_loses_the_lock_and_cannot_commit() {
     for holder in [0, 1] {
         let (mut all, nodes) = start_processes();
@@ -308,6 +317,7 @@ fn a_suspended_holder_loses_the_lock_and_cannot_commit() {
 
 /// A follower's transaction continues with the next leader. The leader's own leaves no rows.
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_transaction_is_atomic_if_the_leader_dies_between_its_chunks() {
     const COUNT: &str = "SELECT CAST(count(*) AS TEXT) FROM t";
     for (writer, rows) in [(0, "1"), (1, "65")] {

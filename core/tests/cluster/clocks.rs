@@ -215,31 +215,29 @@ mod leases {
         }
     }
 
-    mod slow {
-        use super::*;
+    #[test]
+    #[ignore = "slow"]
+    fn a_new_leader_neither_shortens_nor_restarts_a_lease() {
+        let mut all = cluster();
+        let requested = Instant::now();
+        ask(&mut all, 2, "lock 2");
+        all.kill(2);
+        let mut leader = 0;
+        eventually_sync("the lease expires", || {
+            leader = 1 - leader;
+            ask(&mut all, leader, "lead");
+            ask(&mut all, leader, "is_free").ends_with("true").then_some(())
+        });
+        assert!(requested.elapsed() >= Duration::from_secs(2));
+    }
 
-        #[test]
-        fn a_new_leader_neither_shortens_nor_restarts_a_lease() {
-            let mut all = cluster();
-            let requested = Instant::now();
-            ask(&mut all, 2, "lock 2");
-            all.kill(2);
-            let mut leader = 0;
-            eventually_sync("the lease expires", || {
-                leader = 1 - leader;
-                ask(&mut all, leader, "lead");
-                ask(&mut all, leader, "is_free").ends_with("true").then_some(())
-            });
-            assert!(requested.elapsed() >= Duration::from_secs(2));
-        }
-
-        #[test]
-        fn a_standby_replaces_a_killed_consumer_while_log_time_is_ahead() {
-            let mut all = cluster();
-            write_with_a_clock_that_is_ahead(&mut all);
-            ask(&mut all, 2, "consume");
-            all.kill(2);
-            ask(&mut all, 1, "consume");
-        }
+    #[test]
+    #[ignore = "slow"]
+    fn a_standby_replaces_a_killed_consumer_while_log_time_is_ahead() {
+        let mut all = cluster();
+        write_with_a_clock_that_is_ahead(&mut all);
+        ask(&mut all, 2, "consume");
+        all.kill(2);
+        ask(&mut all, 1, "consume");
     }
 }

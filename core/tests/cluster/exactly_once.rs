@@ -58,6 +58,7 @@ async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> Ackno
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn retries_never_apply_twice_and_sessions_hold_while_leadership_moves() {
     let dir = tempfile::tempdir().unwrap();
     let mut proxies = Vec::<Proxy>::new();

@@ -251,59 +251,55 @@ async fn a_feed_can_be_read_without_consuming_it() {
     }
 }
 
-/// These wait for the consumer's lock to expire.
-mod slow {
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_consumer_pauses_without_a_quorum_and_then_continues() {
-        let mut cluster = Cluster::start().await;
-        let node = cluster.nodes[0].clone();
-        create(&node).await;
-        insert(&node, 1).await;
-        insert(&node, 2).await;
-        let feed = node.feed("f").await.unwrap();
-        let commit = next(&feed).await;
-        for i in [1, 2] {
-            cluster.nodes[i].close().await.unwrap();
-        }
-        tokio::time::sleep(Duration::from_secs(11)).await;
-        assert_eq!(feed.next(BRIEFLY).await.unwrap(), None);
-        cluster.nodes[1] = cluster.open(1).await.unwrap();
-        assert_eq!(inserted(&next(&feed).await), [2]);
-        feed.ack(commit.position).await.unwrap();
-        cluster.close().await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: waits for the consumer's lock to expire"]
+async fn a_consumer_pauses_without_a_quorum_and_then_continues() {
+    let mut cluster = Cluster::start().await;
+    let node = cluster.nodes[0].clone();
+    create(&node).await;
+    insert(&node, 1).await;
+    insert(&node, 2).await;
+    let feed = node.feed("f").await.unwrap();
+    let commit = next(&feed).await;
+    for i in [1, 2] {
+        cluster.nodes[i].close().await.unwrap();
     }
+    tokio::time::sleep(Duration::from_secs(11)).await;
+    assert_eq!(feed.next(BRIEFLY).await.unwrap(), None);
+    cluster.nodes[1] = cluster.open(1).await.unwrap();
+    assert_eq!(inserted(&next(&feed).await), [2]);
+    feed.ack(commit.position).await.unwrap();
+    cluster.close().await;
+}
 
-    #[cfg(unix)]
-    #[test]
-    fn a_standby_replaces_a_killed_consumer() {
-        use crate::support::process::{Processes, serve, setup};
+#[cfg(unix)]
+#[test]
+#[ignore = "slow: waits for the consumer's lock to expire"]
+fn a_standby_replaces_a_killed_consumer() {
+    use crate::support::process::{Processes, serve, setup};
 
-        if let Some(config) = setup() {
-            let runtime = tokio::runtime::Runtime::new().unwrap();
-            let node = runtime.block_on(Node::open(config)).unwrap();
-            let mut feeds = Vec::<Feed>::new();
-            return serve(|order| {
-                runtime.block_on(async {
-                    match order {
-                        ["create"] => create(&node).await,
-                        ["insert", v] => _ = insert(&node, v.parse().unwrap()).await,
-                        ["open"] => feeds.push(node.feed("f").await.unwrap()),
-                        ["ack"] => feeds[0].ack(next(&feeds[0]).await.position).await.unwrap(),
-                        _ => return inserted(&next(&feeds[0]).await)[0].to_string(),
-                    }
-                    String::new()
-                })
-            });
-        }
-        let mut all = Processes::start("feeds::slow::a_standby_replaces_a_killed_consumer", 3);
-        for order in ["create", "insert 1", "insert 2", "open", "ack", "next"] {
-            all.members[0].as_mut().unwrap().ask(order);
-        }
-        all.members[1].as_mut().unwrap().ask("open");
-        all.kill(0);
-        assert_eq!(all.members[1].as_mut().unwrap().ask("next"), "2");
+    if let Some(config) = setup() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let node = runtime.block_on(Node::open(config)).unwrap();
+        let mut feeds = Vec::<Feed>::new();
+        return serve(|order| {
+            runtime.block_on(async {
+                match order {
+                    ["create"] => create(&node).await,
+                    ["insert", v] => _ = insert(&node, v.parse().unwrap()).await,
+                    ["open"] => feeds.push(node.feed("f").await.unwrap()),
+                    ["ack"] => feeds[0].ack(next(&feeds[0]).await.position).await.unwrap(),
+                    _ => return inserted(&next(&feeds[0]).await)[0].to_string(),
+                }
+                String::new()
+            })
+        });
     }
+    let mut all = Processes::start("feeds::a_standby_replaces_a_killed_consumer", 3);
+    for order in ["create", "insert 1", "insert 2", "open", "ack", "next"] {
+        all.members[0].as_mut().unwrap().ask(order);
+    }
+    all.members[1].as_mut().unwrap().ask("open");
+    all.kill(0);
+    assert_eq!(all.members[1].as_mut().unwrap().ask("next"), "2");
 }

@@ -228,6 +228,7 @@ async fn any_node_but_the_last_voter_can_leave() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn the_voter_policy_maintains_the_number_of_voters() {
     let mut cluster = Cluster::start_with(|config| config.voters(3)).await;
     let joins = [cluster.addresses[0].as_str()];
@@ -263,6 +264,7 @@ async fn the_voter_policy_maintains_the_number_of_voters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn the_voter_policy_can_remove_long_unreachable_members() {
     let cluster = Cluster::start_with(|config| config.voters(3)).await;
     let joins = [cluster.addresses[0].as_str()];

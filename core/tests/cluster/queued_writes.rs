@@ -33,6 +33,7 @@ async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn queued_writes_arrive_once_and_in_order_while_leadership_moves() {
     let dir = tempfile::tempdir().unwrap();
     let mut proxies = Vec::<Proxy>::new();

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Consistency, Error, Node, SessionOptions, Statement, WriteOptions};
+use quorumlite::{
+    Config, Consistency, Error, ErrorKind, Node, SessionOptions, Statement, WriteOptions,
+};
 
 use crate::support::sessions::{connect, run};
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
@@ -126,19 +128,14 @@ async fn many_writes_that_expire_behind_a_transaction_share_few_entries() {
     cluster.close().await;
 }
 
-mod slow {
-    use quorumlite::ErrorKind;
-
-    use super::*;
-
-    /// The follower sends the write again after 5 s, and that copy waits behind the first.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_runaway_write_that_is_forwarded_twice_reports_a_timeout() {
-        let cluster = Cluster::start().await;
-        cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
-        let error = run_away(&cluster.nodes[1], Duration::from_secs(8)).await;
-        assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
-        assert_eq!(count(&cluster.nodes[0]).await, 0);
-        cluster.close().await;
-    }
+/// The follower sends the write again after 5 s, and that copy waits behind the first.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_runaway_write_that_is_forwarded_twice_reports_a_timeout() {
+    let cluster = Cluster::start().await;
+    cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let error = run_away(&cluster.nodes[1], Duration::from_secs(8)).await;
+    assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
+    assert_eq!(count(&cluster.nodes[0]).await, 0);
+    cluster.close().await;
 }

@@ -75,6 +75,7 @@ async fn sent(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_backup_file_is_replaced_atomically() {
     let dir = temporary();
     let node = filled(5, |config| config).await;
@@ -100,6 +101,7 @@ async fn a_backup_file_is_replaced_atomically() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_load_is_atomic() {
     let dir = temporary();
     let beside = temporary();
@@ -130,6 +132,7 @@ async fn a_load_is_atomic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_store_restores_everything_reported_as_uploaded() {
     let store = temporary();
     let watch = Watch::new(store.path());
@@ -156,6 +159,7 @@ async fn a_store_restores_everything_reported_as_uploaded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn an_interrupted_restore_is_never_treated_as_complete() {
     let store = temporary();
     let dir = temporary();

@@ -191,6 +191,7 @@ async fn verify_cluster(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_cluster_loses_nothing_wherever_its_power_fails() {
     let seed = seed();
     let dir = temporary();
@@ -259,6 +260,7 @@ fn copy_directory(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_recovery_may_be_interrupted_anywhere() {
     let seed = seed();
     let cluster = Cluster::start().await;

@@ -156,11 +156,13 @@ async fn a_device_with_a_token_reads_offline_after_a_sample_of_power_cuts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn a_device_with_a_token_reads_offline_after_every_power_cut() {
     cut_power(true, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn a_replica_without_a_token_reads_offline_after_every_power_cut() {
     cut_power(false, 1).await;
 }

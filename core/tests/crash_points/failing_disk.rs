@@ -201,6 +201,7 @@ fn chosen(seed: u64, end: usize) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_failed_sync_stops_the_node_and_loses_nothing() {
     let seed = seed();
     let (_, syncs) = counts().await;
@@ -208,6 +209,7 @@ async fn a_failed_sync_stops_the_node_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn an_input_output_error_stops_the_node_and_loses_nothing() {
     let seed = seed();
     let (calls, _) = counts().await;
@@ -215,6 +217,7 @@ async fn an_input_output_error_stops_the_node_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn a_full_disk_pauses_the_node_and_loses_nothing() {
     let seed = seed();
     let (calls, _) = counts().await;

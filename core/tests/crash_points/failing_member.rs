@@ -137,6 +137,7 @@ fn empty(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn the_cluster_continues_without_a_member_whose_disk_fails() {
     let seed = seed();
     let rounds = 1 + number("QUORUMLITE_FAULT_ROUNDS").unwrap_or(0);

@@ -18,6 +18,7 @@ fn owner(dir: &Path) -> Option<[u8; 16]> {
 }
 
 #[test]
+#[ignore = "slow: injects many faults"]
 fn the_state_that_a_start_finds_is_durable() {
     let dir = temporary();
     assert_eq!(owner(dir.path()), None);

@@ -159,6 +159,7 @@ async fn reopen(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
     cut_power(1).await;
 }

@@ -47,6 +47,7 @@ async fn rows_after_power_cut(watch: Watch) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn a_recovery_syncs_the_files_before_it_purges_the_log() {
     let dir = temporary();
     let watch = kill_with_short_log(dir.path()).await;
@@ -55,6 +56,7 @@ async fn a_recovery_syncs_the_files_before_it_purges_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn a_start_syncs_the_files_before_it_purges_the_log() {
     let dir = temporary();
     let watch = kill_with_short_log(dir.path()).await;

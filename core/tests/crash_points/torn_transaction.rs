@@ -120,6 +120,7 @@ async fn overwrite_and_verify(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: injects many faults"]
 async fn writes_after_a_torn_transaction_are_intact() {
     let dir = temporary();
     let watch = Watch::new(dir.path());

@@ -321,6 +321,7 @@ fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
 
 /// Simulate a double close in the application.
 #[test]
+#[ignore = "slow: injects many faults"]
 fn a_redirected_descriptor_loses_no_data() {
     run_in_subprocess("files::a_redirected_descriptor_loses_no_data", || {
         let runtime = runtime();

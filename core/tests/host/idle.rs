@@ -53,6 +53,7 @@ async fn wake_ups() -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn idle_nodes_seldom_wake_up() {
     if ran_in_subprocess("idle::idle_nodes_seldom_wake_up") {
         return;
@@ -83,6 +84,7 @@ fn resident() -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn an_idle_node_takes_little_memory() {
     if ran_in_subprocess("idle::an_idle_node_takes_little_memory") {
         return;

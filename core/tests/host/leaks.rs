@@ -68,6 +68,7 @@ impl LeakCheck {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn memory_and_descriptors_do_not_leak() {
     if ran_in_subprocess("leaks::memory_and_descriptors_do_not_leak") {
         return;
@@ -145,6 +146,7 @@ async fn a_closed_node_holds_no_file_while_its_handles_live() {
 
 /// Their callers are aborted during or between statements. They must not leak memory or block checkpoints or writes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn abandoned_transactions_leave_nothing_behind() {
     const CONCURRENCY: usize = 20;
     if ran_in_subprocess("leaks::abandoned_transactions_leave_nothing_behind") {

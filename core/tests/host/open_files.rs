@@ -41,6 +41,7 @@ async fn use_it(config: Config) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn descriptor_exhaustion_is_always_reported_as_such() {
     if ran_in_subprocess("open_files::descriptor_exhaustion_is_always_reported_as_such") {
         return;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value as Json;
 
 use crate::split;
+use crate::support::sql_logic;
 
 /// The tables used by the statements below and by [`crate::nest`].
 pub const SCHEMA: &[&str] = &[
@@ -93,11 +94,8 @@ pub struct Seeds(Vec<Vec<String>>);
 impl Seeds {
     pub fn load() -> Seeds {
         let mut lists = vec![OWN.iter().map(|sql| sql.to_string()).collect()];
-        match folder() {
-            Some(root) => lists.extend(files(&root).iter().map(|file| statements_of(file))),
-            None => {
-                println!("no SQL logic tests beside the repository: only this test's own seeds")
-            }
+        if let Some(root) = sql_logic::folder("fuzzing with statements from the SQL logic tests") {
+            lists.extend(files(&root).iter().map(|file| statements_of(file)));
         }
         lists.retain(|list| !list.is_empty());
         Seeds(lists)
@@ -106,18 +104,6 @@ impl Seeds {
     pub fn lists(&self) -> &[Vec<String>] {
         &self.0
     }
-}
-
-fn folder() -> Option<PathBuf> {
-    let given = std::env::var_os("QUORUMLITE_SQLLOGICTEST").map(PathBuf::from);
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/sqllogictest");
-    let root = Some(given.unwrap_or(beside)).filter(|root| root.is_dir());
-    if root.is_none() {
-        quorumlite_base::testing::report_skipped(
-            "fuzzing with statements from the SQL logic tests",
-        );
-    }
-    root
 }
 
 fn files(root: &Path) -> Vec<PathBuf> {

@@ -77,21 +77,25 @@ async fn assert_progress_at(round_trip_ms: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn one_millisecond() {
     assert_progress_at(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn fifty_milliseconds() {
     assert_progress_at(50).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_hundred_and_fifty_milliseconds() {
     assert_progress_at(150).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn four_hundred_milliseconds() {
     assert_progress_at(400).await;
 }

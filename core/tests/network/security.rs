@@ -432,6 +432,7 @@ async fn every_invalid_option_is_refused_with_advice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn the_secret_is_rotated_by_rolling_restarts() {
     let mut cluster = Cluster::start().await;
     for (secret, accepted) in [(SECRET, Some("new")), ("new", Some(SECRET)), ("new", None)] {

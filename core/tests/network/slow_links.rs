@@ -13,6 +13,7 @@ const RATE: u32 = 1_000_000;
 
 /// The transfer takes longer than a follower's normal response timeout.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_large_write_reaches_nodes_behind_a_slow_link() {
     let dir = tempfile::tempdir().unwrap();
     let mut proxies = Vec::<Proxy>::new();
@@ -40,6 +41,7 @@ async fn a_large_write_reaches_nodes_behind_a_slow_link() {
 
 /// 160 kbit/s: the snapshot takes longer than the normal response timeout.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("before.db");
@@ -66,6 +68,7 @@ async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn log_retention_for_a_slow_member_is_bounded() {
     const LOG_BYTES: u64 = 1 << 20;
     const VALUE: u64 = 200_000;
@@ -103,6 +106,7 @@ async fn log_retention_for_a_slow_member_is_bounded() {
 
 /// 80 kbit/s: sending the first entry takes minutes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_purge_does_not_wait_for_entries_in_flight_to_a_lagging_member() {
     let dir = tempfile::tempdir().unwrap();
     let [first, listen] = [free_address(), free_address()];

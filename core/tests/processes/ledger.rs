@@ -120,14 +120,14 @@ async fn survives(kills: usize) {
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 }
 
-mod slow {
-    #[tokio::test(flavor = "multi_thread")]
-    async fn nothing_is_lost_or_doubled_in_20_kills() {
-        super::survives(20).await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn nothing_is_lost_or_doubled_in_20_kills() {
+    survives(20).await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn nothing_is_lost_or_doubled_in_500_kills() {
-        super::survives(500).await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn nothing_is_lost_or_doubled_in_500_kills() {
+    survives(500).await;
 }

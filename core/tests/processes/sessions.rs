@@ -1,8 +1,10 @@
 //! Sessions and transactions in a client, and across a change of the owner.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorumlite::{ErrorKind, Node, Session, TransactionOptions, Value};
+use quorumlite::{ErrorKind, Node, Result, Session, Statement, TransactionOptions, Value};
 use tempfile::TempDir;
 
 use crate::common::sessions::{connect, fails, number, run, spawn_waiter, text};
@@ -195,103 +197,96 @@ async fn a_dropped_statement_frees_the_write_lock_without_another_call() {
     node.close().await.unwrap();
 }
 
-mod slow {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use quorumlite::{Result, Statement};
-
-    use super::*;
-
-    /// Inserts `value` in one of several ways, and returns its rowid.
-    async fn insert(node: &Node, session: &Session, way: i64, value: i64) -> Result<i64> {
-        let sql = format!("INSERT INTO t(v) VALUES ({value})");
-        let with_function = format!("INSERT INTO t(v) VALUES (twice({value}) / 2)");
-        let statements = match way {
-            0 => vec![sql.as_str()],
-            1 => vec![with_function.as_str()],
-            2 => vec!["BEGIN IMMEDIATE", sql.as_str(), "COMMIT"],
-            3 => vec!["BEGIN CONCURRENT", sql.as_str(), "COMMIT"],
-            4 => vec!["SAVEPOINT a", sql.as_str(), "RELEASE a"],
-            _ => {
-                let transaction = node.begin(TransactionOptions::default())?;
-                let inserted = transaction.execute(sql, ()).await?;
-                transaction.commit().await?;
-                return Ok(inserted.last_insert_rowid());
-            }
-        };
-        for sql in statements {
-            session.execute(sql, ()).await?;
+/// Inserts `value` in one of several ways, and returns its rowid.
+async fn insert(node: &Node, session: &Session, way: i64, value: i64) -> Result<i64> {
+    let sql = format!("INSERT INTO t(v) VALUES ({value})");
+    let with_function = format!("INSERT INTO t(v) VALUES (twice({value}) / 2)");
+    let statements = match way {
+        0 => vec![sql.as_str()],
+        1 => vec![with_function.as_str()],
+        2 => vec!["BEGIN IMMEDIATE", sql.as_str(), "COMMIT"],
+        3 => vec!["BEGIN CONCURRENT", sql.as_str(), "COMMIT"],
+        4 => vec!["SAVEPOINT a", sql.as_str(), "RELEASE a"],
+        _ => {
+            let transaction = node.begin(TransactionOptions::default())?;
+            let inserted = transaction.execute(sql, ()).await?;
+            transaction.commit().await?;
+            return Ok(inserted.last_insert_rowid());
         }
-        Ok(session.last_insert_rowid())
+    };
+    for sql in statements {
+        session.execute(sql, ()).await?;
     }
+    Ok(session.last_insert_rowid())
+}
 
-    /// Returns the rows that were acknowledged. A repeated insert would violate the constraint.
-    async fn insert_until(stop: Arc<AtomicBool>, node: Node, way: i64) -> Vec<(i64, i64)> {
-        let session = connect(&node).await;
-        let mut rows = Vec::new();
-        define_twice(&session).await;
-        while !stop.load(Ordering::Relaxed) {
-            let value = 10 * rows.len() as i64 + way;
-            match insert(&node, &session, way, value).await {
-                Ok(rowid) => rows.push((rowid, value)),
-                Err(error) => {
-                    assert!(way >= 2 && error.kind() == ErrorKind::Conflict, "{way}: {error:?}")
-                }
-            }
-            if session.in_transaction() {
-                run(&session, "ROLLBACK").await;
+/// Returns the rows that were acknowledged. A repeated insert would violate the constraint.
+async fn insert_until(stop: Arc<AtomicBool>, node: Node, way: i64) -> Vec<(i64, i64)> {
+    let session = connect(&node).await;
+    let mut rows = Vec::new();
+    define_twice(&session).await;
+    while !stop.load(Ordering::Relaxed) {
+        let value = 10 * rows.len() as i64 + way;
+        match insert(&node, &session, way, value).await {
+            Ok(rowid) => rows.push((rowid, value)),
+            Err(error) => {
+                assert!(way >= 2 && error.kind() == ErrorKind::Conflict, "{way}: {error:?}")
             }
         }
-        assert!(!rows.is_empty(), "{way}");
-        rows
+        if session.in_transaction() {
+            run(&session, "ROLLBACK").await;
+        }
     }
+    assert!(!rows.is_empty(), "{way}");
+    rows
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn commits_and_autocommits_apply_exactly_once_across_kills() {
-        let (dir, mut owner, node) = owner_and_client(false).await;
-        let stop = Arc::new(AtomicBool::new(false));
-        let writers: Vec<_> =
-            (0..6).map(|way| tokio::spawn(insert_until(stop.clone(), node.clone(), way))).collect();
-        for _ in 0..20 {
-            tokio::time::sleep(Duration::from_millis(150)).await;
-            owner = replace(&dir, owner);
-            node.query("SELECT 1", ()).await.unwrap();
-        }
-        stop.store(true, Ordering::Relaxed);
-        let mut acknowledged = Vec::new();
-        for writer in writers {
-            acknowledged.extend(writer.await.unwrap());
-        }
-        acknowledged.sort_unstable();
-        let rows = node.query("SELECT id, v FROM t ORDER BY id", ()).await.unwrap();
-        let stored = rows.iter().map(|row| (row[0].as_i64().unwrap(), row[1].as_i64().unwrap()));
-        assert_eq!(stored.collect::<Vec<_>>(), acknowledged);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn commits_and_autocommits_apply_exactly_once_across_kills() {
+    let (dir, mut owner, node) = owner_and_client(false).await;
+    let stop = Arc::new(AtomicBool::new(false));
+    let writers: Vec<_> =
+        (0..6).map(|way| tokio::spawn(insert_until(stop.clone(), node.clone(), way))).collect();
+    for _ in 0..20 {
+        tokio::time::sleep(Duration::from_millis(150)).await;
+        owner = replace(&dir, owner);
+        node.query("SELECT 1", ()).await.unwrap();
     }
+    stop.store(true, Ordering::Relaxed);
+    let mut acknowledged = Vec::new();
+    for writer in writers {
+        acknowledged.extend(writer.await.unwrap());
+    }
+    acknowledged.sort_unstable();
+    let rows = node.query("SELECT id, v FROM t ORDER BY id", ()).await.unwrap();
+    let stored = rows.iter().map(|row| (row[0].as_i64().unwrap(), row[1].as_i64().unwrap()));
+    assert_eq!(stored.collect::<Vec<_>>(), acknowledged);
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_batch_beyond_the_size_of_a_write_is_atomic() {
-        let (_dir, _owner, node) = owner_and_client(false).await;
-        // The 71st statement repeats the first.
-        let batch = |len: i64| -> Vec<Statement> {
-            let sql = "INSERT INTO t(v) VALUES (? + length(?))";
-            let params = |i: i64| [Value::Integer(i % 70), Value::from(vec![0_u8; 1 << 20])];
-            (0..len).map(|i| Statement::new(sql, params(i))).collect()
-        };
-        let session = connect(&node).await;
-        let mut errors = vec![session.execute_batch(batch(71)).await.unwrap_err()];
-        run(&session, "BEGIN").await;
-        errors.push(session.execute_batch(batch(71)).await.unwrap_err());
-        run(&session, "COMMIT").await;
-        let options = TransactionOptions { long_running: true, ..TransactionOptions::default() };
-        let transaction = node.begin(options).unwrap();
-        errors.push(transaction.execute_batch(batch(71)).await.unwrap_err());
-        transaction.commit().await.unwrap();
-        for error in errors {
-            assert!(error.message().starts_with("statement 71: UNIQUE"), "{error}");
-        }
-        assert_eq!(number(&session, "SELECT count(*) FROM t").await, 0);
-        assert_eq!(session.execute_batch(batch(70)).await.unwrap().len(), 70);
-        assert_eq!(number(&session, "SELECT count(*) FROM t").await, 70);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_batch_beyond_the_size_of_a_write_is_atomic() {
+    let (_dir, _owner, node) = owner_and_client(false).await;
+    // The 71st statement repeats the first.
+    let batch = |len: i64| -> Vec<Statement> {
+        let sql = "INSERT INTO t(v) VALUES (? + length(?))";
+        let params = |i: i64| [Value::Integer(i % 70), Value::from(vec![0_u8; 1 << 20])];
+        (0..len).map(|i| Statement::new(sql, params(i))).collect()
+    };
+    let session = connect(&node).await;
+    let mut errors = vec![session.execute_batch(batch(71)).await.unwrap_err()];
+    run(&session, "BEGIN").await;
+    errors.push(session.execute_batch(batch(71)).await.unwrap_err());
+    run(&session, "COMMIT").await;
+    let options = TransactionOptions { long_running: true, ..TransactionOptions::default() };
+    let transaction = node.begin(options).unwrap();
+    errors.push(transaction.execute_batch(batch(71)).await.unwrap_err());
+    transaction.commit().await.unwrap();
+    for error in errors {
+        assert!(error.message().starts_with("statement 71: UNIQUE"), "{error}");
     }
+    assert_eq!(number(&session, "SELECT count(*) FROM t").await, 0);
+    assert_eq!(session.execute_batch(batch(70)).await.unwrap().len(), 70);
+    assert_eq!(number(&session, "SELECT count(*) FROM t").await, 70);
 }

@@ -131,26 +131,23 @@ async fn a_cancelled_call_neither_loses_a_result_nor_keeps_an_old_one() {
     node.close().await.unwrap();
 }
 
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_client_renews_its_lock_before_and_after_a_takeover() {
-        let dir = tempfile::tempdir().unwrap();
-        let ttl = Duration::from_secs(4);
-        let owner = Child::open(dir.path());
-        let node = Node::open(config(dir.path())).await.unwrap();
-        let lock = node.lock("job", LockOptions { ttl: Some(ttl), timeout: None }).await.unwrap();
-        let assert_renewed = async || {
-            tokio::time::sleep(ttl * 5 / 4).await;
-            assert!(lock.is_held());
-            assert!(node.try_lock("job", LockOptions::default()).await.unwrap().is_none());
-        };
-        assert_renewed().await;
-        owner.kill();
-        assert_renewed().await;
-        node.close().await.unwrap();
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_client_renews_its_lock_before_and_after_a_takeover() {
+    let dir = tempfile::tempdir().unwrap();
+    let ttl = Duration::from_secs(4);
+    let owner = Child::open(dir.path());
+    let node = Node::open(config(dir.path())).await.unwrap();
+    let lock = node.lock("job", LockOptions { ttl: Some(ttl), timeout: None }).await.unwrap();
+    let assert_renewed = async || {
+        tokio::time::sleep(ttl * 5 / 4).await;
+        assert!(lock.is_held());
+        assert!(node.try_lock("job", LockOptions::default()).await.unwrap().is_none());
+    };
+    assert_renewed().await;
+    owner.kill();
+    assert_renewed().await;
+    node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

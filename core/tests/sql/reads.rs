@@ -250,6 +250,7 @@ async fn sum(stream: &RowStream, max: usize) -> Result<(i64, i64), Error> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: exhausts a limit"]
 async fn a_stream_exceeds_the_result_limit_in_little_memory() {
     if ran_in_subprocess("reads::a_stream_exceeds_the_result_limit_in_little_memory") {
         return;

@@ -3,6 +3,7 @@
 use std::io::Cursor;
 
 use quorumlite::{Config, Node, ScriptSummary, WriteOptions};
+use quorumlite_base::testing::report_missing_data;
 
 use crate::support::{Cluster, equal_content, integer};
 
@@ -120,7 +121,10 @@ async fn a_dump_of_sqlite3_loads_unchanged() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs QUORUMLITE_SCRIPTS, a folder with scripts"]
 async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
-    let folder = std::env::var("QUORUMLITE_SCRIPTS").expect("QUORUMLITE_SCRIPTS names a folder");
+    let Some(folder) = std::env::var_os("QUORUMLITE_SCRIPTS") else {
+        report_missing_data("a folder of scripts (QUORUMLITE_SCRIPTS is not set)");
+        return;
+    };
     let mut scripts = Vec::new();
     let mut folders = vec![std::path::PathBuf::from(folder)];
     while let Some(folder) = folders.pop() {

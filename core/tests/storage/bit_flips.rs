@@ -90,30 +90,28 @@ async fn a_damaged_log_is_kept_until_a_quorum_answers_without_it() {
     cluster.close().await;
 }
 
-mod slow {
-    use super::*;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_thousand_flips() {
+    survive_flips(1000).await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_thousand_flips() {
-        survive_flips(1000).await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
-        let mut cluster = Cluster::start().await;
-        cluster.nodes[2].close().await.unwrap();
-        cluster.nodes[0].execute("CREATE TABLE needle(v)", ()).await.unwrap();
-        // A restart empties the log's cache.
-        cluster.nodes[0].close().await.unwrap();
-        cluster.nodes[0] = cluster.open(0).await.unwrap();
-        cluster.nodes[0].transfer_leadership("n1", None).await.unwrap();
-        let segment = newest(&cluster.data_dir(0).join("log"), ".log");
-        let at = fs::read(&segment).unwrap().windows(6).position(|bytes| bytes == b"needle");
-        flip(&segment, |_| at.unwrap() * 8);
-        cluster.nodes[2] = cluster.open(2).await.unwrap();
-        equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-        eventually("the segment is deleted", || async { (!segment.exists()).then_some(()) }).await;
-        cluster.nodes[0].execute("INSERT INTO needle VALUES (1)", ()).await.unwrap();
-        cluster.close().await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_leader_sends_a_snapshot_instead_of_a_damaged_entry() {
+    let mut cluster = Cluster::start().await;
+    cluster.nodes[2].close().await.unwrap();
+    cluster.nodes[0].execute("CREATE TABLE needle(v)", ()).await.unwrap();
+    // A restart empties the log's cache.
+    cluster.nodes[0].close().await.unwrap();
+    cluster.nodes[0] = cluster.open(0).await.unwrap();
+    cluster.nodes[0].transfer_leadership("n1", None).await.unwrap();
+    let segment = newest(&cluster.data_dir(0).join("log"), ".log");
+    let at = fs::read(&segment).unwrap().windows(6).position(|bytes| bytes == b"needle");
+    flip(&segment, |_| at.unwrap() * 8);
+    cluster.nodes[2] = cluster.open(2).await.unwrap();
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    eventually("the segment is deleted", || async { (!segment.exists()).then_some(()) }).await;
+    cluster.nodes[0].execute("INSERT INTO needle VALUES (1)", ()).await.unwrap();
+    cluster.close().await;
 }

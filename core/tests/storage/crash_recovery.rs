@@ -240,6 +240,7 @@ impl Trio {
 }
 
 #[test]
+#[ignore = "slow: injects many faults"]
 fn acknowledged_writes_survive_repeated_leader_kills() {
     let kills =
         std::env::var("QUORUMLITE_KILLS").ok().and_then(|k| k.parse().ok()).unwrap_or(KILLS);

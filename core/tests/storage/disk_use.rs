@@ -91,6 +91,7 @@ async fn rewrite(node: &Node, bytes: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: exhausts a limit"]
 async fn short_reads_that_never_pause_do_not_let_the_wal_grow() {
     let dir = temporary();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.expect("it opens");
@@ -112,6 +113,7 @@ async fn short_reads_that_never_pause_do_not_let_the_wal_grow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: exhausts a limit"]
 async fn a_stream_keeps_its_snapshot_and_the_wal_shrinks_after_it() {
     let dir = temporary();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.expect("it opens");
@@ -133,6 +135,7 @@ async fn a_stream_keeps_its_snapshot_and_the_wal_shrinks_after_it() {
 /// With default options, the disk overhead is at most 64 MB whenever writes pause.
 /// `QUORUMLITE_DISK_MEGABYTES` writes more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: exhausts a limit"]
 async fn log_and_write_ahead_log_use_bounded_space() {
     const BOUND: u64 = 64_000_000;
     /// The amount between pauses is not a multiple of the log or segment size.
@@ -188,6 +191,7 @@ fn append_and_truncate(dir: &Path, count: u64, bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: exhausts a limit"]
 async fn truncated_entries_do_not_keep_their_space_in_the_log() {
     // Entries that have segments of their own, and entries that share them.
     for (count, bytes) in [(3, 1_000_000), (60, 50_000)] {

@@ -170,6 +170,10 @@ async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "changes the repository: make upgrade-fixtures"]
 async fn write() {
+    // `cargo test -- --ignored`, which runs the slow tests, must not replace a release's fixtures.
+    if std::env::var_os("QUORUMLITE_WRITE_FIXTURES").is_none() {
+        return;
+    }
     let temporary = tempfile::tempdir().unwrap();
     write_standalone(temporary.path()).await;
     write_member_and_device(temporary.path()).await;

@@ -6,11 +6,15 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use quorumlite::{BackupOptions, Config, Consistency, Error, Node, SessionOptions, params};
 
+use crate::support::process::{Processes, serve, setup};
 use crate::support::small_disk::SmallDisk;
-use crate::support::{equal_content, eventually, free_address, integer, member, query};
+use crate::support::{
+    TEST_TIMEOUT, equal_content, eventually, eventually_sync, free_address, integer, member, query,
+};
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, x)";
 
@@ -272,120 +276,112 @@ async fn update_that_fits_nowhere(megabytes: &[u32]) {
     close(&nodes).await;
 }
 
-mod slow {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::support::process::{Processes, serve, setup};
-    use crate::support::{TEST_TIMEOUT, eventually_sync};
-
-    #[test]
-    fn outbox_writes_that_generate_large_rows_wait_for_space() {
-        const TEST: &str = "full_disk::slow::outbox_writes_that_generate_large_rows_wait_for_space";
-        if let Some(config) = setup() {
-            let runtime = tokio::runtime::Runtime::new().unwrap();
-            let node = runtime.block_on(Node::open(config)).unwrap();
-            return serve(|order| runtime.block_on(use_outbox(&node, order)));
-        }
-        let mut all = Processes::prepare(TEST, 3);
-        let mount = |name| SmallDisk::mount(all.dir.path().join(name), 16);
-        let Some(disks) = ["n1", "n2", "n3"].map(mount).into_iter().collect::<Option<Vec<_>>>()
-        else {
-            return;
-        };
-        for i in 0..3 {
-            all.open(i);
-        }
-        let ask = |all: &mut Processes, order| all.members[2].as_mut().unwrap().ask(order);
-        ask(&mut all, "add");
-        // The writes before the first large one fit.
-        eventually_sync("a large write waits", || {
-            let counts = ask(&mut all, "count");
-            assert!(counts.ends_with(" 0 rejected"), "{counts}");
-            (counts.starts_with("191 pending") && ask(&mut all, "flush").contains("SQLITE_FULL"))
-                .then_some(())
-        });
-        // Each attempt pauses all writers.
-        eventually_sync("flushing causes no attempts", || {
-            let before = ask(&mut all, "index");
-            (0..15).for_each(|_| _ = ask(&mut all, "flush"));
-            (ask(&mut all, "index") == before).then_some(())
-        });
-        all.kill(2);
-        for disk in disks.iter() {
-            disk.set("size=200m", 0).unwrap();
-        }
-        all.open(2);
-        assert_eq!(ask(&mut all, "finish"), "200 rows in order");
-        assert_eq!(ask(&mut all, "count"), "0 pending, 0 rejected");
+#[test]
+#[ignore = "slow"]
+fn outbox_writes_that_generate_large_rows_wait_for_space() {
+    const TEST: &str = "full_disk::outbox_writes_that_generate_large_rows_wait_for_space";
+    if let Some(config) = setup() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let node = runtime.block_on(Node::open(config)).unwrap();
+        return serve(|order| runtime.block_on(use_outbox(&node, order)));
     }
+    let mut all = Processes::prepare(TEST, 3);
+    let mount = |name| SmallDisk::mount(all.dir.path().join(name), 16);
+    let Some(disks) = ["n1", "n2", "n3"].map(mount).into_iter().collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    for i in 0..3 {
+        all.open(i);
+    }
+    let ask = |all: &mut Processes, order| all.members[2].as_mut().unwrap().ask(order);
+    ask(&mut all, "add");
+    // The writes before the first large one fit.
+    eventually_sync("a large write waits", || {
+        let counts = ask(&mut all, "count");
+        assert!(counts.ends_with(" 0 rejected"), "{counts}");
+        (counts.starts_with("191 pending") && ask(&mut all, "flush").contains("SQLITE_FULL"))
+            .then_some(())
+    });
+    // Each attempt pauses all writers.
+    eventually_sync("flushing causes no attempts", || {
+        let before = ask(&mut all, "index");
+        (0..15).for_each(|_| _ = ask(&mut all, "flush"));
+        (ask(&mut all, "index") == before).then_some(())
+    });
+    all.kill(2);
+    for disk in disks.iter() {
+        disk.set("size=200m", 0).unwrap();
+    }
+    all.open(2);
+    assert_eq!(ask(&mut all, "finish"), "200 rows in order");
+    assert_eq!(ask(&mut all, "count"), "0 pending, 0 rejected");
+}
 
-    async fn use_outbox(node: &Node, order: &[&str]) -> String {
-        let outbox = node.outbox();
-        match order {
-            ["add"] => {
-                node.execute(CREATE, ()).await.unwrap();
-                // The write lock holds the outbox back, so that the writes are sent as one group.
-                let session = node.session(SessionOptions::default()).unwrap();
-                session.execute("BEGIN IMMEDIATE", ()).await.unwrap();
-                for i in 1..=200 {
-                    let bytes = if i % 100 == 10 { 15_000_000 } else { 10 };
-                    let sql = "INSERT INTO t(x) VALUES (? || zeroblob(?))";
-                    outbox.add(sql, params![format!("{i} "), bytes]).await.unwrap();
-                }
-                session.execute("ROLLBACK", ()).await.unwrap();
-                String::new()
+async fn use_outbox(node: &Node, order: &[&str]) -> String {
+    let outbox = node.outbox();
+    match order {
+        ["add"] => {
+            node.execute(CREATE, ()).await.unwrap();
+            // The write lock holds the outbox back, so that the writes are sent as one group.
+            let session = node.session(SessionOptions::default()).unwrap();
+            session.execute("BEGIN IMMEDIATE", ()).await.unwrap();
+            for i in 1..=200 {
+                let bytes = if i % 100 == 10 { 15_000_000 } else { 10 };
+                let sql = "INSERT INTO t(x) VALUES (? || zeroblob(?))";
+                outbox.add(sql, params![format!("{i} "), bytes]).await.unwrap();
             }
-            ["count"] => {
-                let pending = outbox.pending().await.unwrap().len();
-                format!("{pending} pending, {} rejected", outbox.rejected().await.unwrap().len())
-            }
-            ["index"] => node.status().unwrap().last_log_index.to_string(),
-            ["flush"] => {
-                outbox.flush(Some(Duration::from_millis(100))).await.unwrap_err().to_string()
-            }
-            _ => {
-                outbox.flush(Some(TEST_TIMEOUT)).await.unwrap();
-                let sql = "SELECT count(*) FROM t WHERE CAST(x AS INTEGER) = id";
-                format!("{} rows in order", integer(&node.query(sql, ()).await.unwrap()))
-            }
+            session.execute("ROLLBACK", ()).await.unwrap();
+            String::new()
+        }
+        ["count"] => {
+            let pending = outbox.pending().await.unwrap().len();
+            format!("{pending} pending, {} rejected", outbox.rejected().await.unwrap().len())
+        }
+        ["index"] => node.status().unwrap().last_log_index.to_string(),
+        ["flush"] => outbox.flush(Some(Duration::from_millis(100))).await.unwrap_err().to_string(),
+        _ => {
+            outbox.flush(Some(TEST_TIMEOUT)).await.unwrap();
+            let sql = "SELECT count(*) FROM t WHERE CAST(x AS INTEGER) = id";
+            format!("{} rows in order", integer(&node.query(sql, ()).await.unwrap()))
         }
     }
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn updating_32_mb_on_disks_of_60_mb_fails_alone() {
-        update_that_fits_nowhere(&[60]).await;
-        update_that_fits_nowhere(&[60; 3]).await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn updating_32_mb_on_disks_of_60_mb_fails_alone() {
+    update_that_fits_nowhere(&[60]).await;
+    update_that_fits_nowhere(&[60; 3]).await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_leader_that_runs_out_alone_pauses_and_resumes() {
-        let dir = tempfile::tempdir().unwrap();
-        let Some((disks, _, nodes)) = cluster(dir.path(), &[12, 200, 200]).await else { return };
-        let sql = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 150) \
-                   INSERT INTO t(x) SELECT zeroblob(100000) FROM n";
-        assert_eq!(nodes[1].execute(sql, ()).await.unwrap().rows_affected, 150);
-        insert(&nodes[0]).await.unwrap();
-        let paused = nodes[0].status().unwrap();
-        assert_eq!(paused.state, "follower");
-        assert!(paused.space_warning.unwrap().contains("paused"));
-        let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
-        assert_eq!(integer(&stale.unwrap()), 0);
-        let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
-        assert_eq!(integer(&forwarded.unwrap()), 151);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_leader_that_runs_out_alone_pauses_and_resumes() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((disks, _, nodes)) = cluster(dir.path(), &[12, 200, 200]).await else { return };
+    let sql = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 150) \
+               INSERT INTO t(x) SELECT zeroblob(100000) FROM n";
+    assert_eq!(nodes[1].execute(sql, ()).await.unwrap().rows_affected, 150);
+    insert(&nodes[0]).await.unwrap();
+    let paused = nodes[0].status().unwrap();
+    assert_eq!(paused.state, "follower");
+    assert!(paused.space_warning.unwrap().contains("paused"));
+    let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
+    assert_eq!(integer(&stale.unwrap()), 0);
+    let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
+    assert_eq!(integer(&forwarded.unwrap()), 151);
 
-        // A transaction on the paused node waits without blocking the other writers.
-        let session = nodes[0].session(SessionOptions::default()).unwrap();
-        let others = async {
-            for node in nodes.iter().cycle().take(30) {
-                node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
-            }
-            disks[0].set("size=200m", 0).unwrap();
-        };
-        tokio::join!(session.execute("BEGIN IMMEDIATE", ()), others).0.unwrap();
-        session.execute("ROLLBACK", ()).await.unwrap();
-        assert_rows(&nodes[0], 151).await;
-        assert_eq!(nodes[0].status().unwrap().not_serving, None);
-        close(&nodes).await;
-    }
+    // A transaction on the paused node waits without blocking the other writers.
+    let session = nodes[0].session(SessionOptions::default()).unwrap();
+    let others = async {
+        for node in nodes.iter().cycle().take(30) {
+            node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
+        }
+        disks[0].set("size=200m", 0).unwrap();
+    };
+    tokio::join!(session.execute("BEGIN IMMEDIATE", ()), others).0.unwrap();
+    session.execute("ROLLBACK", ()).await.unwrap();
+    assert_rows(&nodes[0], 151).await;
+    assert_eq!(nodes[0].status().unwrap().not_serving, None);
+    close(&nodes).await;
 }

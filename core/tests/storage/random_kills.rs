@@ -221,6 +221,7 @@ fn kills() -> usize {
 const CHECK_EVERY: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
     let kills = kills();
     let mut random = Random::new();
@@ -255,6 +256,7 @@ async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: injects many faults"]
 async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
     let kills = kills();
     let mut random = Random::new();

@@ -132,6 +132,7 @@ async fn a_follower_that_missed_the_purge_receives_a_snapshot_during_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: exhausts a limit"]
 async fn a_follower_with_an_old_copy_receives_only_what_differs() {
     let mut cluster = Cluster::start_with(small_log).await;
     let fill = "CREATE TABLE t AS WITH RECURSIVE n(i) AS \

@@ -24,6 +24,7 @@ async fn filled(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: exhausts a limit"]
 async fn a_full_disk_is_reported_on_reopening() {
     let dir = tempfile::tempdir().unwrap();
     for megabytes in [6, 10, 12, 14] {

@@ -64,40 +64,37 @@ async fn round_trips(dir: &Path, address: &str) {
     }
 }
 
-mod slow {
-    use super::*;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn backups_to_rclone_are_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
+    std::fs::create_dir_all(dir.path().join("root/bucket/app/photos")).unwrap();
+    let arguments = format!("serve s3 root --addr {address} --auth-key key,secret");
+    let Some(_server) = Program::start(dir.path(), "rclone", &arguments) else { return };
+    eventually_sync("rclone", || TcpStream::connect(&address).ok());
+    round_trips(dir.path(), &address).await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn backups_to_rclone_are_restored() {
-        let dir = tempfile::tempdir().unwrap();
-        let address = free_address();
-        std::fs::create_dir_all(dir.path().join("root/bucket/app/photos")).unwrap();
-        let arguments = format!("serve s3 root --addr {address} --auth-key key,secret");
-        let Some(_server) = Program::start(dir.path(), "rclone", &arguments) else { return };
-        eventually_sync("rclone", || TcpStream::connect(&address).ok());
-        round_trips(dir.path(), &address).await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn backups_to_seaweedfs_are_restored() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut arguments =
-            "server -dir=. -ip=127.0.0.1 -s3 -s3.port.iceberg=0 -master.peers=none \
-            -master.volumeSizeLimitMB=64 -volume.max=32 -volume.minFreeSpace=0"
-                .to_owned();
-        let [master, _, filer, s3] = ["master", "volume", "filer", "s3"].map(|service| {
-            let [port, grpc] = [(); 2].map(|()| free_address().replace("127.0.0.1:", ""));
-            arguments += &format!(" -{service}.port={port} -{service}.port.grpc={grpc}");
-            format!("127.0.0.1:{port}.{grpc}")
-        });
-        let address = s3.rsplit_once('.').unwrap().0;
-        let Some(_server) = Program::start(dir.path(), "weed", &arguments) else { return };
-        eventually_sync("SeaweedFS", || TcpStream::connect(address).ok());
-        let mut shell =
-            Program::start(dir.path(), "weed", &format!("shell -master={master} -filer={filer}"))
-                .unwrap();
-        shell.0.stdin.take().unwrap().write_all(b"s3.bucket.create -name bucket\n").unwrap();
-        eventually_sync("a bucket", || shell.0.try_wait().unwrap());
-        round_trips(dir.path(), address).await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn backups_to_seaweedfs_are_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut arguments = "server -dir=. -ip=127.0.0.1 -s3 -s3.port.iceberg=0 -master.peers=none \
+        -master.volumeSizeLimitMB=64 -volume.max=32 -volume.minFreeSpace=0"
+        .to_owned();
+    let [master, _, filer, s3] = ["master", "volume", "filer", "s3"].map(|service| {
+        let [port, grpc] = [(); 2].map(|()| free_address().replace("127.0.0.1:", ""));
+        arguments += &format!(" -{service}.port={port} -{service}.port.grpc={grpc}");
+        format!("127.0.0.1:{port}.{grpc}")
+    });
+    let address = s3.rsplit_once('.').unwrap().0;
+    let Some(_server) = Program::start(dir.path(), "weed", &arguments) else { return };
+    eventually_sync("SeaweedFS", || TcpStream::connect(address).ok());
+    let mut shell =
+        Program::start(dir.path(), "weed", &format!("shell -master={master} -filer={filer}"))
+            .unwrap();
+    shell.0.stdin.take().unwrap().write_all(b"s3.bucket.create -name bucket\n").unwrap();
+    eventually_sync("a bucket", || shell.0.try_wait().unwrap());
+    round_trips(dir.path(), address).await;
 }

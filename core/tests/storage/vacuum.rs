@@ -123,18 +123,14 @@ async fn secure_delete_overwrites_what_a_single_write_deletes() {
     }
 }
 
-mod slow {
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn an_idle_node_returns_released_pages_to_the_file_system() {
-        let dir = tempfile::tempdir().unwrap();
-        let node = Node::open(Config::new(dir.path())).await.unwrap();
-        script(&node, &format!("PRAGMA auto_vacuum = INCREMENTAL; {FILL}")).await;
-        eventually("growth", || async { (file_bytes(dir.path()) > 900_000).then_some(()) }).await;
-        script(&node, "PRAGMA incremental_vacuum").await;
-        eventually("release", || async { (file_bytes(dir.path()) < 200_000).then_some(()) }).await;
-        node.close().await.unwrap();
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_idle_node_returns_released_pages_to_the_file_system() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path())).await.unwrap();
+    script(&node, &format!("PRAGMA auto_vacuum = INCREMENTAL; {FILL}")).await;
+    eventually("growth", || async { (file_bytes(dir.path()) > 900_000).then_some(()) }).await;
+    script(&node, "PRAGMA incremental_vacuum").await;
+    eventually("release", || async { (file_bytes(dir.path()) < 200_000).then_some(()) }).await;
+    node.close().await.unwrap();
 }

@@ -15,6 +15,7 @@ pub mod serializable;
 pub mod sessions;
 #[cfg(target_os = "linux")]
 pub mod small_disk;
+pub mod sql_logic;
 pub mod subprocess;
 #[cfg(unix)]
 pub mod unauthenticated;

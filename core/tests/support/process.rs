@@ -59,7 +59,7 @@ impl Process {
     /// Runs `test` in a child process, and waits until it has opened its node.
     pub fn start(test: &str, setup: &str) -> Process {
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
-            .args([test, "--exact", "--nocapture", "--test-threads=1"])
+            .args([test, "--exact", "--include-ignored", "--nocapture", "--test-threads=1"])
             .env(SETUP, setup)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -18,7 +18,7 @@ pub fn ran_in_subprocess(name: &str) -> bool {
         return false;
     }
     let output = Command::new(std::env::current_exe().expect("this executable"))
-        .args(["--exact", name, "--nocapture", "--test-threads=1"])
+        .args(["--exact", name, "--include-ignored", "--nocapture", "--test-threads=1"])
         .env(CHILD, "1")
         .stdin(Stdio::null())
         .output()

@@ -29,9 +29,19 @@ pub fn free_address() -> String {
         .expect("a free port")
 }
 
-/// Reports a check that cannot run on this machine. `make test` lists these at its end, and fails on them in CI.
+/// Reports a check that cannot run on this machine. `make test` lists these at its end, and fails
+/// on them in CI.
 pub fn report_skipped(what: &str) {
-    let line = format!("NOT TESTED: {what}\n");
+    report(&format!("NOT TESTED: {what}\n"));
+}
+
+/// Reports a check whose data is not part of the repository and is missing. `make test` lists these
+/// too, but they fail nothing.
+pub fn report_missing_data(what: &str) {
+    report(&format!("SKIPPED: {what}\n"));
+}
+
+fn report(line: &str) {
     let written = match std::env::var_os("QUORUMLITE_SKIP_LOG") {
         Some(log) => File::options()
             .append(true)

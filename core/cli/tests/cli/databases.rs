@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::serve::Served;
 use super::{outcome, quorumlite, run};
@@ -12,6 +12,10 @@ use super::{outcome, quorumlite, run};
 fn call(home: &Path, arguments: &str, input: &str) -> (Option<i32>, String, String) {
     let mut command = quorumlite(arguments);
     command.current_dir(home).env("XDG_CACHE_HOME", home.join("cache"));
+    // `run` refuses to start without the extension, which `cargo test` does not build. The
+    // application of these tests is `true`, so an empty file can stand in for it.
+    let extension = NamedTempFile::new().expect("a file");
+    command.env("QUORUMLITE_EXTENSION", extension.path());
     outcome(&run(command, input))
 }
 

@@ -170,24 +170,22 @@ fn a_dead_voter_is_reported_and_keeps_the_others_from_stopping() {
     assert_eq!(health(&all, "n2", "--can-stop").0, Some(0));
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "slow"]
+fn a_voter_policy_promotes_no_second_voter_alone() {
+    grow_from_one_machine_to_three("--voters 3");
+}
 
-    #[test]
-    fn a_voter_policy_promotes_no_second_voter_alone() {
-        grow_from_one_machine_to_three("--voters 3");
-    }
-
-    #[test]
-    fn a_waiting_machine_that_returns_late_gets_its_vote() {
-        let mut all = Machines::new("");
-        all.start("n2", "");
-        all.kill("n2");
-        all.start("n3", "");
-        all.start("reader", "--role learner");
-        all.start("n4", "");
-        all.until_roles(&["n1", "n3", "n4"], &["n2", "reader"]);
-        all.start("n2", "");
-        all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
-    }
+#[test]
+#[ignore = "slow"]
+fn a_waiting_machine_that_returns_late_gets_its_vote() {
+    let mut all = Machines::new("");
+    all.start("n2", "");
+    all.kill("n2");
+    all.start("n3", "");
+    all.start("reader", "--role learner");
+    all.start("n4", "");
+    all.until_roles(&["n1", "n3", "n4"], &["n2", "reader"]);
+    all.start("n2", "");
+    all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
 }

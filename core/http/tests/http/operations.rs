@@ -118,26 +118,23 @@ async fn a_follower_describes_and_changes_the_cluster() {
     }
 }
 
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_node_without_a_majority_is_not_ready_but_can_be_copied() {
-        let mut servers = Server::cluster(3).await;
-        let survivor = servers.pop().unwrap();
-        assert_eq!(survivor.get("/readyz?sync").await.status, 200);
-        for server in servers {
-            server.close().await;
-        }
-        eventually("it is not ready", async || survivor.get("/readyz").await.status == 503).await;
-
-        assert_eq!(survivor.get("/readyz?noleader").await.status, 200);
-        assert!(survivor.get("/api/status").await.json()["status"]["not_serving"].is_string());
-        assert_eq!(survivor.get("/nodes").await.json()["n1"]["reachable"], false);
-        let load = survivor.request("POST", "/db/load?timeout=100ms").body("CREATE TABLE t(a)");
-        assert_eq!(load.send().await.status, 503);
-        assert_eq!(survivor.get("/db/backup?timeout=100ms").await.status, 503);
-        assert!(survivor.get("/db/backup?noleader").await.body.starts_with(b"SQLite format 3"));
-        survivor.close().await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_node_without_a_majority_is_not_ready_but_can_be_copied() {
+    let mut servers = Server::cluster(3).await;
+    let survivor = servers.pop().unwrap();
+    assert_eq!(survivor.get("/readyz?sync").await.status, 200);
+    for server in servers {
+        server.close().await;
     }
+    eventually("it is not ready", async || survivor.get("/readyz").await.status == 503).await;
+
+    assert_eq!(survivor.get("/readyz?noleader").await.status, 200);
+    assert!(survivor.get("/api/status").await.json()["status"]["not_serving"].is_string());
+    assert_eq!(survivor.get("/nodes").await.json()["n1"]["reachable"], false);
+    let load = survivor.request("POST", "/db/load?timeout=100ms").body("CREATE TABLE t(a)");
+    assert_eq!(load.send().await.status, 503);
+    assert_eq!(survivor.get("/db/backup?timeout=100ms").await.status, 503);
+    assert!(survivor.get("/db/backup?noleader").await.body.starts_with(b"SQLite format 3"));
+    survivor.close().await;
 }

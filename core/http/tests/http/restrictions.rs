@@ -1,8 +1,9 @@
 //! What SQL from HTTP may not do, on each of the ways in which it is run.
 
+use quorumlite::ReadOptions;
 use serde_json::{Value, json};
 
-use crate::support::{Server, encode, eventually};
+use crate::support::{Server, TIMEOUT, encode, eventually};
 
 /// Sends `sql` to every route that runs SQL, and returns the error codes, with the way for each.
 pub async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
@@ -106,34 +107,28 @@ async fn slow_reads_leave_room_for_those_of_the_application() {
     server.close().await;
 }
 
-mod slow {
-    use quorumlite::ReadOptions;
-
-    use super::*;
-    use crate::support::TIMEOUT;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
-        with_follower(async |server| {
-            // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
-            let columns: Vec<_> =
-                (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
-            let rows = "json_each('[1, 2]')";
-            let patient = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
-            for (sql, expected) in [
-                ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
-                (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_INVALID"),
-            ] {
-                server
-                    .node
-                    .query_with(sql.as_str().into(), patient.clone())
-                    .await
-                    .expect("the application has no such limit");
-                for (way, code) in codes(server, &sql).await {
-                    assert_eq!(code, expected, "{way}");
-                }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_size_of_a_value_and_the_memory_of_a_statement_are_limited() {
+    with_follower(async |server| {
+        // Each of the 40 aggregates keeps a value of 10 MB until the statement ends.
+        let columns: Vec<_> =
+            (0..40).map(|i| format!("max(zeroblob(10000000) || {i}) IS NULL")).collect();
+        let rows = "json_each('[1, 2]')";
+        let patient = ReadOptions { timeout: Some(TIMEOUT), ..ReadOptions::default() };
+        for (sql, expected) in [
+            ("SELECT length(zeroblob(20000000) || 1)".to_owned(), "SQLITE_TOOBIG"),
+            (format!("SELECT {} FROM {rows}", columns.join(", ")), "SQL_INVALID"),
+        ] {
+            server
+                .node
+                .query_with(sql.as_str().into(), patient.clone())
+                .await
+                .expect("the application has no such limit");
+            for (way, code) in codes(server, &sql).await {
+                assert_eq!(code, expected, "{way}");
             }
-        })
-        .await;
-    }
+        }
+    })
+    .await;
 }

@@ -297,42 +297,40 @@ async fn unusual_requests_are_answered_as_by_rqlite() {
     server.close().await;
 }
 
-mod slow {
-    use super::*;
-
-    /// A node runs at most 128 reads and 256 streams, so it would stall if they went on.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_read_ends_when_its_client_disconnects() {
-        let server = Server::start().await;
-        let body = json!(["SELECT 1", format!("{NUMBERS} SELECT count(*) FROM c")]).to_string();
-        let head = format!("POST /db/query?timeout=1h HTTP/1.1\r\nContent-Length: {}", body.len());
-        for count in 1..=130 {
-            let _connection = server.connect(format!("{head}\r\n\r\n{body}")).await;
-            wait_for_reads(&server, count).await;
-        }
-        let endless = encode(&format!("{NUMBERS} SELECT zeroblob(600000) FROM c"));
-        for _ in 0..260 {
-            let response =
-                server.request("GET", &format!("/db/query?timeout=1h&q={endless}")).stream().await;
-            assert_eq!(response.headers()["transfer-encoding"], "chunked");
-        }
-        server.close().await;
+/// A node runs at most 128 reads and 256 streams, so it would stall if they went on.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_read_ends_when_its_client_disconnects() {
+    let server = Server::start().await;
+    let body = json!(["SELECT 1", format!("{NUMBERS} SELECT count(*) FROM c")]).to_string();
+    let head = format!("POST /db/query?timeout=1h HTTP/1.1\r\nContent-Length: {}", body.len());
+    for count in 1..=130 {
+        let _connection = server.connect(format!("{head}\r\n\r\n{body}")).await;
+        wait_for_reads(&server, count).await;
     }
+    let endless = encode(&format!("{NUMBERS} SELECT zeroblob(600000) FROM c"));
+    for _ in 0..260 {
+        let response =
+            server.request("GET", &format!("/db/query?timeout=1h&q={endless}")).stream().await;
+        assert_eq!(response.headers()["transfer-encoding"], "chunked");
+    }
+    server.close().await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn close_answers_an_unfinished_request_with_503_only_if_it_cannot_write() {
-        let endless = format!("{NUMBERS} SELECT count(*) FROM c");
-        for (path, status) in [("/db/request", 200), ("/db/query", 503)] {
-            let server = start().await;
-            let body = json!([if status == 200 { INSERT } else { "" }, "SELECT 1", endless]);
-            let running = tokio::spawn(server.request("POST", path).json(body).send());
-            wait_for_reads(&server, 1).await;
-            server.close().await;
-            let reply = running.await.unwrap();
-            assert_eq!(reply.status, status, "{reply:?}");
-            if status == 200 {
-                assert_eq!(reply.json()["results"][0]["code"], "TIMEOUT_MAYBE_APPLIED");
-            }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn close_answers_an_unfinished_request_with_503_only_if_it_cannot_write() {
+    let endless = format!("{NUMBERS} SELECT count(*) FROM c");
+    for (path, status) in [("/db/request", 200), ("/db/query", 503)] {
+        let server = start().await;
+        let body = json!([if status == 200 { INSERT } else { "" }, "SELECT 1", endless]);
+        let running = tokio::spawn(server.request("POST", path).json(body).send());
+        wait_for_reads(&server, 1).await;
+        server.close().await;
+        let reply = running.await.unwrap();
+        assert_eq!(reply.status, status, "{reply:?}");
+        if status == 200 {
+            assert_eq!(reply.json()["results"][0]["code"], "TIMEOUT_MAYBE_APPLIED");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Passwords and the users file.
 
+use std::time::Duration;
+
 use http_body_util::BodyExt;
 use quorumlite_http::hash_password;
 use serde_json::json;
@@ -69,24 +71,19 @@ async fn a_changed_password_takes_effect_and_ends_open_streams() {
     server.close().await;
 }
 
-mod slow {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_broken_or_missing_file_keeps_the_previous_users() {
-        let server = Server::with_users(&ann("old"), |config| config).await;
-        let is_unchanged = async || {
-            tokio::time::sleep(Duration::from_millis(2500)).await;
-            status(&server, "ann:old").await == 200 && server.get(QUERY).await.status == 401
-        };
-        std::fs::write(server.users_file(), "[{").unwrap();
-        assert!(is_unchanged().await);
-        std::fs::remove_file(server.users_file()).unwrap();
-        assert!(is_unchanged().await);
-        std::fs::write(server.users_file(), "[]").unwrap();
-        eventually("ann is removed", async || status(&server, "ann:old").await == 401).await;
-        server.close().await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_broken_or_missing_file_keeps_the_previous_users() {
+    let server = Server::with_users(&ann("old"), |config| config).await;
+    let is_unchanged = async || {
+        tokio::time::sleep(Duration::from_millis(2500)).await;
+        status(&server, "ann:old").await == 200 && server.get(QUERY).await.status == 401
+    };
+    std::fs::write(server.users_file(), "[{").unwrap();
+    assert!(is_unchanged().await);
+    std::fs::remove_file(server.users_file()).unwrap();
+    assert!(is_unchanged().await);
+    std::fs::write(server.users_file(), "[]").unwrap();
+    eventually("ann is removed", async || status(&server, "ann:old").await == 401).await;
+    server.close().await;
 }

@@ -118,9 +118,8 @@ fn a_hundred_flipped_bits_cause_no_wrong_read_and_are_repaired() {
     survive_flips(100);
 }
 
-mod slow {
-    #[test]
-    fn two_thousand_flipped_bits_cause_no_wrong_read_and_are_repaired() {
-        super::survive_flips(2000);
-    }
+#[test]
+#[ignore = "slow"]
+fn two_thousand_flipped_bits_cause_no_wrong_read_and_are_repaired() {
+    survive_flips(2000);
 }

@@ -144,27 +144,24 @@ fn a_large_transaction_is_applied_in_chunks_and_appears_at_once() {
     connect(&paths(dir.path())).query_row(count, [], |_| Ok(())).unwrap();
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    fn a_database_grows_across_the_page_of_sqlites_locks() {
-        let dir = tempfile::tempdir().unwrap();
-        let paths = paths(dir.path());
-        let mut writer = Writer::create(&paths, 65_536).unwrap();
-        let shape = Shape { page_size: 65_536, page_count: 16_386 };
-        let page = vec![7; 65_536];
-        let checksum = [writer.page_checksums()[0], page_checksum(16_386, &page)];
-        let checksum = checksum.into_iter().fold(shape.checksum(), u64::wrapping_add);
-        let position = Position { index: 1, version: 1, checksum };
-        let mut transaction = writer.begin().unwrap();
-        transaction.resize(shape).unwrap();
-        for number in [16_385, 16_386] {
-            transaction.put(number, &page).unwrap();
-        }
-        transaction.commit(position).unwrap();
-        assert!(writer.close().unwrap());
-        let mut writer = Writer::open(&paths, None).unwrap();
-        assert_eq!((writer.position(), writer.find_damage().unwrap()), (Some(position), vec![]));
+#[test]
+#[ignore = "slow"]
+fn a_database_grows_across_the_page_of_sqlites_locks() {
+    let dir = tempfile::tempdir().unwrap();
+    let paths = paths(dir.path());
+    let mut writer = Writer::create(&paths, 65_536).unwrap();
+    let shape = Shape { page_size: 65_536, page_count: 16_386 };
+    let page = vec![7; 65_536];
+    let checksum = [writer.page_checksums()[0], page_checksum(16_386, &page)];
+    let checksum = checksum.into_iter().fold(shape.checksum(), u64::wrapping_add);
+    let position = Position { index: 1, version: 1, checksum };
+    let mut transaction = writer.begin().unwrap();
+    transaction.resize(shape).unwrap();
+    for number in [16_385, 16_386] {
+        transaction.put(number, &page).unwrap();
     }
+    transaction.commit(position).unwrap();
+    assert!(writer.close().unwrap());
+    let mut writer = Writer::open(&paths, None).unwrap();
+    assert_eq!((writer.position(), writer.find_damage().unwrap()), (Some(position), vec![]));
 }

@@ -285,14 +285,11 @@ fn the_same_writer_continues_after_a_full_disk() {
     }
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    fn power_cuts_and_errors_lose_nothing_in_more_histories() {
-        for seed in 10..20 {
-            cut_power_everywhere(seed);
-            fail_everywhere(seed, Fault::Sync);
-        }
+#[test]
+#[ignore = "slow"]
+fn power_cuts_and_errors_lose_nothing_in_more_histories() {
+    for seed in 10..20 {
+        cut_power_everywhere(seed);
+        fail_everywhere(seed, Fault::Sync);
     }
 }

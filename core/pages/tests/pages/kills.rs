@@ -105,9 +105,8 @@ fn readers_continue_through_fifty_kills() {
     kill_repeatedly(50);
 }
 
-mod slow {
-    #[test]
-    fn readers_continue_through_a_thousand_kills() {
-        super::kill_repeatedly(1000);
-    }
+#[test]
+#[ignore = "slow"]
+fn readers_continue_through_a_thousand_kills() {
+    kill_repeatedly(1000);
 }

@@ -98,44 +98,42 @@ async fn a_backlog_larger_than_the_database_takes_one_new_image() {
     site.finish(phone).await;
 }
 
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_slow_transfer_loses_its_image_to_writes_and_continues() {
-        let site = Site::start(|config| config).await;
-        run(&site.server, "CREATE TABLE busy AS SELECT randomblob(400000) AS v").await;
-        fill(&site.server, 4).await;
-        let slow = Proxy::slow(site.proxy.address().to_owned(), 100_000).await;
-        let opening = tokio::spawn(Node::open(replica(site.dir.path(), slow.address())));
-        let wal = site.config.dir().join(WAL);
-        // A transfer may keep 128 MiB of the WAL, and this writes 200 MB.
-        for _ in 0..500 {
-            run(&site.server, "UPDATE busy SET v = randomblob(400000)").await;
-            assert!(fs::metadata(&wal).unwrap().len() < 150 << 20);
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        site.finish(opening.await.unwrap().unwrap()).await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_slow_transfer_loses_its_image_to_writes_and_continues() {
+    let site = Site::start(|config| config).await;
+    run(&site.server, "CREATE TABLE busy AS SELECT randomblob(400000) AS v").await;
+    fill(&site.server, 4).await;
+    let slow = Proxy::slow(site.proxy.address().to_owned(), 100_000).await;
+    let opening = tokio::spawn(Node::open(replica(site.dir.path(), slow.address())));
+    let wal = site.config.dir().join(WAL);
+    // A transfer may keep 128 MiB of the WAL, and this writes 200 MB.
+    for _ in 0..500 {
+        run(&site.server, "UPDATE busy SET v = randomblob(400000)").await;
+        assert!(fs::metadata(&wal).unwrap().len() < 150 << 20);
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
+    site.finish(opening.await.unwrap().unwrap()).await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_stalled_transfer_keeps_neither_the_log_nor_other_replicas_waiting() {
-        let site = Site::start(|config| config.max_log_bytes(1 << 20)).await;
-        let phone = site.open_replica().await;
-        phone.suspend().await.unwrap();
-        fill(&site.server, 4).await;
-        purge_past(&site.server, phone.status().unwrap().applied_index).await;
-        phone.resume().await.unwrap();
-        let has_begun = |s: &Status| s.snapshot.as_ref().unwrap().received_bytes > 500_000;
-        until(&phone, "a transfer", has_begun).await;
-        site.proxy.silence();
-        phone.suspend().await.unwrap();
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_stalled_transfer_keeps_neither_the_log_nor_other_replicas_waiting() {
+    let site = Site::start(|config| config.max_log_bytes(1 << 20)).await;
+    let phone = site.open_replica().await;
+    phone.suspend().await.unwrap();
+    fill(&site.server, 4).await;
+    purge_past(&site.server, phone.status().unwrap().applied_index).await;
+    phone.resume().await.unwrap();
+    let has_begun = |s: &Status| s.snapshot.as_ref().unwrap().received_bytes > 500_000;
+    until(&phone, "a transfer", has_begun).await;
+    site.proxy.silence();
+    phone.suspend().await.unwrap();
 
-        let other = replica(&site.dir.path().join("other"), site.proxy.address());
-        Node::open(other).await.unwrap().close().await.unwrap();
-        let purged = purge_past(&site.server, site.server.status().unwrap().applied_index);
-        tokio::time::timeout(Duration::from_secs(30), purged).await.unwrap();
-        phone.resume().await.unwrap();
-        site.finish(phone).await;
-    }
+    let other = replica(&site.dir.path().join("other"), site.proxy.address());
+    Node::open(other).await.unwrap().close().await.unwrap();
+    let purged = purge_past(&site.server, site.server.status().unwrap().applied_index);
+    tokio::time::timeout(Duration::from_secs(30), purged).await.unwrap();
+    phone.resume().await.unwrap();
+    site.finish(phone).await;
 }

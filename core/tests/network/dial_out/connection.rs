@@ -132,44 +132,42 @@ async fn a_replica_with_the_name_of_the_only_voter_never_leads() {
     site.server.close().await.unwrap();
 }
 
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_write_finds_a_half_open_connection_and_is_applied_once() {
-        let site = Site::start(|config| config).await;
-        let phone = site.open_replica().await;
-        site.proxy.silence();
-        insert(&phone).await;
-        let events = phone.events().unwrap();
-        for rows in 2..30 {
-            let cut = async {
-                tokio::time::sleep(Duration::from_millis(rows as u64)).await;
-                site.proxy.cut();
-            };
-            tokio::join!(insert(&phone), cut);
-            assert_eq!(local_count(&phone).await, rows);
-            // The status may still show the old connection. A cut during the next handshake would
-            // fail the next write with `OFFLINE`.
-            let reconnected = async {
-                for kind in [EventKind::Disconnected, EventKind::Connected] {
-                    while events.next().await.unwrap().kind != kind {}
-                }
-            };
-            tokio::time::timeout(TEST_TIMEOUT, reconnected).await.unwrap();
-        }
-        site.finish(phone).await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_write_finds_a_half_open_connection_and_is_applied_once() {
+    let site = Site::start(|config| config).await;
+    let phone = site.open_replica().await;
+    site.proxy.silence();
+    insert(&phone).await;
+    let events = phone.events().unwrap();
+    for rows in 2..30 {
+        let cut = async {
+            tokio::time::sleep(Duration::from_millis(rows as u64)).await;
+            site.proxy.cut();
+        };
+        tokio::join!(insert(&phone), cut);
+        assert_eq!(local_count(&phone).await, rows);
+        // The status may still show the old connection. A cut during the next handshake would
+        // fail the next write with `OFFLINE`.
+        let reconnected = async {
+            for kind in [EventKind::Disconnected, EventKind::Connected] {
+                while events.next().await.unwrap().kind != kind {}
+            }
+        };
+        tokio::time::timeout(TEST_TIMEOUT, reconnected).await.unwrap();
     }
+    site.finish(phone).await;
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_replica_leaves_a_member_that_has_no_leader() {
-        let cluster = Cluster::start().await;
-        let phone = Node::open(replica(cluster.dir.path(), &cluster.addresses[2])).await.unwrap();
-        cluster.nodes[0].remove_member("n3", false, None).await.unwrap();
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        run(&cluster.nodes[0], "CREATE TABLE t(v)").await;
-        equal_content(&[&phone, &cluster.nodes[0]]).await;
-        phone.close().await.unwrap();
-        cluster.close().await;
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_replica_leaves_a_member_that_has_no_leader() {
+    let cluster = Cluster::start().await;
+    let phone = Node::open(replica(cluster.dir.path(), &cluster.addresses[2])).await.unwrap();
+    cluster.nodes[0].remove_member("n3", false, None).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    run(&cluster.nodes[0], "CREATE TABLE t(v)").await;
+    equal_content(&[&phone, &cluster.nodes[0]]).await;
+    phone.close().await.unwrap();
+    cluster.close().await;
 }

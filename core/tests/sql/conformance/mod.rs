@@ -262,6 +262,7 @@ async fn standalone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn in_a_client() {
     let directory = tempfile::tempdir().expect("a directory");
     let config = Config::new(directory.path()).timeout(TIMEOUT).through_socket(true);
@@ -271,6 +272,7 @@ async fn in_a_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_node_of_a_cluster() {
     let directory = tempfile::tempdir().expect("a directory");
     let nodes = open_cluster(directory.path()).await;

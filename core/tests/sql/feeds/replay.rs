@@ -10,7 +10,7 @@ use quorumlite::{Change, ChangeOp, Commit, Consistency, ErrorKind, Node, Result}
 use super::mirror::{Mirror, content_queries};
 use super::{Consumer, generator, open_in_memory};
 use crate::support::sessions::connect;
-use crate::support::{equal_content, query};
+use crate::support::{Cluster, equal_content, query};
 
 const WRITERS: usize = 6;
 
@@ -123,15 +123,12 @@ async fn a_replayed_feed_equals_its_source() {
     replay(&[&open_in_memory().await], 0, 10).await;
 }
 
-mod slow {
-    use crate::support::Cluster;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_feed_replayed_from_a_follower_equals_the_cluster() {
-        for seed in 1..=4 {
-            let cluster = Cluster::start().await;
-            super::replay(&cluster.nodes.iter().collect::<Vec<_>>(), seed, 40).await;
-            cluster.close().await;
-        }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_feed_replayed_from_a_follower_equals_the_cluster() {
+    for seed in 1..=4 {
+        let cluster = Cluster::start().await;
+        replay(&cluster.nodes.iter().collect::<Vec<_>>(), seed, 40).await;
+        cluster.close().await;
     }
 }

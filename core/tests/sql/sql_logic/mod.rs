@@ -1,7 +1,7 @@
 //! SQLite's logic tests through a node and through a cluster, with plain SQLite's results.
 //!
 //! The files are not part of this repository: they are looked for in `shared/sqllogictest` beside
-//! it, or where QUORUMLITE_SQLLOGICTEST points to; without them these tests report a skip. Where
+//! it, or where QUORUMLITE_SQLLOGICTEST points to; without them these tests are skipped. Where
 //! a result must differ, `exceptions.tsv` names the case (file, case or line, and the section of
 //! docs/COMPAT.md that gives the reason), and the test fails when it differs no more.
 
@@ -76,17 +76,7 @@ impl Outcome {
 }
 
 fn root() -> Option<PathBuf> {
-    let given = std::env::var_os("QUORUMLITE_SQLLOGICTEST").map(PathBuf::from);
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/sqllogictest");
-    let root = given.unwrap_or(beside);
-    if root.is_dir() {
-        return Some(root);
-    }
-    quorumlite_base::testing::report_skipped(&format!(
-        "SQL logic tests (no folder {})",
-        root.display()
-    ));
-    None
+    crate::support::sql_logic::folder("the SQL logic tests")
 }
 
 /// The test files below `root`, as paths relative to it.
@@ -120,6 +110,7 @@ async fn run(db: &mut Database, root: &Path, file: &str, outcome: &mut Outcome) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn standalone() {
     let Some(root) = root() else { return };
     let mut outcome = Outcome::load();
@@ -132,6 +123,7 @@ async fn standalone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cluster_of_three() {
     let Some(root) = root() else { return };
     let wanted = std::env::var("QUORUMLITE_SQLLOGICTEST_CLUSTER");

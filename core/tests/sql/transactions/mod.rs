@@ -318,6 +318,7 @@ async fn abandoning_a_statement_ends_its_transaction() {
 /// serializable history, every list read is a prefix of the final list, and the lists determine the
 /// serial order.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn reads_are_serializable_while_leadership_moves() {
     const LISTS: i64 = 4;
     let cluster = Cluster::start().await;
