@@ -21,7 +21,8 @@ fn migrations(folder: String) -> Migrations {
 
 #[napi]
 pub fn database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<NativeNode> {
-    let (node, bigint) = (node.node.clone(), node.bigint);
+    let bigint = node.bigint;
+    let node = node.node.clone();
     Call::abandoned(cancel, async move { Ok(borrowed(node.database(&name).await?, bigint)) })
 }
 
@@ -32,7 +33,9 @@ pub fn create_database(
     folder: Option<String>,
     cancel: Cancel<'_>,
 ) -> Call<NativeNode> {
-    let (node, bigint, folder) = (node.node.clone(), node.bigint, folder.map(migrations));
+    let bigint = node.bigint;
+    let node = node.node.clone();
+    let folder = folder.map(migrations);
     Call::detached(cancel, async move {
         Ok(borrowed(node.create_database(&name, folder).await?, bigint))
     })

@@ -71,7 +71,9 @@ impl NativeSession {
         }
         let session = self.configured();
         Call::abandoned(cancel, async move {
-            let (session, sql, params) = (session.await?, sql.0.sql, sql.0.params);
+            let session = session.await?;
+            let params = sql.0.params;
+            let sql = sql.0.sql;
             if streams {
                 session.execute_streaming(sql, params).await.map(reply)
             } else {

@@ -44,7 +44,7 @@ impl Rows {
         }
         let mut count = 0u32;
         for row in rows {
-            for value in row.as_ref().iter() {
+            for value in row.as_ref() {
                 put(&mut out, value);
             }
             count += 1;

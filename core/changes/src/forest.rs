@@ -174,7 +174,8 @@ impl Forest {
                 let mut previous = page;
                 let mut next = cell.overflow;
                 while next != 0 && self.link(next, previous, true, old_root)? {
-                    (previous, next) = (next, file.overflow(next)?.0);
+                    previous = next;
+                    next = file.overflow(previous)?.0;
                 }
             }
         }

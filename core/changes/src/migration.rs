@@ -194,15 +194,14 @@ fn can_add(table: &Object, definition: &str) -> Option<bool> {
         return Some(!has(definition, "UNIQUE"));
     };
     let column = &layout.columns[place];
-    let is_possible = match column.default.is_null() {
+    let is_possible = if column.default.is_null() {
         // A default that is not constant also reads as NULL.
-        true => {
-            let words = || tokens(definition).filter(|word| *word != "(");
-            let mut triples = words().zip(words().skip(1)).zip(words().skip(2));
-            let is_computed = |((a, b), c)| !is(a, "SET") && is(b, "DEFAULT") && !is(c, "NULL");
-            !column.is_required && !triples.any(is_computed)
-        }
-        false => !has(definition, "REFERENCES"),
+        let words = || tokens(definition).filter(|word| *word != "(");
+        let mut triples = words().zip(words().skip(1)).zip(words().skip(2));
+        let is_computed = |((a, b), c)| !is(a, "SET") && is(b, "DEFAULT") && !is(c, "NULL");
+        !column.is_required && !triples.any(is_computed)
+    } else {
+        !has(definition, "REFERENCES")
     };
     Some(is_possible && !has(definition, "PRIMARY UNIQUE STORED"))
 }

@@ -81,7 +81,7 @@ impl RecordWriter {
         if change.op == ChangeOp::Update {
             put(&change.key_changed.then_some(1).into(), out);
         }
-        for sql in change.sql.iter() {
+        if let Some(sql) = &change.sql {
             put_bytes(TEXT, sql.as_bytes(), out);
         }
     }

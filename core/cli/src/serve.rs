@@ -32,7 +32,7 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     config.validate()?;
     place_new_node(&args.dir)?;
     quorumlite::host::start_logging("warning", move |records| {
-        for record in records.iter() {
+        for record in &records {
             print_warning(&record.message, json);
         }
     })?;

@@ -72,7 +72,7 @@ impl SharedMemory {
         memory.applied.store(0, SeqCst);
         memory.has_failed.store(0, SeqCst);
         memory.visible_index.store(0, SeqCst);
-        for slot in memory.early_locks.iter() {
+        for slot in &memory.early_locks {
             slot.store(0, SeqCst);
         }
         memory.epoch.store(owner, SeqCst);

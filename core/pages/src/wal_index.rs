@@ -252,10 +252,10 @@ impl WalIndex {
         let (region, entry) = locate(frame);
         let slots = self.slots(region);
         if entry == 1 {
-            for page in self.pages(region).iter() {
+            for page in self.pages(region) {
                 page.store(0, Relaxed);
             }
-            for slot in slots.iter() {
+            for slot in slots {
                 slot.store(0, Relaxed);
             }
         }

@@ -120,7 +120,8 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
 
 /// The node's configuration, with the machines' current addresses.
 fn config(machine: usize) -> Config {
-    let (world, plan) = (world(), &world().plan);
+    let world = world();
+    let plan = &world.plan;
     let address = |machine| world.machine(machine).address.to_string();
     let build =
         BUILDS[usize::from(plan.is_upgraded && world.machine(machine).has_new_build)].clone();

@@ -585,7 +585,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        for native in self.native.iter_mut() {
+        if let Some(native) = &mut self.native {
             native.set_may_block(false);
         }
         // A rollback may try to ask the node, which now fails.

@@ -57,7 +57,7 @@ impl Digest {
                     Value::Text(it) => (3, it.len() as u64, it.as_bytes()),
                     Value::Blob(it) => (4, it.len() as u64, &it[..]),
                 };
-                for part in [&[tag], &number.to_le_bytes()[..], bytes].iter() {
+                for part in &[&[tag], &number.to_le_bytes()[..], bytes] {
                     hash.update(part);
                 }
             }

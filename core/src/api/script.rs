@@ -133,11 +133,14 @@ impl Runner {
             self.run(state, &statement, &Limits { is_lossy: true, ..renewed() })
                 .map_err(|e| e.keep_reason().context(format_args!("line {}", statement.line)))?;
         }
-        match is_last {
-            true if self.begun.is_some() => Err(unfinished_script()),
-            true => state.check().and_then(|()| self.commit(state, &renewed())),
-            false => Ok(()),
+        if !is_last {
+            return Ok(());
         }
+        if self.begun.is_some() {
+            return Err(unfinished_script());
+        }
+        state.check()?;
+        self.commit(state, &renewed())
     }
 
     fn run(&mut self, state: &mut State, next: &ScriptStatement, limits: &Limits) -> Result<()> {

@@ -94,7 +94,7 @@ impl Backend {
     }
 
     fn new_write(&self, mut statements: Vec<Statement>) -> Write {
-        for it in statements.iter_mut() {
+        for it in &mut statements {
             it.settings = it.settings.or(self.sql.settings);
         }
         let origin = self.sql.origin;

@@ -47,10 +47,11 @@ impl State {
     fn end_locally(&mut self) -> Result<u64> {
         let is_session = self.is_session();
         let connection = self.connection()?;
-        match is_session && connection.in_transaction() {
-            true => connection.run("COMMIT", &Limits::none()).map(drop),
-            false => connection.roll_back(),
-        }?;
+        if is_session && connection.in_transaction() {
+            connection.run("COMMIT", &Limits::none())?;
+        } else {
+            connection.roll_back()?;
+        }
         Ok(connection.native().index())
     }
 
@@ -99,7 +100,7 @@ impl State {
         let results =
             self.wait(async move { node.write_steps(statements, steps, key, deadline).await })?;
         for (counts, result) in counts.iter().zip(&results) {
-            for counts in counts.iter() {
+            if let Some(counts) = counts {
                 counts.settle(result.rows_affected, result.last_insert_rowid);
             }
         }

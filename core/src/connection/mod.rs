@@ -154,7 +154,7 @@ impl Inner {
 impl Drop for Abandon {
     fn drop(&mut self) {
         let message = "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one";
-        for cancel in self.0.iter() {
+        if let Some(cancel) = &self.0 {
             cancel.fail(Error::new(ErrorCode::Cancelled, message));
         }
     }

@@ -170,7 +170,7 @@ impl Record {
         let settings = connection.settings();
         for (number, mut entry) in (1..).zip(self.entries) {
             connection.configure(entry.statement.settings.or(settings))?;
-            for counts in entry.counts.iter() {
+            if let Some(counts) = &entry.counts {
                 counts.add_to(&mut entry.step.seen);
             }
             let replay = |connection: &mut Connection| {
@@ -178,7 +178,7 @@ impl Record {
             };
             let outcome =
                 if entry.is_own { connection.trusted(replay) } else { replay(connection) }?;
-            for counts in entry.counts.iter() {
+            if let Some(counts) = &entry.counts {
                 counts.settle(outcome.rows_affected, outcome.last_insert_rowid);
             }
         }
@@ -188,7 +188,7 @@ impl Record {
     /// What the leader must run, and the counters that each of its results settles.
     pub(super) fn into_request(self) -> (Vec<Statement>, Vec<Step>, Vec<Option<Arc<Counts>>>) {
         let part = |mut entry: Entry| {
-            for counts in entry.counts.iter() {
+            if let Some(counts) = &entry.counts {
                 counts.add_to(&mut entry.step.seen);
             }
             (entry.statement, entry.step, entry.counts)

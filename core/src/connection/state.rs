@@ -352,7 +352,7 @@ impl State {
         if self.open.as_ref().is_none_or(|open| !open.has_snapshot) {
             self.catch_up(None, limits)?;
         }
-        for open in self.open.iter_mut() {
+        if let Some(open) = &mut self.open {
             open.has_snapshot = true;
         }
         Ok(())
@@ -529,7 +529,7 @@ impl State {
         if let Some(record) = self.open.as_mut().and_then(|open| open.record.as_mut()) {
             record.add_own(sql, Params::default());
             let access = connection.trusted(|it| it.access(sql, limits))?;
-            for control in access.control.iter() {
+            if let Some(control) = &access.control {
                 record.note(control);
             }
         }

@@ -49,7 +49,7 @@ impl GroupSender for Arc<ClusterCore> {
                 Err(writes) => boxed(self.writes.execute_group(database, writes, deadline)).await,
             };
             self.counters.write_latency.record(env::since(started));
-            for result in results.iter() {
+            for result in &results {
                 self.counters.wrote(result);
             }
             let index = results.iter().map(log_index).max().unwrap_or(0);

@@ -67,7 +67,7 @@ async fn an_abandoned_forwarded_read_is_cancelled() {
         assert!(began.elapsed() < TEST_TIMEOUT, "only {} run", running(leader));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    for read in reads.iter() {
+    for read in &reads {
         read.abort();
     }
     let one = Statement::from("SELECT 1");

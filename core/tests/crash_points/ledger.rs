@@ -122,7 +122,7 @@ impl Progress {
 
     pub fn of(ops: &[Op]) -> Progress {
         let mut progress = Progress::default();
-        for op in ops.iter() {
+        for op in ops {
             progress.note(op);
         }
         progress

@@ -99,7 +99,7 @@ async fn survive(
     let syncs: Vec<usize> = (0..ops.len()).filter(|at| ops[*at].is_sync_point()).collect();
     let Some(at) = syncs.get(random.below(syncs.len().max(1) as u64) as usize) else { return };
     let (done, _) = ops.split_at(at + random.below(2) as usize);
-    for op in done.iter() {
+    for op in done {
         disk.perform(op);
     }
     let second = temporary();
@@ -179,7 +179,7 @@ async fn cut_power(one_in: u64) {
     let (mut disk, ops) = watch.recorded();
     drop(watch);
     let mut whole = disk.clone();
-    for op in ops.iter() {
+    for op in &ops {
         whole.perform(op);
     }
     assert_eq!(whole.difference(dir.path()), None, "something was done that was not recorded");
@@ -242,7 +242,7 @@ fn losses(rounds: u64) -> Vec<Loss> {
 /// The disk of a recording after all of `ops`.
 pub fn after(begin: &Disk, ops: &[Op]) -> Disk {
     let mut disk = begin.clone();
-    for op in ops.iter() {
+    for op in ops {
         disk.perform(op);
     }
     disk

@@ -231,7 +231,7 @@ fn an_open_node_survives_the_removal_of_old_log_segments() {
     let there = segments(dir.path());
     let [old @ .., _] = &there[..] else { panic!("{there:?}") };
     assert!(!old.is_empty());
-    for segment in old.iter() {
+    for segment in old {
         fs::remove_file(segment).unwrap();
     }
     eventually_sync("it lets go of what they held", || {

@@ -54,7 +54,7 @@ impl Generator {
             }
         }
         let sender = self.random.below(SENDERS.len());
-        for call in self.waiting.iter_mut() {
+        for call in &mut self.waiting {
             call.sender = sender;
         }
         self.waiting.pop_front().expect("a call")

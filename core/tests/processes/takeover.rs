@@ -38,7 +38,7 @@ fn simultaneous_first_opens_share_one_node() {
     });
     assert_eq!(children.iter_mut().map(|child| u32::from(child.is_owner())).sum::<u32>(), 1);
     children[0].execute("CREATE TABLE t(a)");
-    for child in children.iter_mut() {
+    for child in &mut children {
         child.execute("INSERT INTO t VALUES (1)");
     }
 }

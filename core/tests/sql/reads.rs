@@ -73,7 +73,7 @@ async fn cancel_many_reads(name: &str) {
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(200)).await;
-        for read in reads.iter() {
+        for read in &reads {
             read.abort();
         }
         // Cancelled reads must not delay new ones.

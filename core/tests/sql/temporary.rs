@@ -245,7 +245,8 @@ async fn temporary_tables_on_a_follower_survive_a_database_replacement() {
     source.backup(&file, BackupOptions::default()).await.unwrap();
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
-    let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[(leader + 1) % 3]);
+    let follower = &cluster.nodes[(leader + 1) % 3];
+    let leader = &cluster.nodes[leader];
     let consistency = Some(Consistency::Linearizable);
     let session = follower.session(SessionOptions { consistency, ..Default::default() }).unwrap();
     leader.execute("CREATE TABLE t AS SELECT 7 AS a", ()).await.unwrap();

@@ -300,7 +300,7 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
         }
         if killed >= next_check.min(kills) {
             next_check = killed + CHECK_EVERY;
-            for member in living.iter_mut() {
+            for member in &mut living {
                 member.take().into_iter().for_each(Process::kill);
             }
             let opening = (0..3).map(|i| {

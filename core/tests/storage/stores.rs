@@ -105,7 +105,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
     let node = Node::open(config).await.unwrap();
     let end = backed_up(&node).await.index;
     node.close().await.unwrap();
-    for later in objects(dir, "base-")[1..].iter() {
+    for later in &objects(dir, "base-")[1..] {
         std::fs::remove_file(later).unwrap();
     }
 

@@ -316,7 +316,8 @@ async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
         Backups { interval, only_if_changed: false, keep: 1, compress: false, ..quick(dir) }
     };
     if let Some(path) = std::env::var_os(VICTIM) {
-        let (path, dir) = (Path::new(&path), Path::new(&path).parent().unwrap());
+        let path = Path::new(&path);
+        let dir = path.parent().unwrap();
         let config = if path.ends_with("node") {
             patient(path).backups(often(dir))
         } else {

@@ -18,11 +18,14 @@ const IS_MOBILE: bool = cfg!(any(target_os = "android", target_os = "ios"));
 
 /// The error for a service name that resolves to no nodes.
 pub(super) fn no_nodes_error(service: &str) -> io::Error {
-    let reason = match cfg!(feature = "dns-srv") {
-        _ if is_local_network(service) => "no member announces itself on the local network",
-        _ if IS_MOBILE => "SRV records are not supported on Android and iOS; use host:port",
-        true => "DNS has no SRV records of that name",
-        false => "this build lacks the Cargo feature dns-srv",
+    let reason = if is_local_network(service) {
+        "no member announces itself on the local network"
+    } else if IS_MOBILE {
+        "SRV records are not supported on Android and iOS; use host:port"
+    } else if cfg!(feature = "dns-srv") {
+        "DNS has no SRV records of that name"
+    } else {
+        "this build lacks the Cargo feature dns-srv"
     };
     io::Error::new(io::ErrorKind::NotFound, format!("{service} resolves to no nodes: {reason}"))
 }

@@ -38,7 +38,10 @@ fn generated_commits_replay_with_every_action() {
                 let mut any = |table: &str| {
                     format!("(SELECT id FROM {table} ORDER BY id * {} % 101 LIMIT 1)", rng.u8(1..))
                 };
-                let (user, other, team, up) = (any("user"), any("user"), any("team"), any("team"));
+                let user = any("user");
+                let other = any("user");
+                let team = any("team");
+                let up = any("team");
                 let depth = format!("(SELECT depth FROM team WHERE id = {up})");
                 let statements = [
                     format!("INSERT INTO team VALUES ({id}, ifnull({depth}, 0) + 1, {up})"),

@@ -95,7 +95,8 @@ impl Source {
 
     /// Everything since the last call, as one commit.
     pub fn changes(&mut self, wanted: &dyn Fn(&str) -> bool) -> Vec<Change> {
-        let (mut new, mut changes) = (self.read(), Vec::new());
+        let mut new = self.read();
+        let mut changes = Vec::new();
         let written = new.written_since(&self.image);
         let difference = self.map.advance(&mut new, &written).unwrap().with_memory(self.memory);
         difference.changes(&mut self.image, &mut new, wanted, &mut collect(&mut changes)).unwrap();

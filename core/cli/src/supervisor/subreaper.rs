@@ -81,7 +81,7 @@ fn serve(command: pid_t) -> ! {
         is_killing |= deadline.is_some_and(|deadline| Instant::now() >= deadline);
         if is_killing {
             // Their children are adopted next, so this works its way down the tree.
-            for command in command {
+            if let Some(command) = command {
                 send(command, libc::SIGKILL);
             }
             for_each_child(|child| send(child, libc::SIGKILL));

@@ -390,7 +390,8 @@ impl Shipper {
 /// Starts the task of one node; it ends with [`BackupService::stop`].
 pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<Destination>) {
     let Some((archive, options)) = prepared else { return };
-    let (backups, opened_at) = (backups.clone(), backups.consensus.database().applied_index());
+    let backups = backups.clone();
+    let opened_at = backups.consensus.database().applied_index();
     *backups.destination.lock() = Some((archive.clone(), options.clone()));
     let tasks = backups.tasks.clone();
     let task = async move {

@@ -185,15 +185,13 @@ impl Config {
         }
         for (option, addresses) in [("join", &self.join), ("peers", &self.peers)] {
             for address in addresses {
-                match is_service(address) {
-                    false => validate_address(option, address, false)?,
-                    true if option == "join" => {}
-                    true => {
-                        return Err(Error::invalid(format!(
-                            "{address} resolves to several nodes, and DNS may give each a different \
+                if !is_service(address) {
+                    validate_address(option, address, false)?;
+                } else if option != "join" {
+                    return Err(Error::invalid(format!(
+                        "{address} resolves to several nodes, and DNS may give each a different \
                                  answer: peers needs one address for each node; use service names only in join"
-                        )));
-                    }
+                    )));
                 }
             }
         }

@@ -395,7 +395,7 @@ impl State {
         let is_queued = |node: &Node| node_ids.contains(&node.node_id) && !node.leases.is_empty();
         let queued: Vec<_> =
             self.nodes.iter().filter(|(_, node)| is_queued(node)).map(|(id, _)| *id).collect();
-        for instance in queued.iter() {
+        for instance in &queued {
             self.revoke_leases(*instance);
         }
         !queued.is_empty()

@@ -243,7 +243,7 @@ impl Session {
             }
             Some(Call::AwaitPending(_)) => match &self.predecessor {
                 Some(predecessor) => {
-                    for user in self.user.iter() {
+                    if let Some(user) = &self.user {
                         databases.send_pending(user.name());
                     }
                     let result = databases.result_within(predecessor.clone(), timeout).await;

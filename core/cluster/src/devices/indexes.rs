@@ -60,7 +60,7 @@ fn change_indexes(
         }
         Method::Command => {
             let mut response: proto::ExecuteResponse = codec::decode(body, "results")?;
-            for result in response.results.iter_mut() {
+            for result in &mut response.results {
                 change(&mut result.index);
             }
             codec::encode(&response)

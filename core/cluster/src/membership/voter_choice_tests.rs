@@ -216,7 +216,7 @@ fn changes_preserve_a_quorum_and_terminate() {
                 // It hands over first.
                 let next = members.iter().position(|m| m.votes && m.reachable && !m.leads);
                 let next = next.expect("a new leader");
-                for m in members.iter_mut() {
+                for m in &mut members {
                     m.leads = false;
                 }
                 members[next].leads = true;

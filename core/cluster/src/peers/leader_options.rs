@@ -21,7 +21,7 @@ impl LeaderOptions {
         if let Some(backups) = &config.backups {
             add("backups", &"");
             add("backups.url", &backups.url.trim_end_matches('/'));
-            for key in backups.key.iter() {
+            if let Some(key) = &backups.key {
                 add("backups.key", key);
             }
             add("backups.interval", &backups.interval.as_micros());
@@ -33,13 +33,13 @@ impl LeaderOptions {
         for (name, secret) in &config.webhooks.credentials {
             add(&format!("credentials[{name}]"), secret);
         }
-        for _ in config.webhooks.ca.iter() {
+        if config.webhooks.ca.is_some() {
             add("webhook_ca", &"");
         }
-        for _ in config.webhooks.cert.iter() {
+        if config.webhooks.cert.is_some() {
             add("webhook_cert", &"");
         }
-        for bytes in config.max_database_bytes.iter() {
+        if let Some(bytes) = &config.max_database_bytes {
             add("max_database_bytes", bytes);
         }
         LeaderOptions { digests }

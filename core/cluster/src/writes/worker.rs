@@ -256,7 +256,7 @@ impl<'a> Worker<'a> {
         };
         let at_index = |mut results: Vec<ExecuteResult>| {
             results.resize_with(results.len().max(1), ExecuteResult::default);
-            for result in results.iter_mut() {
+            for result in &mut results {
                 result.index = index;
             }
             results

@@ -129,7 +129,7 @@ fn a_large_transaction_is_applied_in_chunks_and_appears_at_once() {
     chunks.extend([last, chunks[0].clone()]);
     for commits in [false, true] {
         let mut transaction = writer.begin().unwrap();
-        for chunk in chunks.iter() {
+        for chunk in &chunks {
             transaction.apply(Delta::parse(chunk).unwrap()).unwrap();
         }
         assert_eq!(reader.begin().unwrap(), history.position(3));

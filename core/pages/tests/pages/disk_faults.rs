@@ -26,7 +26,7 @@ fn paths(root: &Path) -> Paths {
 
 fn new_root() -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
-    for name in ["app", "node"].iter() {
+    for name in &["app", "node"] {
         fs::create_dir(root.path().join(name)).unwrap();
     }
     root

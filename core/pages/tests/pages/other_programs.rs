@@ -161,7 +161,7 @@ fn a_write_while_the_database_was_closed_is_noticed_and_kept() {
         other.execute_batch(INSERT).unwrap();
         let changed = rows(&other);
         drop(other);
-        for it in reader.iter_mut() {
+        if let Some(it) = &mut reader {
             assert!(matches!(it.begin(), Err(Error::NotOpen)));
         }
         let mut writer = Writer::open(&paths, Some(history.position(4))).unwrap();

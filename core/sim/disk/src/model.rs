@@ -156,7 +156,7 @@ impl Disk {
     /// Drops the directory entries lost by a failed sync. Returns the files that remain linked.
     pub(crate) fn reopen(&mut self) -> BTreeMap<PathBuf, FileId> {
         let mut names = self.names.clone();
-        for change in self.unsynced_names.iter() {
+        for change in &self.unsynced_names {
             change.apply(&mut names);
         }
         self.current = names.clone();
@@ -217,7 +217,7 @@ impl Disk {
                                 !matches!(earlier,
                                 NameChange::Add(path, _) | NameChange::Remove(path) if path == from)
                             });
-                            for earlier in later.iter_mut() {
+                            for earlier in &mut later {
                                 earlier.follow(from, to);
                             }
                         }
@@ -377,7 +377,7 @@ fn change_boot_id(mark: &mut [u8]) {
     let Some((checked, rest)) = mark.split_at_mut_checked(CHECKED) else { return };
     let Some(crc) = rest.first_chunk_mut::<4>() else { return };
     if *crc == crc32c::crc32c(checked).to_le_bytes() {
-        for byte in checked[BOOT].iter_mut() {
+        for byte in &mut checked[BOOT] {
             *byte = !*byte;
         }
         *crc = crc32c::crc32c(checked).to_le_bytes();

@@ -98,14 +98,14 @@ impl Register {
 
     /// Checks the newest report, so that a trace ends at the violation.
     pub fn check_last(&self, name: &str) {
-        for report in self.reports.last() {
+        if let Some(report) = self.reports.last() {
             self.check(name, report);
         }
     }
 
     /// Checks all reports, including those of a write that has failed since.
     pub fn check_all(&self, name: &str) {
-        for report in self.reports.iter() {
+        for report in &self.reports {
             self.check(name, report);
         }
     }

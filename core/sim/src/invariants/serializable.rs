@@ -44,7 +44,7 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
     // one edge per timestamp instead of one per pair.
     let moments = history.iter().map(|t| t.ended.unwrap_or(t.began) + 1).max().unwrap_or(0);
     let mut graph = Graph(vec![Vec::new(); history.len() + moments]);
-    for moment in (history.len() + 1..graph.0.len()) {
+    for moment in history.len() + 1..graph.0.len() {
         graph.add(moment - 1, moment);
     }
     for writers in writers.values() {
@@ -80,10 +80,10 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
                     "transaction {id} had appended {own:?} to list {key}, and read {seen:?}"
                 ));
             }
-            for before in writers[..seen.len()].last() {
+            if let Some(before) = writers[..seen.len()].last() {
                 graph.add(*before, id);
             }
-            for after in writers.get(seen.len()) {
+            if let Some(after) = writers.get(seen.len()) {
                 graph.add(id, *after);
             }
         }
@@ -169,7 +169,7 @@ impl Graph {
         let mut waits: Vec<_> = self.0.iter().map(Vec::len).collect();
         let mut after = vec![Vec::new(); waits.len()];
         for (node, before) in self.0.iter().enumerate() {
-            for before in before.iter() {
+            for before in before {
                 after[*before].push(node);
             }
         }

@@ -42,7 +42,7 @@ pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce())
         supervisor::stop(machine, loss);
     }
     meanwhile();
-    for machine in machines.iter() {
+    for machine in machines {
         world().machine(*machine).holds -= 1;
     }
 }
@@ -71,7 +71,7 @@ pub fn close() {
         note!("FAULT {} gets SIGTERM", name(machine));
         let mut machine = world().machine(machine);
         machine.down_until = kernel::now() + fault_duration() / 2;
-        for running in machine.running.iter() {
+        if let Some(running) = &machine.running {
             running.terminate.notify_one();
         }
     }
@@ -122,7 +122,7 @@ pub fn jump_clock() {
     let set = |ahead_ms: i64| {
         note!("FAULT the clock of {} is {ahead_ms} ms ahead", name(machine));
         world().machine(machine).clock_ahead_ms = ahead_ms;
-        for process in process_of(machine) {
+        if let Some(process) = process_of(machine) {
             kernel::jump_wall_clock(process, ahead_ms);
         }
     };
@@ -167,7 +167,7 @@ pub fn freeze_disks(machines: &[usize], period: Duration, time: Duration) {
     let end = kernel::now() + time;
     while kernel::now() < end {
         let until = end.min(kernel::now() + period);
-        for machine in machines.iter() {
+        for machine in machines {
             world().machine(*machine).disk_frozen_until = until;
         }
         sleep(until - kernel::now() + world().plan.sync * 2);
@@ -183,14 +183,14 @@ pub fn fill_disks() {
     note!("FAULT the disks of {} fill up", names(&machines));
     for &machine in &machines {
         let fault = DiskFault::Space(rng::within(1..=rng::pick(&[3, 40])));
-        for running in world().machine(machine).running.iter() {
+        if let Some(running) = &world().machine(machine).running {
             running.watch.arm(fault);
         }
     }
     sleep(fault_duration());
     note!("REPAIRED the disks of {} have space", names(&machines));
     for machine in machines {
-        for running in world().machine(machine).running.iter() {
+        if let Some(running) = &world().machine(machine).running {
             running.watch.free_space();
         }
     }
@@ -202,7 +202,7 @@ pub fn fail_disk() {
     let fault = rng::pick(&[DiskFault::Sync(after), DiskFault::Io(after)]);
     let Some(process) = process_of(machine) else { return };
     note!("FAULT the disk of {} fails: {fault:?}", name(machine));
-    for running in world().machine(machine).running.iter() {
+    if let Some(running) = &world().machine(machine).running {
         running.watch.arm(fault);
     }
     sleep(fault_duration());

@@ -116,7 +116,8 @@ fn read_beside_snapshots(away: usize) {
 
 fn slow_all_disks(leader: usize) {
     let term = || world().status(leader).map(|status| status.term);
-    let (all, before) = (world().all().collect::<Vec<_>>(), term());
+    let all = world().all().collect::<Vec<_>>();
+    let before = term();
     let applied = || world().status(leader).map_or(0, |status| status.applied_index);
     let time = FAULT_TIME * 2;
     let start = applied();

@@ -117,7 +117,7 @@ impl Drop for Port {
     fn drop(&mut self) {
         self.network.change(|state| {
             let backlog = state.listeners.remove(&self.address).expect("it listens");
-            for (pipe, _) in backlog.waiting.iter() {
+            for (pipe, _) in &backlog.waiting {
                 state.close(*pipe);
             }
         });

@@ -59,7 +59,8 @@ async fn claim(client: &Client, name: i64) {
         client.call(format!("resolve claim {claim}"), process::resolve(client, id)).await.ok()
     };
     let (result, resolved) = tokio::join!(client.call(&sql, insert), resolve);
-    let (claims, mut outcome) = (&mut histories().unique, Outcome::of(&result));
+    let claims = &mut histories().unique;
+    let mut outcome = Outcome::of(&result);
     if let Some(is_applied) = resolved {
         world().count("resolved-commits");
         let known = Some(outcome).filter(|it| *it != Outcome::Unknown);

@@ -56,7 +56,7 @@ pub(crate) async fn log_load_warnings(node: &Backend) -> Vec<String> {
     let warnings = load_warnings(node).await.unwrap_or_else(|error| {
         vec![format!("cannot compare the loaded schema with the settings: {error}")]
     });
-    for warning in warnings.iter() {
+    for warning in &warnings {
         tracing::warn!("{warning}");
     }
     warnings

@@ -88,7 +88,7 @@ async fn answer(
                 let store = consensus.store();
                 consensus.database().flush()?;
                 store.sync();
-                for (name, _) in store.catalog().iter() {
+                for (name, _) in &store.catalog() {
                     store.checkpoint(name, false)?;
                 }
                 Ok(None)

@@ -251,7 +251,7 @@ impl Transaction {
     /// Commits even a [managed](Transaction::managed) transaction.
     pub(crate) async fn commit_managed(&self) -> Result<u64> {
         self.check()?;
-        for streams in self.streams.iter() {
+        if let Some(streams) = &self.streams {
             streams.end();
         }
         let position = self.connection.node().position();
@@ -277,7 +277,7 @@ impl Transaction {
         if self.check().is_err() {
             return Ok(());
         }
-        for streams in self.streams.iter() {
+        if let Some(streams) = &self.streams {
             streams.end();
         }
         let rolled_back = self.connection.call(|state, _| {

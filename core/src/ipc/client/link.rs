@@ -195,7 +195,8 @@ impl Shared {
     }
 
     fn deliver(&self, reply: Reply) {
-        let (caller, created) = (self.waiting.lock().remove(&reply.id), reply.created);
+        let caller = self.waiting.lock().remove(&reply.id);
+        let created = reply.created;
         if caller.is_none_or(|caller| caller.send(reply).is_err()) {
             self.release(created);
         }

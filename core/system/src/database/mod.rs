@@ -189,10 +189,11 @@ impl Database {
 
     /// As [`Database::last_of_other_feature_versions`], for the committed feature version.
     pub fn last_of_earlier_feature_versions(&self) -> u64 {
-        match self.applied().feature_version() < self.0.feature_version.load(Ordering::Acquire) {
+        if self.applied().feature_version() < self.0.feature_version.load(Ordering::Acquire) {
             // The entry that raises it is not applied yet, so its index is unknown.
-            true => u64::MAX,
-            false => self.last_of_other_feature_versions(),
+            u64::MAX
+        } else {
+            self.last_of_other_feature_versions()
         }
     }
 

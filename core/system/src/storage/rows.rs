@@ -147,7 +147,8 @@ impl Rows {
     /// Continues with another file.
     pub(crate) fn reset(&self, file: File) {
         let mut current = self.file.lock();
-        (*current, *self.unflushed.lock()) = (Some(file), Unflushed::default());
+        *current = Some(file);
+        *self.unflushed.lock() = Unflushed::default();
     }
 }
 

@@ -48,7 +48,7 @@ fn a_write_of_an_evicted_epoch_or_of_another_device_is_reported() {
     }
     assert_eq!([(1, 0, 1), (2, 0, 1)].map(|it| send(&mut r, it)), ["OUTBOX_MAYBE_APPLIED", "ok"]);
     let mut foreign = write(&r, (66, 0, 1));
-    for outbox in foreign.outbox.iter_mut() {
+    if let Some(outbox) = &mut foreign.outbox {
         outbox.device = 9;
     }
     assert_eq!((code(r.write(foreign)).as_str(), r.runs), ("OUTBOX_MAYBE_APPLIED", 65));

@@ -10,7 +10,7 @@ use crate::{FeatureVersions, check_database};
 
 fn with_locks(names: &[&str]) -> Replica {
     let mut r = Replica::new();
-    for name in names.iter() {
+    for name in names {
         drop(r.command(claim(name, 1).take()).unwrap());
     }
     r

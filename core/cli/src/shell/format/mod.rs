@@ -109,7 +109,7 @@ impl<'a> Printer<'a> {
             }
             Shape::Grid(grid) => rows.iter().try_for_each(|row| grid.row(row, out)),
             Shape::Plan(plan) => {
-                for row in rows.iter() {
+                for row in rows {
                     plan.row(row);
                 }
                 Ok(())
