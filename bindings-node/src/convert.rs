@@ -77,7 +77,7 @@ impl FromNapiValue for Sql {
         let sql: String = parts.get(0)?.ok_or_else(missing)?;
         let names: Option<Vec<String>> = parts.get(1)?.ok_or_else(missing)?;
         let values: Vec<Parameter> = parts.get(2)?.ok_or_else(missing)?;
-        let values = values.into_iter().map(|it| it.0);
+        let values = values.into_iter().map(|value| value.0);
         let params = match names {
             None => Params::Positional(values.collect()),
             Some(names) => Params::Named(names.into_iter().zip(values).collect()),
@@ -99,5 +99,5 @@ impl TypeName for Sql {
 impl ValidateNapiValue for Sql {}
 
 pub(crate) fn statements(batch: Vec<Sql>) -> Vec<Statement> {
-    batch.into_iter().map(|it| it.0).collect()
+    batch.into_iter().map(|statement| statement.0).collect()
 }

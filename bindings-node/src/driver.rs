@@ -29,7 +29,8 @@ pub fn close_shared(node: &NativeNode) -> Call {
 #[napi]
 pub fn driver_file(node: &NativeNode, consistency: Option<String>) -> Call<(String, String)> {
     Call::now(|| {
-        let file = driver::file(&node.node, consistency.map(|it| it.parse()).transpose()?, None)?;
+        let file =
+            driver::file(&node.node, consistency.map(|level| level.parse()).transpose()?, None)?;
         Ok((file.path.to_string_lossy().into_owned(), file.pragma))
     })
 }

@@ -31,7 +31,7 @@ pub struct Webhook {
 }
 
 fn webhook(from: Webhook) -> quorumlite::Result<quorumlite::Webhook> {
-    let format = from.format.map(|it| it.parse()).transpose()?.unwrap_or_default();
+    let format = from.format.map(|name| name.parse()).transpose()?.unwrap_or_default();
     Ok(quorumlite::Webhook { url: from.url, credential: from.credential, format })
 }
 

@@ -81,7 +81,7 @@ impl NativeMigrator {
 }
 
 fn step(step: MigrationStep, bigint: bool) -> Lazy {
-    let numbers = |list: Vec<u64>| Vec::from_iter(list.into_iter().map(|it| it as f64));
+    let numbers = |list: Vec<u64>| Vec::from_iter(list.into_iter().map(|number| number as f64));
     Lazy::object(move |o| match step {
         MigrationStep::Call { version, transaction } => {
             o.set("version", version as f64)?;

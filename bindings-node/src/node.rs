@@ -106,7 +106,7 @@ impl NativeNode {
         let bigint = self.bigint;
         Call::detached(cancel, async move {
             let results = node.execute_batch_with(statements(batch), options.try_into()?).await?;
-            Ok(Vec::from_iter(results.into_iter().map(|it| executed(it, bigint))))
+            Ok(Vec::from_iter(results.into_iter().map(|result| executed(result, bigint))))
         })
     }
 

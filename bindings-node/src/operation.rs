@@ -93,7 +93,7 @@ impl<T: Reply> Call<T> {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Self {
         let work = Box::pin(async move { outcome(work.await) });
-        Call::Pending { work, cancelled: cancel.map(|it| it.notify.clone()), is_abandoned }
+        Call::Pending { work, cancelled: cancel.map(|cancel| cancel.notify.clone()), is_abandoned }
     }
 }
 

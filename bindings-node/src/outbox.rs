@@ -24,7 +24,7 @@ pub fn outbox_list(node: &NativeNode, rejected: bool) -> Call<Vec<ts::NativeOutb
     let bigint = node.bigint;
     Call::abandoned(None, async move {
         let writes = if rejected { outbox.rejected().await? } else { outbox.pending().await? };
-        Ok(Vec::from_iter(writes.into_iter().map(|it| write(it, bigint))))
+        Ok(Vec::from_iter(writes.into_iter().map(|stored| write(stored, bigint))))
     })
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn rows(rows: Rows, bigint: bool) -> Lazy {
         o.set("declaredTypes", Vec::from_iter(rows.declared_types()))?;
         if chunk(rows.values()) == rows.len() {
             return o
-                .set("rows", Vec::from_iter(rows.values().iter().map(|it| values(it, bigint))));
+                .set("rows", Vec::from_iter(rows.values().iter().map(|row| values(row, bigint))));
         }
         o.set("rows", Vec::<()>::new())?;
         o.set("chunks", NativeChunks { rest: rows.into_values().into_iter().into(), bigint })

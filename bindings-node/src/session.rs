@@ -26,7 +26,8 @@ pub struct NativeSession {
 
 impl NativeSession {
     pub(crate) fn new(session: Session, busy_timeout: Option<f64>, bigint: bool) -> Self {
-        let busy_timeout = busy_timeout.map(|it| ((it * 1e3).round() as i32, Arc::default()));
+        let busy_timeout =
+            busy_timeout.map(|seconds| ((seconds * 1e3).round() as i32, Arc::default()));
         NativeSession { session, bigint, busy_timeout }
     }
 
@@ -62,7 +63,7 @@ impl NativeSession {
         let reply = move |(result, rest): (_, Option<_>)| {
             (
                 NativeTransactionResult { result, bigint },
-                rest.map(|it| NativeStream::new(it, bigint)),
+                rest.map(|stream| NativeStream::new(stream, bigint)),
             )
         };
         let read = || Some(reply((self.session.try_query_inline(&sql.0).ok()??, None)));
@@ -88,7 +89,7 @@ impl NativeSession {
         let session = self.session.clone();
         let bigint = self.bigint;
         Call::abandoned(cancel, async move {
-            Ok(session.query_stream(&sql.0).await?.map(|it| NativeStream::new(it, bigint)))
+            Ok(session.query_stream(&sql.0).await?.map(|stream| NativeStream::new(stream, bigint)))
         })
     }
 

@@ -52,7 +52,8 @@ impl NativeUpload {
     fn finish(&self, py: Python<'_>) -> PyResult<Operation> {
         let cancel = Cancel::new();
         let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
-        let operation = self.0.finish(py, async move |it| it.finish(options).await.map(summary))?;
+        let operation =
+            self.0.finish(py, async move |upload| upload.finish(options).await.map(summary))?;
         Ok(operation.ending_with(move || cancel.cancel()))
     }
 

@@ -127,7 +127,9 @@ impl NativeAttempts {
         ended: &Bound<'_, NativeTransaction>,
     ) -> PyResult<Operation> {
         let (_call, ended) = ended.get().0.begin(py)?;
-        self.0.finish(py, async move |it| Ok(Success::new(it.prepare_retry(&ended).await)))
+        self.0.finish(py, async move |attempts| {
+            Ok(Success::new(attempts.prepare_retry(&ended).await))
+        })
     }
 }
 

@@ -94,7 +94,7 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
         }
     };
     let database = check_database(path).inspect_err(|problem| report.error(problem)).ok();
-    let applied = database.as_ref().map(|it| it.applied.clone()).unwrap_or_default();
+    let applied = database.as_ref().map(|database| database.applied.clone()).unwrap_or_default();
     report.applied_index = applied.index();
     // An interrupted rejoin may have no log yet.
     let used = !path.join(REJOIN_MARKER).exists()
@@ -103,7 +103,8 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     match Log::open_read_only(&path.join("log"), directory_id) {
         Ok(_) if used && !Log::exists(&path.join("log"))? => report.error(&directory.lost_log()),
         Ok(log) => {
-            let mut summary = repair::summarize(&log, database.as_ref().map(|it| &it.applied));
+            let mut summary =
+                repair::summarize(&log, database.as_ref().map(|database| &database.applied));
             if let Some(database) = &database {
                 let check =
                     |id| startup_check::check_owners(id, &log, database.owner, &applied).err();

@@ -222,7 +222,8 @@ impl RaftMembership {
             complete_change(&self.raft).await.map_err(|e| self.raft.write_error(e))?;
             return Ok(None);
         }
-        let removed = changes.iter().filter(|it| matches!(it, MemberChange::Remove(_))).count();
+        let removed =
+            changes.iter().filter(|change| matches!(change, MemberChange::Remove(_))).count();
         let retain = removed == 0;
         if !retain && seen.membership.nodes().count() <= removed + 1 {
             // A lone member does not wait for read leases after a restart.
@@ -309,7 +310,8 @@ impl RaftMembership {
             }
         }
         let seen = self.current_membership().await.expect("Raft runs").membership;
-        let nodes: BTreeMap<_, _> = seen.nodes().map(|(id, it)| (id.clone(), it.clone())).collect();
+        let nodes: BTreeMap<_, _> =
+            seen.nodes().map(|(id, info)| (id.clone(), info.clone())).collect();
         // Raft itself uses a joint configuration only if several voters change together.
         let joint = Membership::new(vec![before, after], nodes).expect("a valid membership");
         let blank = crate::types::Payload::Blank;

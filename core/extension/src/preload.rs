@@ -41,7 +41,8 @@ fn has_search_path() -> bool {
         unsafe {
             let headers =
                 std::slice::from_raw_parts((*object).dlpi_phdr, (*object).dlpi_phnum.into());
-            let Some(section) = headers.iter().find(|it| it.p_type == libc::PT_DYNAMIC) else {
+            let Some(section) = headers.iter().find(|header| header.p_type == libc::PT_DYNAMIC)
+            else {
                 return -1;
             };
             let entries = ((*object).dlpi_addr + section.p_vaddr) as *const [usize; 2];

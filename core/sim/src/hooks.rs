@@ -77,8 +77,11 @@ impl Simulator for Hooks {
     }
 
     fn disk_space(&self) -> (u64, u64) {
-        let is_full =
-            world().machine(caller()).running.as_ref().is_some_and(|it| it.watch.is_full());
+        let is_full = world()
+            .machine(caller())
+            .running
+            .as_ref()
+            .is_some_and(|running| running.watch.is_full());
         (if is_full { 0 } else { 32 << 30 }, 64 << 30)
     }
 

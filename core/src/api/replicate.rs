@@ -63,12 +63,13 @@ pub fn replicate_with(
     databases: impl IntoIterator<Item = impl AsRef<Path>>,
     configure: impl FnOnce(Config) -> Config,
 ) -> Result<Node> {
-    let databases: Vec<_> = databases.into_iter().map(|it| it.as_ref().to_owned()).collect();
+    let databases: Vec<_> = databases.into_iter().map(|path| path.as_ref().to_owned()).collect();
     let supervised = Mount::from_environment()?;
     let mount = match &supervised {
-        Some(mount) => {
-            databases.iter().try_for_each(|it| check_covers(mount, it)).map(|()| mount.clone())?
-        }
+        Some(mount) => databases
+            .iter()
+            .try_for_each(|path| check_covers(mount, path))
+            .map(|()| mount.clone())?,
         None => mount(&databases)?,
     };
     let node = open(configure(Config::new(mount.dir())));

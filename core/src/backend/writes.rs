@@ -53,7 +53,7 @@ impl Backend {
         }
         let all = statements.to_vec();
         let found = self.inspect(move |connection, limits| {
-            Ok(all.iter().all(|it| connection.find_existing(it, limits).is_some()))
+            Ok(all.iter().all(|object| connection.find_existing(object, limits).is_some()))
         });
         found.await.unwrap_or(false)
     }
@@ -94,8 +94,8 @@ impl Backend {
     }
 
     fn new_write(&self, mut statements: Vec<Statement>) -> Write {
-        for it in &mut statements {
-            it.settings = it.settings.or(self.sql.settings);
+        for statement in &mut statements {
+            statement.settings = statement.settings.or(self.sql.settings);
         }
         let origin = self.sql.origin;
         let caller = Caller { id: None, fence: self.sql.fence };

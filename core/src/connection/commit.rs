@@ -19,12 +19,15 @@ impl State {
         }
         let has_extensions = self.status.has_extensions;
         let record = self.open.as_ref().and_then(|open| open.record.as_ref());
-        if self.has_token() && record.is_some_and(|it| it.has_writes && it.needs_connection) {
+        if self.has_token()
+            && record.is_some_and(|record| record.has_writes && record.needs_connection)
+        {
             _ = self.roll_back();
             let message = "the leader runs the transactions of a device with a token, so one that writes cannot \
                            combine temporary and replicated tables. Nothing was applied: use WITH or parameters";
             return Err(Error::new(ErrorCode::ForbiddenStatement, message));
-        } else if record.is_some_and(|it| it.has_writes && (it.needs_connection || has_extensions))
+        } else if record
+            .is_some_and(|record| record.has_writes && (record.needs_connection || has_extensions))
         {
             self.lock(limits)?;
         }
@@ -109,7 +112,9 @@ impl State {
             let _ = self.end_locally();
             let rowid = self.status.last_insert.counts.peek().1;
             let connection = self.connection()?;
-            _ = connection.trusted(|it| it.execute(SET_ROWID, &params![rowid], &Limits::none()));
+            _ = connection.trusted(|connection| {
+                connection.execute(SET_ROWID, &params![rowid], &Limits::none())
+            });
             if changes_schema {
                 // The leader may have chosen other root pages.
                 _ = connection.run("PRAGMA writable_schema = RESET", &Limits::none());

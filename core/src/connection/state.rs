@@ -154,8 +154,8 @@ impl State {
         let began = self
             .open
             .as_ref()
-            .filter(|it| it.expiry.is_none())
-            .map_or_else(env::now, |it| it.began);
+            .filter(|open| open.expiry.is_none())
+            .map_or_else(env::now, |open| open.began);
         let own = if options.long_running { env::now() + env::FOREVER } else { lock_deadline };
         Limits {
             deadline: own.min(began + options.total_timeout.min(env::FOREVER)),
@@ -163,7 +163,7 @@ impl State {
             cancel: self
                 .open
                 .as_ref()
-                .map_or_else(|| Cancel::child([closed]), |it| it.cancel.clone()),
+                .map_or_else(|| Cancel::child([closed]), |open| open.cancel.clone()),
             is_lossy: matches!(self.purpose, Purpose::Session { is_lossy: true, .. }),
             ..Limits::none()
         }
@@ -341,8 +341,8 @@ impl State {
     pub(super) fn end_transaction(&mut self) {
         let has_token = self.has_token();
         self.open = None;
-        if let Some(it) = self.opened() {
-            it.native().set_speculative(has_token);
+        if let Some(connection) = self.opened() {
+            connection.native().set_speculative(has_token);
         }
     }
 
@@ -450,7 +450,7 @@ impl State {
             }
             None => connection
                 .execute_into(&statement.sql, &statement.params, limits, sink)
-                .map(|it| TransactionResult::new(it, true)),
+                .map(|result| TransactionResult::new(result, true)),
         }
     }
 
@@ -528,7 +528,7 @@ impl State {
         let connection = self.connection.as_mut().ok_or_else(Error::closed)?.get();
         if let Some(record) = self.open.as_mut().and_then(|open| open.record.as_mut()) {
             record.add_own(sql, Params::default());
-            let access = connection.trusted(|it| it.access(sql, limits))?;
+            let access = connection.trusted(|connection| connection.access(sql, limits))?;
             if let Some(control) = &access.control {
                 record.note(control);
             }
@@ -560,7 +560,7 @@ impl State {
         limits: &Limits,
     ) -> Result<Vec<TransactionResult>> {
         self.prepare(limits)?;
-        let has_sql = statements.iter().any(|it| !after_blanks(&it.sql).is_empty());
+        let has_sql = statements.iter().any(|statement| !after_blanks(&statement.sql).is_empty());
         self.atomically(|this| {
             let run = |(position, statement): (usize, &Statement)| {
                 let result = match this.connection()?.access(&statement.sql, limits) {
@@ -598,7 +598,7 @@ impl State {
                 total.rows_affected += result.rows_affected();
                 total.indirect_changes += result.indirect_changes();
                 total.last_insert_rowid = Some(result.last_insert_rowid())
-                    .filter(|it| *it != 0)
+                    .filter(|rowid| *rowid != 0)
                     .unwrap_or(total.last_insert_rowid);
             }
             Ok(total)

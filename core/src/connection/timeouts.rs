@@ -39,8 +39,8 @@ pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Canc
 impl State {
     fn due(&self) -> Option<Instant> {
         let open = self.open.as_ref()?;
-        let [idle, total] =
-            [self.options.idle_timeout, self.options.total_timeout].map(|it| it.min(env::FOREVER));
+        let [idle, total] = [self.options.idle_timeout, self.options.total_timeout]
+            .map(|timeout| timeout.min(env::FOREVER));
         Some((open.idle_since + idle).min(open.began + total))
     }
 

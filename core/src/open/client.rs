@@ -46,7 +46,7 @@ pub(super) async fn open(
 
 /// Fails if `config` describes another node or cluster, and warns about other differences.
 async fn compare(config: &Config, owner: &Owner) -> Result<()> {
-    if let Some(wanted) = config.node_id.as_ref().filter(|it| **it != owner.node_id) {
+    if let Some(wanted) = config.node_id.as_ref().filter(|id| **id != owner.node_id) {
         return Err(wrong_node_id(config.dir(), &owner.node_id, wanted));
     }
     check_import_file(config).await?;

@@ -61,7 +61,8 @@ impl<'a> Lookups<'a> {
         let system = self.system;
         let key = Key::from_bytes(&receipt.key);
         let id = receipt.id.map(|id| (id.client(), id.sequence));
-        let names = [key.map(|key| key.name.to_vec()), receipt.outbox.map(|it| it.rejection())];
+        let names =
+            [key.map(|key| key.name.to_vec()), receipt.outbox.map(|outbox| outbox.rejection())];
         if id.is_some_and(|id| self.ids.contains(&id))
             || names.iter().flatten().any(|name| self.names.contains(name))
         {
@@ -90,8 +91,9 @@ impl<'a> Lookups<'a> {
         // The member that has accepted the request may have been behind.
         if let Some(device) = &receipt.device {
             let all = shared.tokens.borrow();
-            let stored =
-                all.get(&device.name).filter(|it| it.may_write && it.device_id == device.id);
+            let stored = all
+                .get(&device.name)
+                .filter(|token| token.may_write && token.device_id == device.id);
             let token = tokens::valid(stored, &device.key_hash, self.now_us);
             if let Err(error) = token.and_then(|token| token.check_covers(self.database)) {
                 return Ok(Some(Err(error)));

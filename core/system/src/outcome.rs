@@ -52,7 +52,7 @@ pub(crate) fn decode(outcome: &[u8], index: u64) -> CommandResult {
         Ok(Outcome { results, .. }) if results.is_empty() => Ok(done(index, Rows::default())),
         Ok(Outcome { results, .. }) => results
             .into_iter()
-            .map(|it| result_from_proto(proto::ExecuteResult { index, ..it }))
+            .map(|result| result_from_proto(proto::ExecuteResult { index, ..result }))
             .collect(),
     }
 }
@@ -71,8 +71,8 @@ pub fn result_dropped(index: u64) -> Error {
 }
 
 fn row_bytes(results: &[ExecuteResult]) -> usize {
-    let names = results.iter().flat_map(|it| it.rows.columns().iter()).map(String::len);
-    let values = results.iter().flat_map(|it| it.rows.values()).flatten().map(Value::size);
+    let names = results.iter().flat_map(|result| result.rows.columns().iter()).map(String::len);
+    let values = results.iter().flat_map(|result| result.rows.values()).flatten().map(Value::size);
     names.sum::<usize>() + values.sum::<usize>()
 }
 

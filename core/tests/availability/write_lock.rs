@@ -54,7 +54,10 @@ async fn a_holder_excludes_other_nodes_and_is_named() {
 
         for node in [node, &cluster.nodes[cluster.leader().await]] {
             eventually("the status names the holder", || async {
-                node.status().unwrap().write_lock_holder.filter(|it| *it == format!("n{}", i + 1))
+                node.status()
+                    .unwrap()
+                    .write_lock_holder
+                    .filter(|holder| *holder == format!("n{}", i + 1))
             })
             .await;
         }

@@ -164,7 +164,8 @@ async fn each_commit_is_counted_once_on_the_node_of_its_caller() {
     let client = Node::open(config.through_socket(true)).await.unwrap();
     let counts = |node: &Node| {
         let text = node.metrics_text().unwrap();
-        ["quorumlite_writes_total", "quorumlite_write_seconds_count"].map(|it| metric(&text, it))
+        ["quorumlite_writes_total", "quorumlite_write_seconds_count"]
+            .map(|name| metric(&text, name))
     };
     let mut expected = 0.0;
     let mut check = |what: &str| {

@@ -114,7 +114,7 @@ async fn a_member_with_an_incompatible_build_reads_but_neither_writes_nor_is_wri
         all.reopen_as_build(i, old..=old + 1).await;
     }
     let is_raised =
-        || async { all.nodes.iter().all(|it| cluster_feature_version(it) > old).then_some(()) };
+        || async { all.nodes.iter().all(|node| cluster_feature_version(node) > old).then_some(()) };
     eventually("the newer feature version", is_raised).await;
 
     let n3 = Node::open(config(all.dir.path(), "n3", &all.addresses[2], &[])).await;

@@ -88,10 +88,12 @@ fn begun(root: &Path) -> Vec<usize> {
 /// its file can then have content that this log does not know, until the cluster repairs it. A majority
 /// has that entry, so another directory has a longer log, and this one does not count as a copy.
 fn may_be_ahead_of_its_log(report: &CheckReport, longest_log: u64) -> bool {
-    let mut errors = report.findings.iter().filter(|it| it.severity == Severity::Error);
+    let mut errors = report.findings.iter().filter(|finding| finding.severity == Severity::Error);
     !report.ok
         && report.last_log_index < longest_log
-        && errors.all(|it| it.message.contains("main.db: the file is damaged, or another program"))
+        && errors.all(|finding| {
+            finding.message.contains("main.db: the file is damaged, or another program")
+        })
 }
 
 /// Opens each directory as a single-node cluster.

@@ -359,7 +359,7 @@ fn a_redirected_descriptor_loses_no_data() {
         // A reader takes the other file for a damaged database.
         errors
             .iter()
-            .filter(|it| it.code().as_str() != "CORRUPTION_PAGES")
+            .filter(|error| error.code().as_str() != "CORRUPTION_PAGES")
             .for_each(assert_replaced);
     });
 }

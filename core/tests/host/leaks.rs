@@ -131,14 +131,16 @@ async fn a_closed_node_holds_no_file_while_its_handles_live() {
         let held = || {
             let maps = std::fs::read_to_string("/proc/self/maps").expect("/proc");
             let open = std::fs::read_dir("/proc/self/fd").expect("/proc").flatten();
-            let open = open.flat_map(|it| it.path().read_link()).map(|it| it.display().to_string());
+            let open = open
+                .flat_map(|entry| entry.path().read_link())
+                .map(|path| path.display().to_string());
             let all = maps.lines().map(str::to_owned).chain(open);
-            all.filter(|it| it.contains(&format!("{path}/"))).collect::<Vec<_>>()
+            all.filter(|target| target.contains(&format!("{path}/"))).collect::<Vec<_>>()
         };
         let node = Node::open(Config::new(dir.path()).through_socket(is_client)).await.unwrap();
         node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
         node.query("SELECT * FROM t", ()).await.expect("a read");
-        assert!(held().iter().any(|it| it.ends_with("quorumlite-shm")));
+        assert!(held().iter().any(|target| target.ends_with("quorumlite-shm")));
         node.close().await.expect("it closes");
         assert_eq!(held(), [""; 0], "is_client: {is_client}");
     }

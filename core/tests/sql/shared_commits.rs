@@ -19,7 +19,7 @@ async fn outcomes(node: &Node, writes: &[&str]) -> Vec<String> {
     let results = node.execute_each(writes, None).await.unwrap();
     results
         .iter()
-        .map(|it| it.as_ref().map_or_else(|e| e.code().as_str(), |_| "ok").to_owned())
+        .map(|result| result.as_ref().map_or_else(|e| e.code().as_str(), |_| "ok").to_owned())
         .collect()
 }
 
@@ -100,7 +100,7 @@ async fn a_guard_counts_unless_it_was_rolled_back_to_a_savepoint() {
         run(&session, "INSERT INTO t VALUES (1)").await;
         lock.release().await.unwrap();
         let error = session.execute("COMMIT", ()).await.err();
-        assert_eq!(error.as_ref().map(|it| it.code().as_str()), code, "{end}");
+        assert_eq!(error.as_ref().map(|error| error.code().as_str()), code, "{end}");
     }
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
 }
@@ -119,7 +119,7 @@ async fn an_optimistic_transaction_forgets_only_the_guards_that_it_rolls_back() 
         run(&session, &format!("BEGIN CONCURRENT; {guarded}; INSERT INTO t VALUES (1)")).await;
         lock.release().await.unwrap();
         let error = session.execute("COMMIT", ()).await.err();
-        assert_eq!(error.as_ref().map(|it| it.code().as_str()), code, "{form}");
+        assert_eq!(error.as_ref().map(|error| error.code().as_str()), code, "{form}");
     }
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
 }

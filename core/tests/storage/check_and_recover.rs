@@ -33,7 +33,7 @@ async fn standalone(dir: &Path) {
 fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = files::contents(dir);
     let is_derived =
-        |name: &str| ["-shm", ".checksums", ".lock"].iter().any(|it| name.ends_with(it));
+        |name: &str| ["-shm", ".checksums", ".lock"].iter().any(|suffix| name.ends_with(suffix));
     all.retain(|(path, bytes)| !bytes.is_empty() && !is_derived(&path.to_string_lossy()));
     all
 }

@@ -65,7 +65,8 @@ async fn verify_feed(node: &Node) {
     let ann = node.database("users/ann").await.unwrap();
     assert_eq!(integer(&ann.query("SELECT count(*) FROM note", ()).await.unwrap()), 2);
     let commits = ann.read_feed("audit", None, None).await.unwrap();
-    let rows: Vec<_> = commits.iter().flat_map(|it| &it.changes).map(|it| &it.after).collect();
+    let rows: Vec<_> =
+        commits.iter().flat_map(|commit| &commit.changes).map(|change| &change.after).collect();
     assert_eq!(rows, [&Some(vec![Value::from("unread")])]);
 }
 
@@ -155,7 +156,7 @@ async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_
     ] {
         assert_eq!(error.code().as_str(), "FORMAT_TOO_OLD", "{error}");
         assert!(
-            ["plain backup", "with 0.2"].iter().all(|it| error.message().contains(it)),
+            ["plain backup", "with 0.2"].iter().all(|words| error.message().contains(words)),
             "{error}"
         );
     }

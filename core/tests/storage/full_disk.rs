@@ -166,7 +166,8 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     fs::write(dir.path().join("2/filler"), vec![1; 32 << 20]).unwrap_err();
     // This is more than the ballast and the WAL can provide.
     nodes[0].execute("INSERT INTO t(x) VALUES (randomblob(3 << 20))", ()).await.unwrap();
-    let reason = || nodes[2].status().unwrap().not_serving.filter(|it| it.contains("disk is full"));
+    let reason =
+        || nodes[2].status().unwrap().not_serving.filter(|reason| reason.contains("disk is full"));
     eventually("the follower reports its disk", || async { reason() }).await;
     // The answer to an earlier ping may arrive last.
     let status = eventually("another member reports it", || async {

@@ -119,7 +119,7 @@ async fn secure_delete_overwrites_what_a_single_write_deletes() {
         node.execute("DELETE FROM t WHERE rowid = 1", ()).await.unwrap();
         node.close().await.unwrap();
         let file = std::fs::read(dir.path().join(MAIN)).unwrap();
-        assert_eq!(file.windows(7).any(|it| it == b"dential"), !is_secure);
+        assert_eq!(file.windows(7).any(|window| window == b"dential"), !is_secure);
     }
 }
 

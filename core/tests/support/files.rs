@@ -42,7 +42,7 @@ pub fn flip_bit(path: &Path, offset: usize, bit: usize) {
 
 /// The path and the bytes of every file below `dir`, in order.
 pub fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let entries = fs::read_dir(dir).expect("a folder").map(|it| it.expect("an entry").path());
+    let entries = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("an entry").path());
     let of = |path: PathBuf| {
         if path.is_dir() {
             contents(&path)

@@ -151,7 +151,7 @@ impl Peers {
         loop {
             self.poll_all().await;
             let others = self.health().into_values().flatten().map(|answer| answer.vitals);
-            let is_known = !others.chain([self.own_vitals()]).any(|it| it.awaits_probe());
+            let is_known = !others.chain([self.own_vitals()]).any(|vitals| vitals.awaits_probe());
             if is_known || env::now() >= deadline {
                 return;
             }

@@ -42,7 +42,9 @@ impl Supervisors {
 
     /// Adds the current reports to a ping response.
     pub(crate) fn add_to(&self, mut pong: proto::PingResponse) -> proto::PingResponse {
-        for (activity, _) in self.0.lock().iter().filter(|it| env::since(*it.1) < REPORT_LIFETIME) {
+        for (activity, _) in
+            self.0.lock().iter().filter(|report| env::since(*report.1) < REPORT_LIFETIME)
+        {
             pong.has_supervisor = true;
             match activity {
                 Activity::Standby => {}

@@ -47,7 +47,7 @@ impl CommitIndex {
         for Entry { position, kind } in entries {
             match kind {
                 EntryKind::Commits(commits) => {
-                    if let Some(last) = commits.changes.last().filter(|it| !it.is_chunk) {
+                    if let Some(last) = commits.changes.last().filter(|change| !change.is_chunk) {
                         let needs_view = last.chunks > 0 || last.renamed_from.is_some();
                         for change in last.with_old_name() {
                             state.add(&change.database, position.index, needs_view);
@@ -83,8 +83,9 @@ impl CommitIndex {
     /// Channels that signal when [`CommitIndex::last`] may have changed.
     pub fn subscribe(&self, patterns: &[String]) -> Vec<watch::Receiver<()>> {
         let waiters = &mut self.0.lock().waiters;
-        let subscribe =
-            |it: &String| waiters.entry(names::prefix(it).to_owned()).or_default().subscribe();
+        let subscribe = |pattern: &String| {
+            waiters.entry(names::prefix(pattern).to_owned()).or_default().subscribe()
+        };
         patterns.iter().map(subscribe).collect()
     }
 }
@@ -109,8 +110,8 @@ impl State {
             false => entries.indexes.push_back(index),
         }
         let prefixes = (0..=name.len()).filter_map(|length| name.get(..length));
-        for it in prefixes.filter_map(|it| self.waiters.get(it)) {
-            it.send_replace(());
+        for waiter in prefixes.filter_map(|prefix| self.waiters.get(prefix)) {
+            waiter.send_replace(());
         }
 
         self.commits += 1;
@@ -124,7 +125,10 @@ impl State {
     }
 
     fn select<'a>(&'a self, patterns: &'a [String]) -> impl Iterator<Item = &'a Entries> {
-        patterns.iter().flat_map(|it| names::select(&self.databases, it)).map(|(_, it)| it)
+        patterns
+            .iter()
+            .flat_map(|pattern| names::select(&self.databases, pattern))
+            .map(|(_, entries)| entries)
     }
 }
 
@@ -135,7 +139,7 @@ mod tests {
     #[test]
     fn a_busy_database_forgets_its_old_entries_and_a_quiet_one_does_not() {
         let index = CommitIndex::default();
-        let [busy, quiet] = ["busy", "quiet"].map(|it| [it.into()]);
+        let [busy, quiet] = ["busy", "quiet"].map(|name| [name.into()]);
         let end = SWEEP_COMMITS as u64 + 1;
         let changed = index.subscribe(&quiet).remove(0);
         index.0.lock().add("quiet", 1, false);

@@ -48,7 +48,9 @@ impl Deferred {
         };
         match records.first() {
             Some(first) if first.index == from => records.into_iter().map(entry).collect(),
-            _ if self.log.state().purged.is_some_and(|it| it.index >= from) => Ok(Vec::new()),
+            _ if self.log.state().purged.is_some_and(|purged| purged.index >= from) => {
+                Ok(Vec::new())
+            }
             _ => {
                 let message = format!("entry {from} was deferred and is no longer in the log");
                 let error = Error::new(ErrorCode::NodeStopped, message);

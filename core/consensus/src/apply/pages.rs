@@ -77,15 +77,16 @@ impl PageApplier {
         self.index.record(entries);
         let mut changed = Vec::new();
         let mut listeners = self.listeners.lock();
-        for (index, it) in commits(entries).filter(|(_, it)| !it.changes.is_empty()) {
-            let old_names = it.changes.iter().filter_map(|change| change.renamed_from.as_deref());
-            for changes in old_names.map(std::slice::from_ref).chain([&it.changes[..]]) {
+        for (index, entry) in commits(entries).filter(|(_, entry)| !entry.changes.is_empty()) {
+            let old_names =
+                entry.changes.iter().filter_map(|change| change.renamed_from.as_deref());
+            for changes in old_names.map(std::slice::from_ref).chain([&entry.changes[..]]) {
                 let name = &changes[0].database;
                 if listeners.get(name).is_some_and(|listener| !listener(index, changes)) {
                     listeners.remove(name);
                 }
             }
-            changed.push((index, it.changes.clone()));
+            changed.push((index, entry.changes.clone()));
         }
         drop(listeners);
         self.store.apply(&changed, entries.last().map_or(0, |last| last.position.index));
@@ -95,7 +96,9 @@ impl PageApplier {
     /// Removes the watches of `entries`. The caller must send each its log index once that is applied.
     pub(crate) fn take_watches(&self, entries: &[Entry]) -> Vec<(oneshot::Sender<u64>, u64)> {
         let mut waiting = self.waiting.lock();
-        commits(entries).filter_map(|(index, it)| Some((waiting.remove(&it.id)?, index))).collect()
+        commits(entries)
+            .filter_map(|(index, entry)| Some((waiting.remove(&entry.id)?, index)))
+            .collect()
     }
 
     /// Continues from the `catalog` of a snapshot at the log index `applied`.

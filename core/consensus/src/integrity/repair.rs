@@ -106,11 +106,16 @@ fn read_all(
                 }
                 Ok(Payload::Normal(data)) => match codec::decode_data(&data) {
                     Ok(EntryKind::Commits(commits)) => {
-                        let states =
-                            commits.changes.iter().filter(|it| !it.is_chunk).map(Change::result);
+                        let states = commits
+                            .changes
+                            .iter()
+                            .filter(|change| !change.is_chunk)
+                            .map(Change::result);
                         summary.checksums.extend(states.clone().map(|state| state.checksum));
                         // After a power cut, a file may be at the state before the first commit.
-                        summary.checksums.extend(commits.changes.iter().map(|it| it.base_checksum));
+                        summary
+                            .checksums
+                            .extend(commits.changes.iter().map(|change| change.base_checksum));
                         let renewals = states.filter(|state| state.is_independent());
                         summary
                             .renewed

@@ -55,7 +55,7 @@ impl Deliveries {
             let mut unknown = BTreeSet::new();
             for commit in &self.commits {
                 let changes =
-                    commit.changes.iter().filter_map(|it| without_resets(it, &mut unknown));
+                    commit.changes.iter().filter_map(|change| without_resets(change, &mut unknown));
                 mirror.apply(&Commit { changes: changes.collect(), ..commit.clone() })?;
             }
             let is_known =

@@ -50,7 +50,9 @@ pub fn disturb_holder() {
             if holder == leader {
                 // Long enough for an election, but not for this leader to give up.
                 sleep(Duration::from_millis(1200));
-            } else if let Some(next) = world().all().find(|it| ![leader, holder].contains(it)) {
+            } else if let Some(next) =
+                world().all().find(|machine| ![leader, holder].contains(machine))
+            {
                 admin_call(leader, &format!("let {} lead", name(next)), move |node| async move {
                     node.transfer_leadership(&name(next), Some(TIMEOUT)).await
                 });

@@ -50,7 +50,8 @@ pub fn check_all() {
         return;
     };
     for machine in world().all_with_devices() {
-        let watched = || world().machine(machine).running.as_ref().and_then(|it| it.watched);
+        let watched =
+            || world().machine(machine).running.as_ref().and_then(|running| running.watched);
         let has_arrived = world().wait_until(BOUND, || watched() >= Some(count));
         require!(has_arrived, "{} watches {:?} instead of {count}", name(machine), watched());
     }

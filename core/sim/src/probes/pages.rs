@@ -16,8 +16,10 @@ const TRANSACTIONS: usize = 8;
 /// Checks both databases on every node, and that each node can write.
 pub fn check_all() {
     async fn check(database: usize) -> Option<()> {
-        let check =
-            move || Client::connect(database).and_then(|it| it.read_and_append().and(it.verify()));
+        let check = move || {
+            Client::connect(database)
+                .and_then(|client| client.read_and_append().and(client.verify()))
+        };
         tokio::task::spawn_blocking(move || allow(check())).await.ok()?
     }
     // The nodes take turns, since their transactions would conflict on a link too slow for read leases.

@@ -86,7 +86,7 @@ fn check_commits_on(machine: usize) {
     let may_conflict =
         world().plan.workloads.contains(&Workload::Unique) && !world().is_quiescing();
     if let Some(error) =
-        result.err().filter(|it| !may_conflict || it.code() != ErrorCode::CommitConflict)
+        result.err().filter(|error| !may_conflict || error.code() != ErrorCode::CommitConflict)
     {
         broken!("a transaction on {} fails with {}: {error}", name(machine), error.code())
     }

@@ -49,7 +49,9 @@ impl Connection {
         session.execute(format!("PRAGMA busy_timeout = {busy_timeout}"), ()).await?;
         if rng::one_in(8) {
             session.execute("CREATE TEMP TABLE scratch(a)", ()).await?;
-            session.create_function("identity", Some(1), true, |it| Ok(it[0].clone())).await?;
+            session
+                .create_function("identity", Some(1), true, |arguments| Ok(arguments[0].clone()))
+                .await?;
         }
         session.execute(begin, ()).await?;
         Ok(Connection::Sql(session))
@@ -67,7 +69,7 @@ impl Connection {
     pub async fn write(&self, sql: &str, rows: Vec<Params>) -> Result<()> {
         match self.write_once(sql, rows.clone()).await {
             Err(error) if error.code() == ErrorCode::SQLITE_BUSY => {
-                let has_ended = matches!(self, Connection::Sql(it) if !it.in_transaction());
+                let has_ended = matches!(self, Connection::Sql(sql) if !sql.in_transaction());
                 require!(!has_ended, "SQLITE_BUSY has ended the transaction of a session");
                 world().count("busy-retries");
                 self.write_once(sql, rows).await

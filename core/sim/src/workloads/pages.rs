@@ -36,8 +36,9 @@ pub struct Client {
 /// Gives the node of `machine` its places, before it opens.
 pub fn prepare(machine: usize) -> quorumlite::Result<()> {
     if std::mem::take(&mut world().machine(machine).edits_database) {
-        let edit =
-            |it: Connection| it.execute_batch("UPDATE head SET id = -1; UPDATE chain SET id = -1");
+        let edit = |connection: Connection| {
+            connection.execute_batch("UPDATE head SET id = -1; UPDATE chain SET id = -1")
+        };
         note!("edits a database: {:?}", plain(0, OpenFlags::SQLITE_OPEN_READ_WRITE).and_then(edit));
     }
     set_places(Places::parse(&[path(machine, "*.db")])?).map(drop)
@@ -155,7 +156,9 @@ impl Client {
         self.roll_back();
         note!("pages: appends {id} to {}: {result:?}", self.database);
         let chain = &mut histories().pages[self.database];
-        match result.as_ref().map_err(|error| error.sqlite_error().map(|it| it.extended_code.get()))
+        match result
+            .as_ref()
+            .map_err(|error| error.sqlite_error().map(|sqlite| sqlite.extended_code.get()))
         {
             Ok(position) => chain.see_commit(*position, id),
             Err(Some(SQLITE_IOERR_COMMIT_UNKNOWN)) => {}
@@ -208,14 +211,15 @@ impl Client {
         let machine = caller();
         // Every node warns that no place covers `main`, unless it has a worse problem.
         let is_harmless = |warning: String| warning.contains("which no --database");
-        let is_sound =
-            world().status(machine).is_some_and(|it| it.database_warning.is_none_or(is_harmless));
+        let is_sound = world()
+            .status(machine)
+            .is_some_and(|status| status.database_warning.is_none_or(is_harmless));
         let has_faults = {
             let machine = world().machine(machine);
             machine.has_flipped_bits || machine.has_disk_failed()
         };
         if is_sound && !has_faults && allow(self.position_in_file()).is_some() {
-            let write = |it: Connection| it.execute_batch("BEGIN IMMEDIATE");
+            let write = |connection: Connection| connection.execute_batch("BEGIN IMMEDIATE");
             let written = plain(self.database, OpenFlags::SQLITE_OPEN_READ_WRITE).and_then(write);
             // The simulation is not at rest if the node is closing, which releases the file.
             let may_be_closed = !world().is_quiescing() || world().status(machine).is_none();

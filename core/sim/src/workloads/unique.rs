@@ -63,7 +63,7 @@ async fn claim(client: &Client, name: i64) {
     let mut outcome = Outcome::of(&result);
     if let Some(is_applied) = resolved {
         world().count("resolved-commits");
-        let known = Some(outcome).filter(|it| *it != Outcome::Unknown);
+        let known = Some(outcome).filter(|outcome| *outcome != Outcome::Unknown);
         outcome = if is_applied { Outcome::Applied } else { Outcome::NotApplied };
         check_repeat(format_args!("the outcome of claim {claim}"), known, outcome);
     }

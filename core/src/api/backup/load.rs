@@ -89,7 +89,8 @@ fn replace(
         return Ok((index, bytes));
     };
     // Open connections can follow neither another encoding nor another page size.
-    let [own, other] = [&mut database, &mut copy].map(|it| it.pragma("encoding", &limits));
+    let [own, other] =
+        [&mut database, &mut copy].map(|connection| connection.pragma("encoding", &limits));
     if let (own, true) = (own.clone()?, own? != other?) {
         let own = own.as_str().unwrap_or_default();
         let advice = "rewrite it with sqlite3 old.db .dump | sqlite3 new.db";

@@ -43,7 +43,7 @@ impl Scratch {
     /// Deletes the folders that killed processes have left in the data directory `dir`. Blocks.
     pub(crate) fn remove_abandoned(dir: &Path) {
         let is_ours = |path: &PathBuf| {
-            path.file_name().is_some_and(|it| it.to_string_lossy().starts_with(PREFIX))
+            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
         };
         for path in files::list(dir).into_iter().flatten().filter(is_ours) {
             if let Ok(lock @ Some(_)) = lock(&path) {

@@ -417,7 +417,7 @@ pub(super) async fn check_references(
         "SELECT min(\"table\"), parent, count(*) FROM pragma_foreign_key_check HAVING count(*) > 0";
     let rows = transaction.query(sql, ()).await?;
     let Some(row) = rows.get(0) else { return Ok(()) };
-    let [table, parent] = [0, 1].map(|it| row[it].as_str().unwrap_or_default());
+    let [table, parent] = [0, 1].map(|column| row[column].as_str().unwrap_or_default());
     let count = row[2].as_i64().unwrap_or(0);
     let detail =
         format!("a row of {table} refers to one that {parent} does not have ({count} in all)");

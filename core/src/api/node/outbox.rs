@@ -82,7 +82,7 @@ impl Outbox {
         let encode = |it: Statement| {
             statement_to_proto(&Statement { settings: it.settings.or(sql.settings), ..it })
         };
-        let statements = statements.into_iter().map(|it| encode(it.into())).collect();
+        let statements = statements.into_iter().map(|statement| encode(statement.into())).collect();
         self.add_record(OutboxRecord {
             statements,
             database: sql.database.to_string(),

@@ -262,7 +262,9 @@ impl Session {
         let name = name.into();
         self.connection
             .call(move |state, _| {
-                state.extend(|it| it.create_function(&name, arity, is_deterministic, compute))
+                state.extend(|connection| {
+                    connection.create_function(&name, arity, is_deterministic, compute)
+                })
             })
             .await
     }
@@ -279,7 +281,9 @@ impl Session {
     ) -> Result<()> {
         let name = name.into();
         self.connection
-            .call(move |state, _| state.extend(|it| it.create_aggregate(&name, arity, begin)))
+            .call(move |state, _| {
+                state.extend(|connection| connection.create_aggregate(&name, arity, begin))
+            })
             .await
     }
 
@@ -294,7 +298,9 @@ impl Session {
     ) -> Result<()> {
         let name = name.into();
         self.connection
-            .call(move |state, _| state.extend(|it| it.create_collation(&name, compare)))
+            .call(move |state, _| {
+                state.extend(|connection| connection.create_collation(&name, compare))
+            })
             .await
     }
 
@@ -311,7 +317,7 @@ impl Session {
         let path = path.into();
         self.connection
             .call(move |state, _| {
-                state.extend(|it| it.load_extension(&path, entry_point.as_deref()))
+                state.extend(|connection| connection.load_extension(&path, entry_point.as_deref()))
             })
             .await
     }

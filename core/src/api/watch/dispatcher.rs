@@ -40,7 +40,8 @@ pub(crate) struct LazyDispatcher(pub(crate) tokio::sync::Mutex<Weak<Dispatcher>>
 impl LazyDispatcher {
     pub(super) async fn get_or_start(&self, node: &Backend) -> Result<Arc<Dispatcher>> {
         let mut current = self.0.lock().await;
-        if let Some(dispatcher) = current.upgrade().filter(|it| !it.stopped.ended()) {
+        if let Some(dispatcher) = current.upgrade().filter(|dispatcher| !dispatcher.stopped.ended())
+        {
             return Ok(dispatcher);
         }
         let index = written_after(node, None, false).await?.index;
@@ -87,7 +88,7 @@ async fn dispatch(node: Backend, channels: Channels, mut index: u64) -> Result<I
             (Some(tables), channels) => {
                 let changed =
                     tables.names.into_iter().map(Dependency::Table).chain([Dependency::AnyTable]);
-                for channel in changed.filter_map(|it| channels.get(&it)) {
+                for channel in changed.filter_map(|table| channels.get(&table)) {
                     channel.send_replace(());
                 }
             }

@@ -121,8 +121,8 @@ impl LiveQuery {
             connection.configure(settings)?;
             connection.tables_read(&statement, limits)
         });
-        let dependencies: Vec<_> = tables.await?.map_or(vec![Dependency::AnyTable], |it| {
-            it.into_iter().map(Dependency::Table).collect()
+        let dependencies: Vec<_> = tables.await?.map_or(vec![Dependency::AnyTable], |read| {
+            read.into_iter().map(Dependency::Table).collect()
         });
         subscriptions.extend(dependencies.into_iter().map(|d| self.dispatcher.subscribe(d)));
         Ok(subscriptions)

@@ -92,7 +92,7 @@ pub(crate) async fn find_written(node: &Backend, find: FindWritten) -> Result<Wr
             Ok((index, tables)) => {
                 return Ok(Written {
                     index,
-                    tables: tables.map(|it| Names { names: it.into_iter().collect() }),
+                    tables: tables.map(|tables| Names { names: tables.into_iter().collect() }),
                 });
             }
             Err(error) if error.kind() == ErrorKind::Closed => {

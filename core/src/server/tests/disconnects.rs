@@ -34,7 +34,7 @@ async fn a_transaction_commits_through_the_next_owner_unless_that_has_written() 
         }
         let error = session.execute("COMMIT", ()).await.err();
         assert_eq!(
-            error.as_ref().map(|it| it.kind()),
+            error.as_ref().map(|error| error.kind()),
             writes.then_some(crate::ErrorKind::Conflict),
             "{error:?}"
         );

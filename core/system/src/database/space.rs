@@ -32,7 +32,8 @@ impl Database {
 
     /// Measures the disk, and releases the ballast if the log would not fit otherwise.
     fn log_has_space(&self, bytes: u64) -> bool {
-        let fits = || Space::at(&self.0.dir).is_none_or(|it| it.free >= bytes + it.reserve() / 2);
+        let fits =
+            || Space::at(&self.0.dir).is_none_or(|space| space.free >= bytes + space.reserve() / 2);
         fits() || ballast::release(&self.0.dir) && fits()
     }
 

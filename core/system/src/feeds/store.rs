@@ -55,8 +55,9 @@ impl Feeds {
     }
 
     fn change(&self, id: u64, change: impl FnOnce(&mut FeedState)) {
-        self.states
-            .send_if_modified(|all| all.iter_mut().find(|it| it.id == id).map(change).is_some());
+        self.states.send_if_modified(|all| {
+            all.iter_mut().find(|feed| feed.id == id).map(change).is_some()
+        });
     }
 
     /// Creates a feed whose first `records` end in the entry with this index and time.
@@ -81,7 +82,7 @@ impl Feeds {
         }
         let (own, all) = MAX_FEEDS;
         let siblings =
-            self.states.borrow().iter().filter(|it| it.database == feed.database).count();
+            self.states.borrow().iter().filter(|other| other.database == feed.database).count();
         if siblings >= own || self.states.borrow().len() >= all {
             return Err(invalid(format!(
                 "a database can have {own} feeds, and a cluster {all}: drop one"
@@ -112,9 +113,9 @@ impl Feeds {
     /// Drops the feeds of `database`.
     pub(crate) fn drop_all(&self, rows: &Rows, database: &str) {
         let all = self.states.borrow().clone();
-        all.iter()
-            .filter(|it| it.database == database)
-            .for_each(|it| _ = self.drop(rows, &it.name));
+        for feed in all.iter().filter(|feed| feed.database == database) {
+            _ = self.drop(rows, &feed.name);
+        }
     }
 
     pub(crate) fn resume(&self, ResumeFeed { name, cluster_id }: ResumeFeed) -> Result<()> {
@@ -169,15 +170,18 @@ impl Feeds {
         let mut rest = self.rest.lock();
         // A database has one decision at a time, so an earlier creation of a feed has been given up.
         rest.unfinished.retain(|feed| {
-            let is_over = feed.definition.as_ref().is_some_and(|it| it.database == database)
-                && all.iter().all(|records| records.feed != feed.id);
+            let is_over =
+                feed.definition.as_ref().is_some_and(|definition| definition.database == database)
+                    && all.iter().all(|records| records.feed != feed.id);
             is_over.then(|| discard(rows, feed.id)).is_none()
         });
         for FeedRecords { feed: id, parts, end } in all {
-            let is_lost = self.states.borrow().iter().find(|it| it.id == id).map(|it| it.lost);
+            let is_lost =
+                self.states.borrow().iter().find(|state| state.id == id).map(|state| state.lost);
             match is_lost {
                 Some(false) => {}
-                None if end.is_none() && rest.unfinished.iter().any(|it| it.id == id) => {}
+                None if end.is_none()
+                    && rest.unfinished.iter().any(|unfinished| unfinished.id == id) => {}
                 None if end.is_none() => {
                     let database = database.to_owned();
                     let definition = Some(FeedDefinition { database, ..Default::default() });

@@ -120,9 +120,10 @@ impl DedupTable {
     fn raise_floor(&mut self, id: u128, floor: u64) -> usize {
         let client = self.clients.entry(id).or_default();
         client.floor = client.floor.max(floor);
-        let expired = client.results.iter().take_while(|it| it.sequence < client.floor).count();
+        let expired =
+            client.results.iter().take_while(|result| result.sequence < client.floor).count();
         self.large_bytes -=
-            client.results.drain(..expired).map(|it| large_bytes(&it)).sum::<usize>();
+            client.results.drain(..expired).map(|result| large_bytes(&result)).sum::<usize>();
         if client.results.capacity() > 64 + 4 * client.results.len() {
             client.results.shrink_to_fit();
         }
@@ -144,9 +145,11 @@ impl DedupTable {
 
     fn trim_family(&mut self, member: u128) {
         let family = self.clients.range(member >> 64 << 64..=member | u128::from(u64::MAX));
-        let family: BTreeMap<_, _> = family.map(|(id, it)| ((it.used, *id), it)).collect();
-        let results =
-            family.iter().flat_map(|((_, id), it)| it.results.iter().map(|it| (*id, it.sequence)));
+        let family: BTreeMap<_, _> =
+            family.map(|(id, client)| ((client.used, *id), client)).collect();
+        let results = family.iter().flat_map(|((_, id), client)| {
+            client.results.iter().map(|result| (*id, result.sequence))
+        });
         // Only the last sequence of each client stays in the map.
         let expired: BTreeMap<_, _> = results.take(MAX_RESULTS / 4).collect();
         for (id, sequence) in expired {
@@ -156,7 +159,8 @@ impl DedupTable {
 
     fn shrink(&mut self) {
         for (_, id) in &self.order {
-            let results = self.clients.get_mut(id).into_iter().flat_map(|it| &mut it.results);
+            let results =
+                self.clients.get_mut(id).into_iter().flat_map(|client| &mut client.results);
             for result in results.filter(|result| large_bytes(result) > 0) {
                 if self.large_bytes <= MAX_LARGE_BYTES / 2 {
                     return;

@@ -43,13 +43,13 @@ impl Key {
             hash_bytes(&mut hash, b's', sql.as_bytes());
             match params {
                 Params::Positional(values) => {
-                    values.iter().for_each(|it| hash_value(&mut hash, it))
+                    values.iter().for_each(|value| hash_value(&mut hash, value))
                 }
                 Params::Named(values) => {
                     // Some languages pass names in random order, with or without their prefix.
                     let named = values.iter();
-                    let named =
-                        named.map(|(name, it)| (name.trim_start_matches([':', '@', '$']), it));
+                    let named = named
+                        .map(|(name, value)| (name.trim_start_matches([':', '@', '$']), value));
                     let mut named: Vec<_> = named.collect();
                     named.sort_by_key(|(name, _)| *name);
                     for (name, value) in named {
@@ -100,10 +100,11 @@ impl Key {
         now_us: i64,
     ) -> Result<Option<CommandResult>> {
         let stored = rows.get::<StoredKey>(&self.row(database))?;
-        let stored = stored.filter(|it| it.timestamp_us > now_us.saturating_sub(RETENTION_US));
+        let stored =
+            stored.filter(|stored| stored.timestamp_us > now_us.saturating_sub(RETENTION_US));
         let floor =
             stored.as_ref().map_or(Ok(None), |_| rows.get(&Table::KeyFloors.named(database)))?;
-        let stored = stored.filter(|it| Some(it.index) >= floor);
+        let stored = stored.filter(|stored| Some(stored.index) >= floor);
         Ok(stored.map(|StoredKey { index, request, outcome, .. }| match () {
             () if request != self.request => Err(reused(index)),
             () if self.request == [0; 16] => Err(committed(index)),
@@ -194,10 +195,10 @@ impl KeyTotals {
 fn hash_value(hash: &mut Sha256, value: &Value) {
     match value {
         Value::Null => hash_bytes(hash, b'n', &[]),
-        Value::Integer(it) => hash_bytes(hash, b'i', &it.to_le_bytes()),
-        Value::Real(it) => hash_bytes(hash, b'r', &it.to_le_bytes()),
-        Value::Text(it) => hash_bytes(hash, b't', it.as_bytes()),
-        Value::Blob(it) => hash_bytes(hash, b'b', it),
+        Value::Integer(number) => hash_bytes(hash, b'i', &number.to_le_bytes()),
+        Value::Real(number) => hash_bytes(hash, b'r', &number.to_le_bytes()),
+        Value::Text(text) => hash_bytes(hash, b't', text.as_bytes()),
+        Value::Blob(bytes) => hash_bytes(hash, b'b', bytes),
     }
 }
 

@@ -186,7 +186,7 @@ impl Leases {
     /// # Errors
     /// `INSTANCE_REPLACED` if there is a `fence` that has none of [`FENCED_LOCKS`]. That is permanent.
     pub fn check_fence(&self, fence: Option<Fence>) -> Result<()> {
-        let holds = |name: &&str| self.0.borrow().get(*name).map(|it| it.lease.holder) == fence;
+        let holds = |name: &&str| self.0.borrow().get(*name).map(|held| held.lease.holder) == fence;
         if fence.is_none() || FENCED_LOCKS.iter().any(holds) {
             return Ok(());
         }

@@ -91,7 +91,7 @@ impl OutboxPosition {
     /// Deletes the error of this write. Its epoch then has no known outcomes up to here.
     fn forget_rejection(&self, rows: &Rows) -> Result<()> {
         let mut outbox = self.load(rows)?;
-        if let Some(epoch) = outbox.epochs.iter_mut().find(|it| it.epoch() == self.epoch()) {
+        if let Some(epoch) = outbox.epochs.iter_mut().find(|known| known.epoch() == self.epoch()) {
             epoch.previous = epoch.previous.max(self.sequence);
             rows.delete(self.rejection());
             rows.put(Table::Outboxes.key(&[self.device, self.outbox]), &outbox);

@@ -97,7 +97,7 @@ pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<
 /// Removes the name of a `database` that is dropped at the log `index`. Another tenant may get that name.
 pub(crate) fn forget_database(rows: &Rows, all: &mut StoredTokens, database: &str, index: u64) {
     for (name, token) in all {
-        if token.databases.extract_if(.., |it| it == database).count() > 0 {
+        if token.databases.extract_if(.., |name| name == database).count() > 0 {
             token.changed_index = index;
             rows.put(Table::Tokens.named(name), token);
         }

@@ -10,8 +10,10 @@ use rusqlite::ffi;
 
 /// Whether the same call may succeed once the disk has more space.
 pub fn is_disk_full(error: &Error) -> bool {
-    let cause = std::error::Error::source(error).and_then(|it| it.downcast_ref::<io::Error>());
-    error.code() == ErrorCode::SQLITE_FULL || cause.is_some_and(|it| Cause::of(it) == Cause::Full)
+    let cause =
+        std::error::Error::source(error).and_then(|source| source.downcast_ref::<io::Error>());
+    error.code() == ErrorCode::SQLITE_FULL
+        || cause.is_some_and(|cause| Cause::of(cause) == Cause::Full)
 }
 
 pub(crate) fn damaged(reason: impl Display) -> Error {
@@ -24,7 +26,8 @@ pub(crate) fn damaged(reason: impl Display) -> Error {
 
 pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
     // Any other error of rusqlite is about the type of a value.
-    let code = error.sqlite_error().map_or(ffi::SQLITE_CORRUPT, |it| it.extended_code.into());
+    let code =
+        error.sqlite_error().map_or(ffi::SQLITE_CORRUPT, |sqlite| sqlite.extended_code.into());
     let failed = |code, advice: &str| {
         let message = format!("the system database cannot be used: {error}; {advice}");
         Error::new(code, message).with_retryable(false)
@@ -48,7 +51,9 @@ pub(crate) fn from_sqlite(error: rusqlite::Error) -> Error {
 /// SQLite does not say why it cannot open a file, and needs up to two descriptors.
 fn lacks_descriptors() -> bool {
     let probes = [(); 2].map(|()| std::fs::File::open("."));
-    probes.iter().any(|probe| probe.as_ref().is_err_and(|it| Cause::of(it) == Cause::TooManyFiles))
+    probes
+        .iter()
+        .any(|probe| probe.as_ref().is_err_and(|error| Cause::of(error) == Cause::TooManyFiles))
 }
 
 pub(crate) fn disk_error(verb: &str, path: &Path, error: io::Error) -> Error {

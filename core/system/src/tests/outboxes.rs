@@ -22,7 +22,7 @@ fn a_write_is_neither_skipped_nor_repeated_and_a_rejection_is_final() {
     r.write_as(write(&r, (1, 1, 2)), Err(Error::new(ErrorCode::ConfigInvalid, ""))).unwrap_err();
     r.reopen();
     assert_eq!(
-        [(1, 0, 1), (1, 1, 2), (1, 2, 3)].map(|it| send(&mut r, it)),
+        [(1, 0, 1), (1, 1, 2), (1, 2, 3)].map(|position| send(&mut r, position)),
         ["ok", "CONFIG_INVALID", "ok"]
     );
     assert_eq!(r.runs, 2);
@@ -46,7 +46,10 @@ fn a_write_of_an_evicted_epoch_or_of_another_device_is_reported() {
     for epoch in 1..=65 {
         assert_eq!(send(&mut r, (epoch, 0, 1)), "ok");
     }
-    assert_eq!([(1, 0, 1), (2, 0, 1)].map(|it| send(&mut r, it)), ["OUTBOX_MAYBE_APPLIED", "ok"]);
+    assert_eq!(
+        [(1, 0, 1), (2, 0, 1)].map(|position| send(&mut r, position)),
+        ["OUTBOX_MAYBE_APPLIED", "ok"]
+    );
     let mut foreign = write(&r, (66, 0, 1));
     if let Some(outbox) = &mut foreign.outbox {
         outbox.device = 9;

@@ -65,7 +65,7 @@ fn a_large_result_is_dropped_but_its_write_never_runs_again() {
 fn the_least_recently_used_client_is_evicted() {
     let mut r = Replica::new();
     for (client, sequence) in
-        [(1, 1), (2, 1), (1, 2)].into_iter().chain((3..=10_001).map(|it| (it, 1)))
+        [(1, 1), (2, 1), (1, 2)].into_iter().chain((3..=10_001).map(|number| (number, 1)))
     {
         r.write(request(client, sequence, 0)).unwrap();
     }
@@ -103,7 +103,7 @@ fn the_clients_of_a_device_share_one_limit_and_never_run_a_write_twice() {
     }
     let retries = [of_device(0, 1), of_device(4, 96), of_device(4, 97), request(1, 1, 0)];
     assert_eq!(
-        retries.map(|it| code(r.write(it))),
+        retries.map(|request| code(r.write(request))),
         ["EXPIRED_IDENTITY", "EXPIRED_IDENTITY", "ok", "ok"]
     );
     assert_eq!(r.runs, 1);

@@ -29,7 +29,7 @@ const SECRET: &str = "the secret of this example";
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The only line that the application needs. Under `quorumlite run`, it is `replicate("app.db")`.
-    quorumlite::replicate_with(["app.db"], |it| it.listen(ADDRESS).secret(SECRET))?;
+    quorumlite::replicate_with(["app.db"], |config| config.listen(ADDRESS).secret(SECRET))?;
 
     let pool = sqlx::SqlitePool::connect("sqlite://app.db?mode=rwc").await?;
     sqlx::query("CREATE TABLE visit(id INTEGER PRIMARY KEY, library TEXT NOT NULL)").execute(&pool).await?;

@@ -126,7 +126,9 @@ impl Source {
         let device = peer.device.as_ref();
         self.catch_up_with(after).await?;
         let check = || match device {
-            Some(device) => consensus.entries_for(device, request.applied).map(|it| it.is_none()),
+            Some(device) => {
+                consensus.entries_for(device, request.applied).map(|entries| entries.is_none())
+            }
             None => consensus.replica_needs_pages(&request, peer.build.oldest_feature_version),
         };
         let needs_pages = check()? || {
@@ -168,7 +170,7 @@ impl Source {
         let consensus = &self.replica.consensus;
         device.map_or_else(
             || Ok(consensus.database().applied_index()),
-            |it| consensus.last_index_for(it),
+            |device| consensus.last_index_for(device),
         )
     }
 
@@ -183,7 +185,8 @@ impl Source {
         let consensus = &self.replica.consensus;
         let mut applied = consensus.apply.applied();
         let mut leader = consensus.leadership.watch_leader();
-        let token = device.map(|it| consensus.database().token_of(it, consensus.log_time_us()));
+        let token =
+            device.map(|device| consensus.database().token_of(device, consensus.log_time_us()));
         let patterns = token.transpose()?.map(|token| token.databases).unwrap_or_default();
         let mut commits = consensus.pages.index.subscribe(&patterns);
         let mut awaited = None;
