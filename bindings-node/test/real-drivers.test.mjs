@@ -79,6 +79,8 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       // A query still stops at its first row. The second one would fail.
       const query = "SELECT 'delete returning' AS n UNION ALL SELECT json('x') FROM t";
       assert.equal(db.prepare(query).get().n, "delete returning");
+      const commented = `/* update returning */ WITH "returning" AS (SELECT 1) ${query}`;
+      assert.equal(db.prepare(commented).get().n, "delete returning");
     });
 
     test("the native API and a live query on another node see its commits", async (t) => {

@@ -3,10 +3,25 @@
  * ignores a failure of the commit, so for such a statement we make it call `all` instead.
  */
 
-/** A WITH query that merely contains these words is taken for one, and reads all its rows. */
+/** The parts of SQL in which a keyword can hide, and its words. Other characters are skipped. */
+const TOKENS = new RegExp(
+  [
+    /--[^\n]*|\/\*[^]*?(?:\*\/|$)/, // A comment.
+    /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?/, // A string or a quoted name.
+    /\?\d*|[$@:#][\w$\u0080-\uffff]+(?:\([^\s)]*)?/, // A parameter.
+    /[\w$\u0080-\uffff]+/, // A word.
+  ]
+    .map((pattern) => pattern.source)
+    .join("|"),
+  "g",
+);
+
+/** RETURNING is a reserved word, and only a write can have it. */
 export function isWriteWithRows(sql: string): boolean {
-  const isWrite = !/^\s*select\b/i.test(sql) && /\b(into|update|delete)\b/i.test(sql);
-  return isWrite && /\breturning\b/i.test(sql);
+  // This only saves most statements from being split into tokens.
+  if (!/returning/i.test(sql)) return false;
+  const tokens = sql.match(TOKENS) ?? [];
+  return tokens.some((token) => token.toLowerCase() === "returning");
 }
 
 /** The replacement for `get`. */

@@ -27,10 +27,25 @@ function registerIn(library) {
   dlopen.call(process, { exports: { library } }, extension);
 }
 
-/** A WITH query that merely contains these words is taken for one, and reads all its rows. */
+/** The parts of SQL in which a keyword can hide, and its words. Other characters are skipped. */
+const TOKENS = new RegExp(
+  [
+    /--[^\n]*|\/\*[^]*?(?:\*\/|$)/, // A comment.
+    /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?/, // A string or a quoted name.
+    /\?\d*|[$@:#][\w$\u0080-\uffff]+(?:\([^\s)]*)?/, // A parameter.
+    /[\w$\u0080-\uffff]+/, // A word.
+  ]
+    .map((pattern) => pattern.source)
+    .join("|"),
+  "g",
+);
+
+/** RETURNING is a reserved word, and only a write can have it. */
 function isWriteWithRows(sql) {
-  const isWrite = !/^\s*select\b/i.test(sql) && /\b(into|update|delete)\b/i.test(sql);
-  return isWrite && /\breturning\b/i.test(sql);
+  // This only saves most statements from being split into tokens.
+  if (!/returning/i.test(sql)) return false;
+  const tokens = sql.match(TOKENS) ?? [];
+  return tokens.some((token) => token.toLowerCase() === "returning");
 }
 
 function firstOfAll(...parameters) {
@@ -49,7 +64,7 @@ function checkCommitsOfNodeSqlite({ prototype }) {
     const store = createTagStore.apply(this, options);
     const { get } = store;
     store.get = function (strings, ...values) {
-      return (isWriteWithRows(strings) ? firstOfAll : get).call(this, strings, ...values);
+      return (isWriteWithRows(String(strings)) ? firstOfAll : get).call(this, strings, ...values);
     };
     return store;
   };
@@ -69,7 +84,7 @@ function checkCommitsOfSqlite3({ prototype }) {
   const checked = (get) =>
     function (sql, ...args) {
       const callback = args[args.length - 1];
-      if (typeof callback !== "function" || !isWriteWithRows(sql)) {
+      if (typeof callback !== "function" || !isWriteWithRows(String(sql))) {
         return get.call(this, sql, ...args);
       }
       return this.all(sql, ...args.slice(0, -1), function (error, rows) {

@@ -64,9 +64,13 @@ internal class ConnectionPool private constructor(private val anchor: Connection
     }
 
     private companion object {
+        /** The whitespace and comments that may surround a token. */
+        const val GAP = """(?>\s+|--[^\n]*|/\*(?s:.*?)\*/)*+"""
         val SETTING =
             Regex(
-                """\s*PRAGMA\s+(busy_timeout|case_sensitive_like|foreign_keys|legacy_alter_table|query_only|recursive_triggers)\s*[=(]""",
+                """${GAP}PRAGMA\b$GAP""" +
+                    "(busy_timeout|case_sensitive_like|foreign_keys|legacy_alter_table|query_only|recursive_triggers)" +
+                    "$GAP[=(]",
                 RegexOption.IGNORE_CASE,
             )
     }
