@@ -8,24 +8,13 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_vfs::CONDITIONS_TABLE;
 use rusqlite::ffi;
 
-use crate::sql::{begins_with, is_one_of, mentions, starts_with};
+use crate::sql::{
+    INSPECTING_PRAGMAS, Pragma, begins_with, is_one_of, reads_pragma_table, starts_with,
+};
 
 /// The savepoint around each request on the leader.
 pub(crate) const REQUEST_SAVEPOINT: &str = "quorumlite_request";
 
-/// They only describe the database, with or without an argument.
-const INSPECTING_PRAGMAS: &[&str] = &[
-    "foreign_key_check",
-    "foreign_key_list",
-    "index_info",
-    "index_list",
-    "index_xinfo",
-    "integrity_check",
-    "quick_check",
-    "table_info",
-    "table_list",
-    "table_xinfo",
-];
 /// Their effect belongs to the transaction.
 const WRITING_PRAGMAS: &[&str] =
     &["application_id", "defer_foreign_keys", "incremental_vacuum", "optimize", "user_version"];
@@ -97,7 +86,13 @@ pub enum Control {
 pub struct Access {
     pub control: Option<Control>,
     pub is_read_only: bool,
-    pub is_pragma: bool,
+    /// Present if it is a PRAGMA. This comes from its tokens, because the authorizer also reports
+    /// the PRAGMAs that a virtual table runs when it is first used.
+    pub pragma: Option<Pragma>,
+    /// Whether it is an ATTACH.
+    pub attaches: bool,
+    /// Whether it calls `last_insert_rowid()`, even through a view or a trigger.
+    pub reads_last_rowid: bool,
     /// The tables of the main database that it uses. One that is only joined by USING may be missing.
     pub tables: BTreeSet<String>,
     /// Whether it names a temporary object. Triggers do not count.
@@ -128,7 +123,8 @@ pub(crate) struct Action<'a> {
 /// Whether SQLite may answer `sql` from its cached schema, without checking that this is current.
 pub(crate) fn trusts_cached_schema(sql: &str) -> bool {
     begins_with(sql, &["EXPLAIN"])
-        || mentions(sql, "pragma") && INSPECTING_PRAGMAS.iter().any(|name| mentions(sql, name))
+        || Pragma::of(sql).is_some_and(|pragma| pragma.only_inspects())
+        || reads_pragma_table(sql, INSPECTING_PRAGMAS)
 }
 
 impl Scope {
@@ -158,8 +154,11 @@ impl Access {
             (ffi::SQLITE_SAVEPOINT, "RELEASE") => self.control = Some(Control::Release(name())),
             (ffi::SQLITE_SAVEPOINT, _) => self.control = Some(Control::RollbackTo(name())),
             (ffi::SQLITE_PRAGMA, pragma) => {
-                self.is_pragma = true;
                 self.lists_files |= pragma.eq_ignore_ascii_case("database_list");
+            }
+            (ffi::SQLITE_ATTACH, _) => self.attaches = true,
+            (ffi::SQLITE_FUNCTION, _) => {
+                self.reads_last_rowid |= action.second == Some("last_insert_rowid")
             }
             (ffi::SQLITE_ALTER_TABLE, database) => self.altered = Some((database.into(), name())),
             _ => {}

@@ -14,7 +14,7 @@ use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, Outcome};
 use crate::error::{convert, deferred_violation, locate};
 use crate::hooks::timed_out;
-use crate::sql::{Verb, after_blanks, mentions};
+use crate::sql::{Pragma, Verb, after_blanks, reads_counters};
 use crate::step::Step;
 
 /// The limit on the rows that one request returns, in bytes. It is below the limit of a message.
@@ -31,6 +31,18 @@ pub struct Request<'a> {
     pub steps: &'a [Step],
     pub origin: Origin,
     pub deadline: Instant,
+}
+
+impl Request<'_> {
+    fn reads_counters(&self) -> bool {
+        self.statements.iter().any(|statement| reads_counters(&statement.sql))
+    }
+
+    fn defers_foreign_keys(&self) -> bool {
+        let mut pragmas =
+            self.statements.iter().filter_map(|statement| Pragma::compiled_by(&statement.sql));
+        pragmas.any(|pragma| pragma.name == "defer_foreign_keys")
+    }
 }
 
 type Results = Result<Vec<ExecuteResult>>;
@@ -120,8 +132,7 @@ impl Connection {
         bytes: &mut usize,
     ) -> Result<Results> {
         let unlimited = Limits::none();
-        let mentions = |word| request.statements.iter().any(|it| mentions(&it.sql, word));
-        if self.sqlite.changes() != 0 && mentions("changes") {
+        if self.sqlite.changes() != 0 && request.reads_counters() {
             self.run(CHANGE_NOTHING, &unlimited)?;
         }
         // SAFETY: the connection is open.
@@ -145,7 +156,7 @@ impl Connection {
                 self.run("ROLLBACK TO quorumlite_request", &unlimited)?;
             }
             self.run("RELEASE quorumlite_request", &unlimited)?;
-            if mentions("defer_foreign_keys") {
+            if request.defers_foreign_keys() {
                 self.run("PRAGMA defer_foreign_keys = OFF", &unlimited)?;
             }
         }

@@ -30,7 +30,7 @@ use crate::guards::allow_list::Unlisted;
 use crate::guards::{stored_like, vector_tables};
 use crate::hooks::Hooks;
 use crate::prepared::Prepared;
-use crate::sql::{Verb, only_statement, pragma};
+use crate::sql::{Pragma, Verb, only_statement};
 use crate::{functions, memory, settings, stack};
 
 /// The default limit on the memory of a result, in bytes.
@@ -446,9 +446,8 @@ impl Connection {
         let (key, mut prepared) = self.prepare(sql)?;
         let result = work(self, &mut prepared);
         prepared.reset();
-        if prepared.access.is_pragma
+        if prepared.access.pragma.as_ref().is_some_and(settings::may_change)
             && !self.hooks.policy.get().0.is_shared()
-            && settings::may_change(sql)
         {
             self.settings =
                 self.trusted(|this| settings::read(&this.sqlite)).unwrap_or(self.settings);
@@ -456,7 +455,7 @@ impl Connection {
         // Many PRAGMAs act when they are compiled, and SQLite never compiles an EXPLAIN again.
         // The check of an ALTER TABLE depends on the schema.
         let is_reusable = || {
-            !prepared.access.is_pragma
+            prepared.access.pragma.is_none()
                 && prepared.access.altered.is_none()
                 && !trusts_cached_schema(sql)
         };
@@ -476,15 +475,18 @@ impl Connection {
         {
             return Ok((Some(key), prepared));
         }
+        let pragma = Pragma::compiled_by(sql);
         // SQLite would answer with the mode that the file had at this connection's last read.
-        let is_mode = |(name, value): (String, Option<_>)| name == "auto_vacuum" && value.is_none();
-        if trusts_cached_schema(sql) || pragma(sql).is_some_and(is_mode) {
+        let reads_mode =
+            |pragma: &Pragma| pragma.name == "auto_vacuum" && pragma.argument.is_none();
+        if trusts_cached_schema(sql) || pragma.as_ref().is_some_and(reads_mode) {
             self.check_schema()?;
         }
         let sql = only_statement(sql)?;
-        let is_busy_timeout = pragma(sql).is_some_and(|(name, _)| name == "busy_timeout");
-        let compiled =
-            if is_busy_timeout { self.compile_busy_timeout(sql) } else { self.compile(sql) };
+        let compiled = match &pragma {
+            Some(pragma) if pragma.name == "busy_timeout" => self.compile_busy_timeout(sql, pragma),
+            _ => self.compile(sql),
+        };
         match compiled {
             // SQLite looks for a newer schema only after some errors, such as a missing table. The caller of a
             // shared connection cannot know which schema that has last seen.
@@ -497,11 +499,11 @@ impl Connection {
     }
 
     /// This PRAGMA installs SQLite's own busy handler, which cannot be cancelled. Ours takes over its time.
-    fn compile_busy_timeout(&mut self, sql: &str) -> Result<Prepared> {
+    fn compile_busy_timeout(&mut self, sql: &str, pragma: &Pragma) -> Result<Prepared> {
         let known = self.hooks.busy_timeout.get();
         self.sqlite.busy_timeout(known.unwrap_or_default()).map_err(convert)?;
         let compiled = self.compile(sql);
-        if compiled.is_ok() && pragma(sql).is_some_and(|(_, value)| value.is_some()) {
+        if compiled.is_ok() && pragma.argument.is_some() {
             let millis =
                 self.sqlite.pragma_query_value(None, "busy_timeout", |row| row.get::<_, u32>(0));
             self.hooks.busy_timeout.set(millis.ok().map(|it| Duration::from_millis(it.into())));
@@ -527,12 +529,13 @@ impl Connection {
             })
     }
 
-    /// Whether `sql` seems to use a table of sqlite-vec, which keeps a part of a row that it has refused.
+    /// Whether `sql` uses a table of sqlite-vec, which keeps a part of a row that it has refused.
     pub fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> bool {
         let Ok(access) = self.access(sql, limits) else { return false };
-        let exists =
-            |table: &String| self.sqlite.table_exists(Some("main"), &*format!("{table}_rowids"));
-        access.tables.iter().any(|table| exists(table) == Ok(true))
+        access
+            .tables
+            .iter()
+            .any(|table| vector_tables::is_vector_table(&self.sqlite, "main", table))
     }
 
     /// Finds what SQL from the network may not use, which the authorizer refuses from then on.
@@ -569,7 +572,7 @@ impl Connection {
             vector_tables::check_alter(&self.sqlite, database, table)?;
         }
         // SQLite regards some PRAGMAs as writes, even without an argument.
-        let is_write = !prepared.access.is_read_only && !prepared.access.is_pragma;
+        let is_write = !prepared.access.is_read_only && prepared.access.pragma.is_none();
         if self.hooks.policy.get().0 == Scope::Query && is_write {
             Err(write_in_query())
         } else {

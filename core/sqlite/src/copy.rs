@@ -21,6 +21,7 @@ use crate::settings::sqlite_defaults;
 use crate::sql::{
     ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, unfinished_script,
 };
+use crate::unknown_name::UnknownName;
 
 /// The pages between two checks for cancellation.
 const STEP_PAGES: i32 = 256;
@@ -189,7 +190,7 @@ impl Connection {
 /// may fill it earlier, so it is created on demand.
 pub fn with_sequences<T>(sql: &str, mut run: impl FnMut(&str) -> Result<T>) -> Result<T> {
     match run(sql) {
-        Err(error) if error.message() == "no such table: sqlite_sequence" => {
+        Err(error) if UnknownName::of(&error) == Some(UnknownName::Table("sqlite_sequence")) => {
             run("CREATE TABLE main._quorumlite_sequence(id INTEGER PRIMARY KEY AUTOINCREMENT)")?;
             run("DROP TABLE main._quorumlite_sequence")?;
             run(sql)

@@ -34,6 +34,7 @@ mod spare_stack;
 mod sql;
 mod stack;
 mod step;
+mod unknown_name;
 mod user_defined;
 
 pub use authorizer::{Access, Control, Origin, Scope};
@@ -50,6 +51,7 @@ pub use settings::sqlite_defaults;
 pub use sql::*;
 pub use stack::with_stack;
 pub use step::{Digest, Observed, Step, digest_error};
+pub use unknown_name::UnknownName;
 pub use user_defined::Aggregate;
 
 /// The version of the bundled SQLite, such as `3.54.1`.

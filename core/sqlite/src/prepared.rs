@@ -15,7 +15,7 @@ use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
 use crate::authorizer::Access;
 use crate::error::{from_code, last_error};
 use crate::guards::redaction::Redaction;
-use crate::sql::begins_with;
+use crate::sql::{Pragma, begins_with};
 
 /// A function of SQLite that describes a column.
 pub(crate) type ColumnText = unsafe extern "C" fn(*mut sqlite3_stmt, c_int) -> *const c_char;
@@ -63,12 +63,13 @@ impl Prepared {
             let is_read_only = only_reads || ffi::sqlite3_stmt_isexplain(handle) != 0;
             let control =
                 access.control.clone().filter(|_| ffi::sqlite3_stmt_isexplain(handle) == 0);
+            let pragma = Pragma::compiled_by(sql);
             let numbers = 1..=ffi::sqlite3_bind_parameter_count(handle);
             let parameters =
                 numbers.map(|it| text(ffi::sqlite3_bind_parameter_name(handle, it))).collect();
             Ok(Prepared {
                 handle,
-                access: Access { is_read_only, control, ..access }.into(),
+                access: Access { is_read_only, control, pragma, ..access }.into(),
                 parameters,
                 redaction: Redaction {
                     is_bytecode: ffi::sqlite3_stmt_isexplain(handle) == 1,

@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use crate::error::convert;
-use crate::sql::pragma;
+use crate::sql::Pragma;
 
 /// Unlike their PRAGMAs, these also work within a transaction.
 const SWITCHES: [(ConnectionSetting, DbConfig); 4] = [
@@ -48,10 +48,10 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// Whether the PRAGMA `sql` may change a setting.
-pub(crate) fn may_change(sql: &str) -> bool {
-    let names = ["foreign_keys", "legacy_alter_table", PRAGMAS[0].1, PRAGMAS[1].1];
-    pragma(sql).is_some_and(|(name, _)| names.contains(&&*name))
+/// Whether `pragma` may change a setting.
+pub(crate) fn may_change(pragma: &Pragma) -> bool {
+    let names = ["foreign_keys", "legacy_alter_table", "recursive_triggers", "secure_delete"];
+    names.contains(&pragma.name.as_str())
 }
 
 pub(crate) fn read(sqlite: &Connection) -> Result<ConnectionSettings> {

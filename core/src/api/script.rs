@@ -12,8 +12,8 @@ use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::backup::file::AutoDecompress;
 use quorumlite_sqlite::{
-    Control, Limits, Scope, ScriptStatement, Statements, Verb, first_keyword, invalid_script,
-    is_one_of, pragma, setting_of, sqlite_defaults, unfinished_script, with_sequences,
+    Control, Limits, Pragma, Scope, ScriptStatement, Statements, Verb, first_keyword,
+    invalid_script, is_one_of, setting_of, sqlite_defaults, unfinished_script, with_sequences,
 };
 
 use crate::api::bulk;
@@ -148,8 +148,10 @@ impl Runner {
         let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
         if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
             return self.control(state, sql, limits);
-        } else if let Some((name, _)) = pragma(sql).filter(|_| !is_stored_pragma(sql)) {
-            return self.pragma(state, sql, &name, limits);
+        } else if let Some(pragma) = Pragma::of(sql)
+            && !is_stored_pragma(sql)
+        {
+            return self.pragma(state, sql, &pragma.name, limits);
         }
         self.summary.statements += 1;
         if is(&["VACUUM", "DETACH"]) && self.begun.is_none() {

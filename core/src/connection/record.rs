@@ -10,7 +10,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    Access, Connection, Control, Digest, Limits, Observed, Schema, Step, digest_error, mentions,
+    Access, Connection, Control, Digest, Limits, Observed, Schema, Step, digest_error,
 };
 use quorumlite_vfs::{CONDITIONS_TABLE, with_recorded};
 
@@ -27,6 +27,8 @@ pub(super) struct Record {
     /// The size of the statements and their steps, in bytes.
     pub(super) bytes: usize,
     pub(super) has_writes: bool,
+    /// A statement may set `last_insert_rowid()` when it runs again.
+    pub(super) may_set_rowid: bool,
     pub(super) changes_schema: bool,
     /// A statement uses both temporary and replicated tables, so the leader cannot run it.
     pub(super) needs_connection: bool,
@@ -70,19 +72,17 @@ impl Record {
             Some(Schema::Temporary) => true,
             None => false,
         };
-        let is_stored = || {
-            ["user_version", "application_id", "defer_foreign_keys"]
-                .iter()
-                .any(|it| mentions(&statement.sql, it))
-        };
-        let is_local = is_no_op
-            || access.uses_temporary && !access.writes_main()
-            || access.is_pragma && !is_stored();
+        let is_local_pragma = access
+            .pragma
+            .as_ref()
+            .is_some_and(|pragma| !pragma.is_stored() && pragma.name != "defer_foreign_keys");
+        let is_only_temporary = access.uses_temporary && !access.writes_main();
+        let is_local = is_no_op || is_only_temporary || is_local_pragma;
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let timestamp_us = now.as_micros() as i64;
         let seed = env::random::u64().unwrap_or_default();
         let mut digest = Digest::new(&statement.sql);
-        let changes = connection.counters().2;
+        let old_rowid = connection.counters().0;
         let outcome = with_recorded(timestamp_us, seed, || {
             let mut sink = sink.map(|sink| {
                 |rows: Rows| {
@@ -98,7 +98,7 @@ impl Record {
             )
         });
         let seen = match &outcome {
-            Ok(_) if is_no_op || is_local && access.is_pragma => Observed::default(),
+            Ok(_) if is_no_op || is_local && access.pragma.is_some() => Observed::default(),
             Ok(outcome) => {
                 Observed { rows: Some(digest.finish(&outcome.rows)), ..Observed::default() }
             }
@@ -109,9 +109,12 @@ impl Record {
         };
         let result =
             outcome.map(|outcome| TransactionResult::new(outcome, is_local || access.is_read_only));
-        // `OR FAIL` keeps the changes that precede its error.
-        let has_effect = result.is_ok() || connection.counters().2 != changes;
-        self.has_writes |= access.writes_main() && !is_local && has_effect;
+        // A failed write counts too. Under FAIL it keeps its earlier rows, and SQLite has no counter
+        // that includes those of its triggers.
+        if access.writes_main() && !is_local {
+            self.has_writes = true;
+            self.may_set_rowid |= result.is_ok() || connection.counters().0 != old_rowid;
+        }
         self.changes_schema |= access.changes_schema;
         self.needs_connection |= access.uses_temporary
             && (access.writes_main() || !access.tables.is_empty())

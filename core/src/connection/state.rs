@@ -13,8 +13,8 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::HolderPermit;
 use quorumlite_sqlite::{
-    Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, after_blanks, locate,
-    mentions, timed_out,
+    Access, Connection, Cursor, Limits, Outcome, Pooled, Scope, Verb, after_blanks, changes_like,
+    locate, timed_out,
 };
 use quorumlite_system::Key;
 
@@ -441,8 +441,7 @@ impl State {
         let connection = self.connection.as_mut().ok_or_else(Error::closed)?.get();
         match self.open.as_mut().and_then(|open| open.record.as_mut()).zip(access) {
             Some((record, access)) => {
-                if is_session && !record.has_writes && mentions(&statement.sql, "last_insert_rowid")
-                {
+                if is_session && access.reads_last_rowid && !record.may_set_rowid {
                     record.add_own(SET_ROWID, params![connection.counters().0]);
                 }
                 statement.settings = connection.settings();
@@ -456,6 +455,7 @@ impl State {
 
     /// What `statement` does, if that matters. Takes the write lock if it is due.
     fn access(&mut self, statement: &Statement, limits: &Limits) -> Result<Option<Arc<Access>>> {
+        self.status.has_extensions |= self.is_session() && changes_like(&statement.sql);
         let is_recorded = self.open.as_ref().is_some_and(|open| open.record.is_some());
         let may_create = self.is_session() && Verb::of(&statement.sql) == Verb::Other;
         let connection = self.connection()?;
@@ -466,8 +466,7 @@ impl State {
             return Ok(None);
         };
         self.status.has_temporary |= access.uses_temporary;
-        self.status.has_extensions |= mentions(&statement.sql, "attach")
-            || access.is_pragma && mentions(&statement.sql, "case_sensitive_like");
+        self.status.has_extensions |= access.attaches;
         if let Some(Open { mode, record: Some(record), .. }) = &self.open {
             let size = check_size(record.bytes + statement.size() + 1024, record.len() + 1);
             if self.has_token() {

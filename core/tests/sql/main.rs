@@ -17,6 +17,7 @@ mod sql_logic;
 mod support;
 mod temporary;
 mod transactions;
+mod words;
 mod write_lock;
 
 /// The options of a standalone node in the modules that [`client`] repeats.

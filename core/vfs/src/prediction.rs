@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorumlite_base::sql::{after_blanks, starts_with};
+use quorumlite_base::sql::{after_blanks, is_one_of, tokens};
 
 use crate::api::Running;
 
@@ -36,7 +36,8 @@ impl Prediction {
         let changes_schema = changes_schema(text);
         if !is_read_only {
             // `PRAGMA journal_mode` counts as a write, and many applications run it for each connection.
-            let writes = !starts_with(text, "PRAGMA");
+            let writes =
+                !tokens(text).next().is_some_and(|verb| verb.eq_ignore_ascii_case("PRAGMA"));
             return Prediction { writes, changes_schema, counter: None };
         }
         let counter = is_in_transaction.then(|| {
@@ -63,9 +64,10 @@ impl Prediction {
 
 /// `sql` must begin with its first keyword.
 fn changes_schema(sql: &str) -> bool {
-    if !starts_with(sql, "CREATE") {
-        return starts_with(sql, "DROP");
+    let mut tokens = tokens(sql);
+    let verb = tokens.next().unwrap_or_default();
+    if verb.eq_ignore_ascii_case("CREATE") {
+        return !is_one_of(tokens.next().unwrap_or_default(), &["TEMP", "TEMPORARY"]);
     }
-    let rest = after_blanks(&sql["CREATE".len()..]);
-    !starts_with(rest, "TEMP") && !starts_with(rest, "TEMPORARY")
+    verb.eq_ignore_ascii_case("DROP")
 }

@@ -4,7 +4,7 @@
 //! fails, because reads use read-only connections.
 
 use quorumlite::driver::{
-    Verb, first_keyword, first_statement, is_blank, is_one_of, mentions, tokens, unquote,
+    Pragma, Verb, first_keyword, first_statement, is_blank, is_one_of, reads_counters, tokens,
 };
 use quorumlite::{Error, ErrorCode, Statement};
 
@@ -128,31 +128,17 @@ fn classify(sql: &str) -> Result<Kind, Error> {
 }
 
 fn classify_pragma(sql: &str) -> Result<Kind, Error> {
-    let words: Vec<&str> = tokens(sql).skip(1).take(4).collect();
-    let (name, has_value) = match words.as_slice() {
-        [_, ".", name, rest @ ..] | [name, rest @ ..] => {
-            (unquote(name).to_ascii_lowercase(), !rest.is_empty())
-        }
-        [] => return Ok(Kind::Read),
-    };
-    let is_refused = match name.as_str() {
+    let Some(pragma) = Pragma::of(sql) else { return Ok(Kind::Read) };
+    let sets_value = pragma.argument.is_some() && !pragma.only_inspects();
+    let disallowed = || Error::new(ErrorCode::ForbiddenPragma, "disallowed pragma");
+    match pragma.name.as_str() {
         // rqlite refuses these, although a session accepts them.
-        "journal_mode" | "query_only" | "synchronous" | "wal_autocheckpoint" => has_value,
-        "wal_checkpoint" => true,
-        _ => false,
-    };
-    if is_refused {
-        return Err(Error::new(ErrorCode::ForbiddenPragma, "disallowed pragma"));
+        "journal_mode" | "query_only" | "synchronous" | "wal_autocheckpoint" if sets_value => {
+            Err(disallowed())
+        }
+        "wal_checkpoint" => Err(disallowed()),
+        "incremental_vacuum" => Ok(Kind::Connection),
+        _ if sets_value => Ok(Kind::Connection),
+        _ => Ok(Kind::Read),
     }
-    let inspects = ["info", "_list", "integrity_check", "quick_check", "foreign_key_check"];
-    let sets = has_value && !inspects.into_iter().any(|suffix| name.ends_with(suffix));
-    Ok(if sets || name == "incremental_vacuum" { Kind::Connection } else { Kind::Read })
-}
-
-/// Whether `sql` calls a function that reports on the connection's earlier writes.
-fn reads_counters(sql: &str) -> bool {
-    const COUNTERS: &[&str] = &["changes", "total_changes", "last_insert_rowid"];
-    let mut pairs = tokens(sql).zip(tokens(sql).skip(1));
-    (mentions(sql, "changes") || mentions(sql, "last_insert_rowid"))
-        && pairs.any(|(name, next)| next == "(" && is_one_of(&unquote(name), COUNTERS))
 }

@@ -11,7 +11,7 @@ use rusqlite::ffi;
 use crate::authorizer::{Action, Scope};
 use crate::error::convert;
 use crate::functions::SET_ROWID;
-use crate::sql::{begins_with, has_keyword, is_one_of, mentions, tokens, unquote};
+use crate::sql::{BEFORE_TABLE, begins_with, has_keyword, is_one_of, tokens, unquote};
 
 /// SQLite's scalar, date, aggregate and window functions.
 const CORE_FUNCTIONS: &str = "\
@@ -62,8 +62,6 @@ const PRAGMAS: &str = "\
     table_xinfo temp_store threads trusted_schema user_version wal_autocheckpoint wal_checkpoint \
     writable_schema";
 
-/// The tokens that the name of a table can follow.
-const BEFORE_TABLE: &[&str] = &["FROM", "JOIN", "IN", "INTO", "UPDATE", ",", "(", "."];
 /// A name after one of these is not that of a function, even if a parenthesis follows it.
 const BEFORE_OBJECT: &[&str] = &["USING", "TABLE", "INTO", "REFERENCES", "JOIN", "EXISTS"];
 
@@ -117,7 +115,7 @@ impl Unlisted {
     /// `FORBIDDEN_STATEMENT`.
     pub(crate) fn check_text(&self, sql: &str) -> Result<()> {
         let is_definition = begins_with(sql, &["CREATE", "ALTER"]);
-        let has = |keyword| mentions(sql, keyword) && has_keyword(sql, keyword);
+        let has = |keyword| has_keyword(sql, keyword);
         if !is_definition && !has("using") && !has("natural") {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::Connection;
 
 use crate::error::convert;
-use crate::sql::{begins_with, is_one_of, mentions, pragma, tokens, unquote};
+use crate::sql::{Pragma, is_one_of, tokens, unquote};
 
 /// Must precede the compilation of `sql`, at which the PRAGMA already acts, even under EXPLAIN.
 ///
@@ -27,22 +27,22 @@ pub(crate) fn check(sqlite: &Connection, sql: &str) -> Result<()> {
 }
 
 fn may_turn_on(sql: &str) -> bool {
-    if !begins_with(sql, &["PRAGMA", "EXPLAIN"]) || !mentions(sql, "case_sensitive_like") {
+    let Some(Pragma { name, argument: Some(argument) }) = Pragma::compiled_by(sql) else {
         return false;
-    }
-    let value = pragma(sql).and_then(|(_, value)| value);
-    !value.is_some_and(|value| is_one_of(&value, &["0", "off", "no", "false"]))
+    };
+    name == "case_sensitive_like" && !is_one_of(&argument, &["0", "off", "no", "false"])
 }
 
 /// The name of an index or a table that stores results of LIKE.
 fn find(sqlite: &Connection) -> rusqlite::Result<Option<String>> {
-    let mut candidates = sqlite.prepare(
-        "SELECT name, type = 'index', sql FROM sqlite_schema \
-         WHERE rootpage > 0 AND instr(lower(sql), 'like')",
+    let mut definitions = sqlite.prepare(
+        "SELECT name, type = 'index', sql FROM sqlite_schema WHERE rootpage > 0 AND sql NOTNULL",
     )?;
-    let mut rows = candidates.query([])?;
+    let mut rows = definitions.query([])?;
     while let Some(row) = rows.next()? {
-        if stores_like(&row.get::<_, String>(2)?, row.get(1)?) {
+        let is_index = row.get(1)?;
+        let sql = String::from_utf8_lossy(row.get_ref(2)?.as_bytes()?);
+        if stores_like(&sql, is_index) {
             return row.get(0);
         }
     }

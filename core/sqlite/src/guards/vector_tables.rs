@@ -34,13 +34,18 @@ pub(crate) fn check_change(action: &Action<'_>) -> Result<()> {
 /// # Errors
 /// `SQLITE_ERROR`.
 pub(crate) fn check_alter(sqlite: &Connection, database: &str, table: &str) -> Result<()> {
-    let vectors = format!("{table}_vector_chunks00");
-    if sqlite.table_exists(Some(database), vectors.as_str()) == Ok(true) {
+    if is_vector_table(sqlite, database, table) {
         return Err(sqlite_error(format!(
             "cannot rename the vec0 table {table}: copy its rows to a new table instead"
         )));
     }
     Ok(())
+}
+
+/// Whether `table` is a `vec0` table. Each has a table of vectors, whose name is reserved.
+pub(crate) fn is_vector_table(sqlite: &Connection, database: &str, table: &str) -> bool {
+    let vectors = format!("{table}_vector_chunks00");
+    sqlite.table_exists(Some(database), vectors.as_str()) == Ok(true)
 }
 
 fn holds_vectors(table: &str) -> bool {

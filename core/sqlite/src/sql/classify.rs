@@ -1,8 +1,13 @@
-//! Classifies a statement by its text, without a schema.
+//! Classifies a statement by its tokens, without a schema. Comments and the contents of strings
+//! never count. Once a statement is compiled, prefer its [`Access`](crate::Access), which also
+//! covers views and triggers.
 
-use quorumlite_base::settings::ConnectionSetting;
+use super::{after_blanks, is_one_of, starts_with, tokens, unquote};
 
-use super::{after_blanks, is_one_of, tokens, unquote};
+/// The functions that report on the connection's earlier writes.
+const COUNTERS: &[&str] = &["changes", "total_changes", "last_insert_rowid"];
+/// The tokens that the name of a table can follow.
+pub(crate) const BEFORE_TABLE: &[&str] = &["FROM", "JOIN", "IN", "INTO", "UPDATE", ",", "(", "."];
 
 /// A statement's kind, judged by its text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,39 +21,21 @@ pub enum Verb {
 
 impl Verb {
     pub fn of(sql: &str) -> Verb {
-        match verb(sql) {
-            verb if is_one_of(verb, &["SELECT", "VALUES", "EXPLAIN", "PRAGMA"]) => Verb::Read,
-            verb if is_one_of(verb, &["INSERT", "REPLACE", "UPDATE", "DELETE"]) => Verb::Change,
-            _ => Verb::Other,
+        let verb = verb(sql);
+        if is_one_of(verb, &["SELECT", "VALUES", "EXPLAIN", "PRAGMA"]) {
+            Verb::Read
+        } else if is_one_of(verb, &["INSERT", "REPLACE", "UPDATE", "DELETE"]) {
+            Verb::Change
+        } else {
+            Verb::Other
         }
     }
 }
 
-/// If `sql` is a PRAGMA, its name and the first token of its argument, without quotes and in lower case.
-pub fn pragma(sql: &str) -> Option<(String, Option<String>)> {
-    let mut tokens =
-        tokens(after_blanks(sql)).map(|it| unquote(it).to_ascii_lowercase()).peekable();
-    tokens.next_if_eq("pragma")?;
-    let first = tokens.next()?;
-    let name = if tokens.next_if_eq(".").is_some() { tokens.next()? } else { first };
-    Some((name, tokens.nth(1)))
-}
-
-/// The setting that the PRAGMA `sql` changes, and its new value.
-pub fn setting_of(sql: &str) -> Option<(ConnectionSetting, bool)> {
-    let (name, value) = pragma(sql)?;
-    let setting = ConnectionSetting::named(&name)?;
-    let value = value?;
-    let is_on = is_one_of(&value, &["on", "yes", "true"])
-        || setting == ConnectionSetting::SecureDelete && value == "fast";
-    Some((setting, value.parse().map_or(is_on, |n: u64| n != 0)))
-}
-
 /// The first word, after whitespace, comments and empty statements.
 pub fn first_keyword(sql: &str) -> &str {
-    let rest = after_blanks(sql);
-    let end = rest.bytes().position(|b| !b.is_ascii_alphabetic()).unwrap_or(rest.len());
-    &rest[..end]
+    let first = tokens(after_blanks(sql)).next().unwrap_or_default();
+    if first.starts_with(|start: char| start.is_ascii_alphabetic()) { first } else { "" }
 }
 
 /// The keyword that says what a statement does: its first one, or the one after the CTEs of a WITH.
@@ -58,29 +45,18 @@ pub fn verb(sql: &str) -> &str {
         return keyword;
     }
     // A CTE may be named like a verb, but no name follows a closing parenthesis.
-    let mut depth = 0;
-    let mut before = "";
-    let verb = tokens(sql).find(|token| {
-        let follows = std::mem::replace(&mut before, token) == ")" && depth == 0;
-        depth += i64::from(*token == "(") - i64::from(*token == ")");
-        follows && *token != "," && !token.eq_ignore_ascii_case("AS")
-    });
-    verb.unwrap_or("SELECT")
-}
-
-/// Whether `sql` contains the lower-case `word`, ignoring case.
-pub fn mentions(sql: &str, word: &str) -> bool {
-    let sql = sql.as_bytes();
-    let word = word.as_bytes();
-    let mut from = 0;
-    while let Some(at) = sql[from..].iter().position(|b| b | 0x20 == word[0]) {
-        from += at + 1;
-        let rest = &sql[from - 1..];
-        if rest.get(..word.len()).is_some_and(|w| w.eq_ignore_ascii_case(word)) {
-            return true;
+    let mut depth = 0_i64;
+    for (previous, token) in token_pairs(sql) {
+        if previous == ")" && depth == 0 && !is_one_of(token, &[",", "AS"]) {
+            return token;
+        }
+        match token {
+            "(" => depth += 1,
+            ")" => depth -= 1,
+            _ => {}
         }
     }
-    false
+    "SELECT"
 }
 
 /// Whether `sql` only reads rows, even if it does not compile.
@@ -89,14 +65,49 @@ pub fn is_query(sql: &str) -> bool {
 }
 
 /// Whether the first keyword of `sql` is one of `keywords`.
-pub(crate) fn begins_with(sql: &str, keywords: &[&str]) -> bool {
+pub fn begins_with(sql: &str, keywords: &[&str]) -> bool {
     is_one_of(first_keyword(sql), keywords)
 }
 
 /// Whether `keyword` is a token of `sql`.
-pub(crate) fn has_keyword(sql: &str, keyword: &str) -> bool {
+pub fn has_keyword(sql: &str, keyword: &str) -> bool {
     tokens(sql).any(|token| token.eq_ignore_ascii_case(keyword))
 }
+
+/// Whether `sql` calls a function that reports on the connection's earlier writes.
+pub fn reads_counters(sql: &str) -> bool {
+    token_pairs(sql).any(|(previous, token)| is_call_of_counter(previous, token))
+}
+
+/// Whether the query `sql` calls a counter or reads a PRAGMA, so that its result depends on the
+/// connection.
+pub fn reads_connection_state(sql: &str) -> bool {
+    token_pairs(sql).any(|(previous, token)| {
+        is_call_of_counter(previous, token) || is_pragma_table(previous, token)
+    })
+}
+
+/// Whether `sql` reads one of `pragmas` as a table (<https://www.sqlite.org/pragma.html#pragfunc>).
+pub(crate) fn reads_pragma_table(sql: &str, pragmas: &[&str]) -> bool {
+    token_pairs(sql).any(|(previous, token)| {
+        is_pragma_table(previous, token) && is_one_of(&unquote(token)["pragma_".len()..], pragmas)
+    })
+}
+
+fn is_call_of_counter(previous: &str, token: &str) -> bool {
+    token == "(" && is_one_of(&unquote(previous), COUNTERS)
+}
+
+fn is_pragma_table(previous: &str, token: &str) -> bool {
+    starts_with(&unquote(token), "pragma_") && is_one_of(previous, BEFORE_TABLE)
+}
+
+/// Each token, preceded by the one before it, which is empty at first.
+fn token_pairs(sql: &str) -> impl Iterator<Item = (&str, &str)> {
+    let mut previous = "";
+    tokens(sql).map(move |token| (std::mem::replace(&mut previous, token), token))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,17 +123,26 @@ mod tests {
             ("WITH pragma(a) AS (SELECT 1), explain AS (SELECT 2) DELETE FROM t", Verb::Change),
             ("WITH replace AS (SELECT 1) SELECT * FROM replace", Verb::Read),
             ("CREATE TABLE t(a)", Verb::Other),
+            ("delete_all", Verb::Other),
         ] {
             assert_eq!(Verb::of(sql), verb, "{sql}");
         }
     }
 
     #[test]
-    fn settings_are_found_in_pragmas() {
-        let keys = |on| Some((ConnectionSetting::ForeignKeys, on));
-        assert_eq!(setting_of("PRAGMA main.\"Foreign_Keys\" = 'Yes'"), keys(true));
-        assert_eq!(setting_of("/* */ pragma foreign_keys(0)"), keys(false));
-        assert_eq!(setting_of("PRAGMA foreign_keys"), None);
-        assert_eq!(setting_of("PRAGMA synchronous = 1"), None);
+    fn only_calls_and_tables_read_the_state_of_a_connection() {
+        for (sql, expected) in [
+            ("SELECT Changes /* */ ()", true),
+            ("SELECT 1 + \"last_insert_rowid\"()", true),
+            ("SELECT * FROM t, main.[PRAGMA_foreign_keys]", true),
+            ("SELECT * FROM 'pragma_table_info'('t')", true),
+            ("SELECT changes, exchanges() FROM changes", false),
+            ("SELECT 'changes()' -- FROM pragma_foreign_keys", false),
+            ("SELECT pragma_name FROM my_pragma_table", false),
+        ] {
+            assert_eq!(reads_connection_state(sql), expected, "{sql}");
+        }
+        assert!(reads_pragma_table("SELECT * FROM PRAGMA_table_info('t')", &["table_info"]));
+        assert!(!reads_pragma_table("SELECT * FROM pragma_encoding, table_info", &["table_info"]));
     }
 }

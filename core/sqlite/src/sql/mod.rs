@@ -2,10 +2,12 @@
 
 mod classify;
 mod iterdump;
+mod pragma;
 mod script;
 mod split;
 
 pub use classify::*;
+pub use pragma::*;
 pub use quorumlite_base::sql::*;
 pub use script::*;
 pub use split::*;

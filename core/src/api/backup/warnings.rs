@@ -6,7 +6,7 @@ use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::quote;
+use quorumlite_sqlite::{UnknownName, quote};
 
 use crate::backend::Backend;
 use crate::options::ReadOptions;
@@ -16,8 +16,6 @@ const WITH_FOREIGN_KEYS: &str = "SELECT DISTINCT s.name FROM sqlite_schema AS s,
 /// Views, and the tables of triggers, whose SQL has a double quote.
 const WITH_DOUBLE_QUOTES: &str = "SELECT DISTINCT tbl_name FROM sqlite_schema \
     WHERE type IN ('view', 'trigger') AND instr(sql, '\"') ORDER BY 1";
-/// Part of SQLite's error for a name in double quotes that is not a column.
-const STRING_HINT: &str = "should this be a string literal";
 /// The number of names that a warning lists.
 const MAX_NAMES: usize = 5;
 
@@ -76,7 +74,7 @@ async fn fails_on_quoted_string(node: &Backend, name: &str) -> Result<bool> {
         format!("DELETE FROM {table}"),
     ] {
         match rows(node, format!("EXPLAIN QUERY PLAN {sql}").into()).await {
-            Err(e) if e.message().contains(STRING_HINT) => return Ok(true),
+            Err(e) if UnknownName::of(&e) == Some(UnknownName::QuotedColumn) => return Ok(true),
             Err(e) if !matches!(e.kind(), ErrorKind::Sql | ErrorKind::Forbidden) => return Err(e),
             _ => {}
         }

@@ -11,7 +11,8 @@ pub(crate) use linger::{close_lingering_in, close_obstructing};
 #[doc(hidden)]
 pub use quorumlite_cluster::backup::file::AutoDecompress;
 pub use quorumlite_sqlite::{
-    Verb, first_keyword, first_statement, is_one_of, mentions, offset_in, tokens, unquote,
+    Pragma, Verb, first_keyword, first_statement, is_one_of, offset_in, reads_counters, tokens,
+    unquote,
 };
 pub use url::{connection_defaults, connection_options, parse_url};
 pub use url_value::UrlValue;

@@ -9,7 +9,7 @@ use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{Aggregate, Scope, StatementInfo, is_query, mentions};
+use quorumlite_sqlite::{Aggregate, Scope, StatementInfo, is_query, reads_connection_state};
 
 use super::options::SessionOptions;
 use super::statements::{self, Streamed};
@@ -203,14 +203,14 @@ impl Session {
         let status = self.connection.status();
         let node = self.connection.node();
         let is_own = status.in_transaction || status.has_temporary || status.has_extensions;
-        let needs_state = ["changes", "last_insert_rowid", "pragma_"]
-            .iter()
-            .any(|it| mentions(&statement.sql, it));
-        (is_query(&statement.sql)
-            && !is_own
-            && !needs_state
-            && node.position() >= self.options.after)
-            .then_some(())?;
+        let is_behind = node.position() < self.options.after;
+        if is_own
+            || is_behind
+            || !is_query(&statement.sql)
+            || reads_connection_state(&statement.sql)
+        {
+            return None;
+        }
         let settings = self.connection.try_call(|state| {
             let settings = state.opened().map_or(self.options.settings, |it| it.settings());
             state.failed_commit.is_none().then_some(settings)

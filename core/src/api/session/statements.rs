@@ -1,13 +1,15 @@
 //! Runs the statements of a session. SQLite runs them all, but the session begins and commits the
 //! transactions itself, so that each has its timeouts and reaches the log in the right way.
 
+use std::borrow::Cow;
+
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
-    Control, Limits, Verb, after_blanks, first_keyword, is_one_of, mentions, pragma, quote,
-    setting_of, sqlite_error, tokens,
+    Control, Limits, Pragma, UnknownName, Verb, after_blanks, changes_like, first_keyword,
+    has_keyword, is_one_of, offset_in, quote, setting_of, sqlite_error, tokens,
 };
 
 use crate::connection::row_stream::RowStream;
@@ -32,11 +34,11 @@ pub(crate) fn execute(
         return control(state, &statement.sql, mode, limits)
             .map(|()| (TransactionResult::default(), None));
     }
-    if is(&["VACUUM"]) && state.has_token() && !mentions(&statement.sql, "into") {
+    if is(&["VACUUM"]) && state.has_token() && !has_keyword(&statement.sql, "INTO") {
         let message = "a device with a token cannot VACUUM the database: run that on a member";
         return Err(Error::new(ErrorCode::ForbiddenRights, message));
     }
-    if state.has_token() && pragma(&statement.sql).is_some_and(|it| it.0 == "case_sensitive_like") {
+    if state.has_token() && changes_like(&statement.sql) {
         let message = "PRAGMA case_sensitive_like is not available on a device with a token, because the \
                        leader runs its writes: use GLOB";
         return Err(Error::new(ErrorCode::ForbiddenPragma, message));
@@ -80,9 +82,7 @@ fn keep_children(state: &mut State, statement: &mut Statement) {
 
 /// Whether `sql` is a PRAGMA that writes to the database.
 pub(crate) fn is_stored_pragma(sql: &str) -> bool {
-    pragma(sql).is_some_and(|(name, value)| {
-        value.is_some() && matches!(&*name, "user_version" | "application_id")
-    })
+    Pragma::of(sql).is_some_and(|pragma| pragma.is_stored() && pragma.argument.is_some())
 }
 
 /// Runs `work` in the open transaction, or else in one of its own.
@@ -106,8 +106,7 @@ pub(super) fn write<T>(
                 Err(error) if is_conflict(&error) && attempts < RETRIES => attempts += 1,
                 // SQLite compiles before it takes the lock, so a new table may be missing here.
                 Err(error)
-                    if error.kind() == ErrorKind::Sql
-                        && error.message().contains("no ")
+                    if UnknownName::of(&error).is_some_and(UnknownName::belongs_to_schema)
                         && std::mem::take(&mut may_be_stale) =>
                 {
                     state.catch_up(Some(Consistency::Acknowledged), limits).or(Err(error))?;
@@ -131,17 +130,23 @@ pub(super) fn reporting<T>(
     result
 }
 
-fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limits) -> Result<()> {
-    let second = tokens(after_blanks(sql)).nth(1).unwrap_or_default().to_ascii_uppercase();
-    let (mode, sql) = match &*second {
-        // SQLite does not know this word.
+/// The mode that a BEGIN asks for, and the statement as SQLite knows it.
+fn transaction_mode(sql: &str, default: TransactionMode) -> (TransactionMode, Cow<'_, str>) {
+    let Some(second) = tokens(after_blanks(sql)).nth(1) else { return (default, sql.into()) };
+    match second.to_ascii_uppercase().as_str() {
         "CONCURRENT" if first_keyword(sql).eq_ignore_ascii_case("BEGIN") => {
-            (TransactionMode::Optimistic, &*sql.to_ascii_uppercase().replacen("CONCURRENT", "", 1))
+            let rest = &sql[offset_in(sql, second) + second.len()..];
+            (TransactionMode::Optimistic, format!("BEGIN{rest}").into())
         }
-        "IMMEDIATE" | "EXCLUSIVE" => (TransactionMode::Immediate, sql),
-        "DEFERRED" => (TransactionMode::Deferred, sql),
-        _ => (default, sql),
-    };
+        "IMMEDIATE" | "EXCLUSIVE" => (TransactionMode::Immediate, sql.into()),
+        "DEFERRED" => (TransactionMode::Deferred, sql.into()),
+        _ => (default, sql.into()),
+    }
+}
+
+fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limits) -> Result<()> {
+    let (mode, sql) = transaction_mode(sql, default);
+    let sql = &*sql;
     let control = state.connection()?.access(sql, &Limits::none())?.control.clone();
     // SQLite leaves a transaction open when its COMMIT fails, so libraries repeat that or send a ROLLBACK.
     if let Some(Control::Rollback | Control::Commit) = control

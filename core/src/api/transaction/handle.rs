@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_sqlite::{Limits, Verb, first_keyword, mentions, write_in_query};
+use quorumlite_sqlite::{Limits, Verb, begins_with, write_in_query};
 
 use crate::backend::Backend;
 use crate::connection::row_stream::RowStream;
@@ -125,9 +125,9 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
-    /// usually has no effect, and the transaction stays open. As in SQLite, it may keep its earlier
-    /// rows after a type error in a STRICT table, or if a trigger or a constraint of the schema
-    /// says FAIL. [`Transaction::execute_batch`] is always atomic.
+    /// usually has no effect, and the transaction stays open. As in SQLite, it keeps its earlier
+    /// rows under `OR FAIL`, `ON CONFLICT FAIL` and `RAISE(FAIL)`, and may keep them after a type
+    /// error in a STRICT table. [`Transaction::execute_batch`] is always atomic.
     pub async fn execute(
         &self,
         sql: impl Into<String>,
@@ -135,10 +135,8 @@ impl Transaction {
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
         self.call(|state, limits| {
-            if mentions(&statement.sql, "fail")
-                || Verb::of(&statement.sql) == Verb::Change
-                    && state.uses_vectors(&statement.sql, limits)?
-            {
+            let is_change = Verb::of(&statement.sql) == Verb::Change;
+            if is_change && state.uses_vectors(&statement.sql, limits)? {
                 state.atomically(|state| state.run(statement, limits))
             } else {
                 state.run(statement, limits)
@@ -330,9 +328,7 @@ fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<(
 }
 
 fn only_read(statement: Statement) -> Result<Statement> {
-    let defines = ["CREATE", "ALTER", "DROP"]
-        .iter()
-        .any(|it| it.eq_ignore_ascii_case(first_keyword(&statement.sql)));
+    let defines = begins_with(&statement.sql, &["CREATE", "ALTER", "DROP"]);
     if defines || Verb::of(&statement.sql) == Verb::Change {
         Err(write_in_query())
     } else {

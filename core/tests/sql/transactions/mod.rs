@@ -96,7 +96,7 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a UNIQUE)", "INSERT INTO t VALUES (1)"]).await;
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (2)").await;
-    let error = transaction.execute("INSERT OR FAIL INTO t VALUES (3), (1)", ()).await.unwrap_err();
+    let error = transaction.execute("INSERT INTO t VALUES (3), (1)", ()).await.unwrap_err();
     assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
     let batch = ["INSERT INTO t VALUES (4)", "INSERT INTO t VALUES (2)"];
     let error = transaction.execute_batch(batch).await.unwrap_err();

@@ -11,6 +11,7 @@ mod value;
 use std::io::{self, Write};
 
 use quorumlite::Value;
+use quorumlite::driver::first_keyword;
 
 use self::grid::Grid;
 use self::lines::Lines;
@@ -89,8 +90,7 @@ enum Shape {
 impl<'a> Printer<'a> {
     /// A printer for the result of `sql`.
     pub fn new(style: &'a Style, sql: &str, columns: &'a [String]) -> Printer<'a> {
-        let explains =
-            style.explains && sql.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("EXPLAIN"));
+        let explains = style.explains && first_keyword(sql).eq_ignore_ascii_case("EXPLAIN");
         let shape = match style.mode {
             _ if explains && columns == PLAN => Shape::Plan(Plan::default()),
             _ if explains => Shape::Grid(Grid::new(&Style::new(Mode::Column), columns)),
