@@ -7,6 +7,7 @@ mod dumps;
 mod feeds;
 mod guards;
 mod large_transactions;
+mod portable_files;
 mod reads;
 mod scripts;
 mod serializable_checker;

@@ -27,7 +27,8 @@ async fn refused(server: &Server, listing: &str) -> Vec<String> {
 async fn everything_in_the_bundled_sqlite_is_classified() {
     let server = Server::start().await;
     let calls = "SELECT name, format('SELECT \"%w\"(%s)', name, \
-                 rtrim(repeat('NULL,', abs(narg)), ',')) AS sql FROM pragma_function_list";
+                 rtrim(replace(hex(zeroblob(abs(narg))), '00', 'NULL,'), ',')) \
+                 AS sql FROM pragma_function_list";
     let functions = refused(&server, calls).await;
     assert_eq!(
         functions,

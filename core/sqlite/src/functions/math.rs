@@ -1,29 +1,36 @@
-//! SQL's mathematical functions (<https://www.sqlite.org/lang_mathfunc.html>), plus `cot()` and
-//! `bitxor()`.
+//! SQL's mathematical functions (<https://www.sqlite.org/lang_mathfunc.html>).
 //!
-//! The bundled SQLite is compiled without them. As there, a non-numeric argument or a domain error gives NULL.
+//! The bundled SQLite is compiled without them. As there, a non-numeric argument or a domain error
+//! gives NULL.
 
 use std::f64::consts::PI;
 
-use rusqlite::Connection;
 use rusqlite::functions::Context;
 use rusqlite::types::{Value, ValueRef};
+use rusqlite::{Connection, Result};
 
-use super::calls::{DETERMINISTIC, define};
-use crate::error;
+use super::calls::DETERMINISTIC;
+
+// SQLite calls the C library. So do Rust's methods, except for these three, whose last bits would
+// then differ from those in an index that SQLite has built.
+// SAFETY: these are the declarations of C99, and the functions accept any argument.
+unsafe extern "C" {
+    safe fn acosh(x: f64) -> f64;
+    safe fn asinh(x: f64) -> f64;
+    safe fn atanh(x: f64) -> f64;
+}
 
 struct Unary(&'static str, fn(f64) -> f64);
 
 static UNARY: &[Unary] = &[
     Unary("acos", f64::acos),
-    Unary("acosh", f64::acosh),
+    Unary("acosh", |x| acosh(x)),
     Unary("asin", f64::asin),
-    Unary("asinh", f64::asinh),
+    Unary("asinh", |x| asinh(x)),
     Unary("atan", f64::atan),
-    Unary("atanh", f64::atanh),
+    Unary("atanh", |x| atanh(x)),
     Unary("cos", f64::cos),
     Unary("cosh", f64::cosh),
-    Unary("cot", |x| 1.0 / f64::tan(x)),
     Unary("degrees", |x| x * (180.0 / PI)),
     Unary("exp", f64::exp),
     Unary("radians", |x| x * (PI / 180.0)),
@@ -66,40 +73,38 @@ fn log_to_base(base: f64, x: f64) -> f64 {
     if base > 0.0 && divisor != 0.0 && x > 0.0 { f64::ln(x) / divisor } else { f64::NAN }
 }
 
-pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    for Unary(name, f) in UNARY {
-        define_numeric(conn, name, 1, move |call| Some(f(number(call, 0)?).into()))?;
+pub(super) fn install(sqlite: &Connection) -> Result<()> {
+    for Unary(name, function) in UNARY {
+        define(sqlite, name, 1, move |call| Some(function(number(call, 0)?).into()))?;
     }
-    for Unary(name, f) in LOGARITHMS {
-        define_numeric(conn, name, 1, move |call| {
-            Some(f(number(call, 0).filter(|x| *x > 0.0)?).into())
+    for Unary(name, function) in LOGARITHMS {
+        define(sqlite, name, 1, move |call| {
+            let x = number(call, 0).filter(|x| *x > 0.0)?;
+            Some(function(x).into())
         })?;
     }
-    for Unary(name, f) in ROUNDING {
-        define_numeric(conn, name, 1, move |call| {
-            let x = number(call, 0)?;
-            Some(numeric(call, 0)?.as_i64().map_or_else(|_| f(x).into(), Value::Integer))
+    for Unary(name, function) in ROUNDING {
+        define(sqlite, name, 1, move |call| match numeric(call, 0)? {
+            ValueRef::Integer(integer) => Some(integer.into()),
+            real => Some(function(real.as_f64().ok()?).into()),
         })?;
     }
-    for Binary(name, f) in BINARY {
-        define_numeric(conn, name, 2, move |call| {
-            Some(f(number(call, 0)?, number(call, 1)?).into())
+    for Binary(name, function) in BINARY {
+        define(sqlite, name, 2, move |call| {
+            Some(function(number(call, 0)?, number(call, 1)?).into())
         })?;
     }
-    define(conn, "bitxor", 2, |call| {
-        Ok(call.integer(0).zip(call.integer(1)).map(|(a, b)| a ^ b).into())
-    })?;
-    define(conn, "pi", 0, |_| Ok(PI.into()))
+    define(sqlite, "pi", 0, |_| Some(PI.into()))
 }
 
-fn define_numeric(
-    conn: &Connection,
+/// `None` from `function` becomes NULL.
+fn define(
+    sqlite: &Connection,
     name: &str,
     arguments: i32,
     function: impl Fn(&Context<'_>) -> Option<Value> + Send + 'static,
-) -> quorumlite_base::error::Result<()> {
-    conn.create_scalar_function(name, arguments, DETERMINISTIC, move |call| Ok(function(call)))
-        .map_err(error::convert)
+) -> Result<()> {
+    sqlite.create_scalar_function(name, arguments, DETERMINISTIC, move |call| Ok(function(call)))
 }
 
 /// Argument `i`, if it is a number after numeric affinity (<https://www.sqlite.org/datatype3.html>).
@@ -111,8 +116,10 @@ fn numeric(call: &Context<'_>, i: usize) -> Option<ValueRef<'static>> {
             let text =
                 str::from_utf8(text).ok()?.trim_matches([' ', '\t', '\n', '\x0b', '\x0c', '\r']);
             // Rust also accepts words such as "inf".
-            let real =
-                text.parse().ok().filter(|_| text.contains(|it: char| it.is_ascii_digit()))?;
+            if !text.bytes().any(|byte| byte.is_ascii_digit()) {
+                return None;
+            }
+            let real = text.parse().ok()?;
             Some(text.parse().map_or(ValueRef::Real(real), ValueRef::Integer))
         }
         _ => None,

@@ -1,22 +1,22 @@
 //! The SQL functions that the bundled SQLite gets, besides those that every driver has from the VFS.
+//!
+//! Apart from sqlite-vec, add only functions that SQLite itself documents, with the same results.
+//! An index on any other would make plain SQLite's `integrity_check` fail.
 
-mod aggregates;
 mod calls;
 mod math;
 mod percentile;
-mod texts;
-mod variance;
+mod random;
 
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr::{null, null_mut};
 
 use quorumlite_base::error::Result;
-use quorumlite_vfs::fill_random;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::{Connection, ffi};
 use sqlite_vec as _;
 
-use self::calls::{Arguments, VOLATILE, failure, reserve};
+use self::calls::failure;
 use crate::error::{convert, from_code};
 
 /// The name of [`set_rowid`] in SQL.
@@ -32,25 +32,25 @@ unsafe extern "C" {
 }
 
 pub(crate) fn install(sqlite: &Connection) -> Result<()> {
-    texts::install(sqlite)?;
-    aggregates::install(sqlite)?;
-    variance::install(sqlite)?;
-    math::install(sqlite)?;
-    percentile::install(sqlite)?;
-    // SQLite's own generator cannot take the recorded seed of one statement.
-    sqlite.create_scalar_function("random", 0, VOLATILE, |_| random()).map_err(convert)?;
-    sqlite
-        .create_scalar_function("randomblob", 1, VOLATILE, |it| random_blob(it))
-        .map_err(convert)?;
+    math::install(sqlite).map_err(convert)?;
+    percentile::install(sqlite).map_err(convert)?;
+    random::install(sqlite).map_err(convert)?;
+    install_internal(sqlite).map_err(convert)?;
+    install_vectors(sqlite)
+}
+
+fn install_internal(sqlite: &Connection) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
-    sqlite.create_scalar_function(SET_ROWID, 1, flags, |it| set_rowid(it)).map_err(convert)?;
+    sqlite.create_scalar_function(SET_ROWID, 1, flags, |call| set_rowid(call))?;
     // The authorizer refuses it with a reason. This also covers the schema of a file from elsewhere.
     for arguments in [1, 2] {
-        let refuse = |_: &mut Context<'_>| Err::<bool, _>(failure(ffi::SQLITE_AUTH, None));
-        sqlite
-            .create_scalar_function("fts3_tokenizer", arguments, flags, refuse)
-            .map_err(convert)?;
+        let refuse = |_: &mut Context<'_>| Err::<bool, _>(failure(ffi::SQLITE_AUTH));
+        sqlite.create_scalar_function("fts3_tokenizer", arguments, flags, refuse)?;
     }
+    Ok(())
+}
+
+fn install_vectors(sqlite: &Connection) -> Result<()> {
     let mut message = null_mut();
     // SAFETY: the connection is open, and a statically linked extension needs no table of functions.
     let code = unsafe {
@@ -58,9 +58,10 @@ pub(crate) fn install(sqlite: &Connection) -> Result<()> {
         ffi::sqlite3_free(message.cast());
         code
     };
-    (code == ffi::SQLITE_OK)
-        .then_some(())
-        .ok_or_else(|| from_code(code, "cannot add sqlite-vec".into()))
+    if code != ffi::SQLITE_OK {
+        return Err(from_code(code, "cannot add sqlite-vec".into()));
+    }
+    Ok(())
 }
 
 /// Sets `last_insert_rowid()`, which an optimistic session must have on the leader too.
@@ -70,18 +71,4 @@ fn set_rowid(context: &Context<'_>) -> rusqlite::Result<bool> {
         ffi::sqlite3_set_last_insert_rowid(context.get_connection()?.handle(), context.get(0)?)
     };
     Ok(true)
-}
-
-/// As in SQLite, never `i64::MIN`, on which `abs()` overflows.
-fn random() -> rusqlite::Result<i64> {
-    fill([0; 8]).map(|bytes| i64::from_le_bytes(bytes).max(-i64::MAX))
-}
-
-fn random_blob(context: &Context<'_>) -> rusqlite::Result<Vec<u8>> {
-    let length = Arguments(context).integer(0).unwrap_or(0).max(1) as usize;
-    reserve(length).and_then(|()| fill(vec![0; length]))
-}
-
-fn fill<T: AsMut<[u8]>>(mut bytes: T) -> rusqlite::Result<T> {
-    fill_random(bytes.as_mut()).then_some(bytes).ok_or_else(|| failure(ffi::SQLITE_IOERR, None))
 }

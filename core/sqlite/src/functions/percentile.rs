@@ -5,22 +5,22 @@
 
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, Result};
+use rusqlite::{Connection, Result, ffi};
 
-use super::calls::{DETERMINISTIC, argument, invalid_argument, keep};
-use crate::{error, memory};
+use super::calls::{DETERMINISTIC, failure, invalid_argument};
+use crate::memory;
 
-pub(crate) const NAMES: &[&str] = &["median", "percentile", "percentile_cont", "percentile_disc"];
+const NAMES: &[&str] = &["median", "percentile", "percentile_cont", "percentile_disc"];
 
 /// How far the fractions of a group's rows may differ.
 const TOLERANCE: f64 = 0.001;
 
-pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    NAMES.iter().try_for_each(|&name| {
-        let arity = if name == "median" { 1 } else { 2 };
-        let function = Percentile { name };
-        conn.create_window_function(name, arity, DETERMINISTIC, function).map_err(error::convert)
-    })
+pub(super) fn install(sqlite: &Connection) -> Result<()> {
+    for &name in NAMES {
+        let arguments = if name == "median" { 1 } else { 2 };
+        sqlite.create_window_function(name, arguments, DETERMINISTIC, Percentile { name })?;
+    }
+    Ok(())
 }
 
 struct Percentile {
@@ -35,7 +35,7 @@ impl Percentile {
             "percentile" => 100.0,
             _ => 1.0,
         };
-        let given = match argument(context, 1) {
+        let given = match context.get_raw(1) {
             ValueRef::Integer(i) => Some(i as f64),
             ValueRef::Real(x) => Some(x),
             other => other.as_str().ok().and_then(|text| text.trim_ascii().parse().ok()),
@@ -50,7 +50,7 @@ impl Percentile {
 
     /// The row's value; `None` for NULL.
     fn input(&self, context: &Context<'_>) -> Result<Option<f64>> {
-        match argument(context, 0) {
+        match context.get_raw(0) {
             ValueRef::Null => Ok(None),
             ValueRef::Integer(i) => Ok(Some(i as f64)),
             ValueRef::Real(x) if x.is_finite() => Ok(Some(x)),
@@ -84,7 +84,9 @@ impl Sample {
     fn insert(&mut self, x: f64) -> Result<()> {
         if self.values.len() == self.values.capacity() {
             let more = self.values.len().clamp(16, 1 << 20);
-            keep(more * size_of::<f64>())?;
+            if !memory::take((more * size_of::<f64>()) as i64) {
+                return Err(failure(ffi::SQLITE_NOMEM));
+            }
             self.values.reserve_exact(more);
         }
         let at = if self.is_sorted { self.position(x) } else { self.values.len() };

@@ -38,11 +38,9 @@ const SEARCH_FUNCTIONS: &str = "\
     vec_quantize_binary vec_quantize_int8 vec_slice vec_sub vec_to_json vec_type vec_version";
 /// Those that this crate and the VFS add.
 const ADDED_FUNCTIONS: &str = "\
-    acos acosh any_value asin asinh atan atan2 atanh bit_and bit_or bit_xor bitxor ceil ceiling \
-    cos cosh cot degrees exp floor ln log log10 log2 lpad md5 median mod percentile \
-    percentile_cont percentile_disc pi pow power radians regexp repeat reverse rpad sha1 sha224 \
-    sha256 sha384 sha512 sin sinh sqrt stddev_pop stddev_samp tan tanh trunc uuid uuid7 var_pop \
-    var_samp";
+    acos acosh asin asinh atan atan2 atanh ceil ceiling cos cosh degrees exp floor ln log log10 \
+    log2 median mod percentile percentile_cont percentile_disc pi pow power radians regexp sin \
+    sinh sqrt tan tanh trunc uuid uuid7";
 /// They read only their arguments and ordinary tables.
 const MODULES: &str = "\
     fts3 fts4 fts4aux fts5 fts5vocab json_each json_tree jsonb_each jsonb_tree rtree rtree_i32 \
