@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
@@ -15,15 +15,17 @@ use crate::error::ApiError;
 #[derive(Debug, Clone)]
 pub struct LongQuery(pub Arc<str>);
 
-/// The decoded value of the route's `{parameter}`.
-#[derive(Debug, Clone)]
+/// The decoded value of the route's `{parameter}`. Unlike [`Path`], it fails with an [`ApiError`].
 pub struct PathParameter(pub String);
 
 impl<S: Sync> FromRequestParts<S> for PathParameter {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<PathParameter, ApiError> {
-        parts.extensions.remove().ok_or_else(|| ApiError::not_found("the path is incomplete"))
+        match Path::from_request_parts(parts, &()).await {
+            Ok(Path(value)) => Ok(PathParameter(value)),
+            Err(_) => Err(ApiError::bad_request("the path is not UTF-8")),
+        }
     }
 }
 

@@ -40,5 +40,6 @@ pub fn install() {
 /// The method and path of every route, for tests.
 #[doc(hidden)]
 pub fn route_list() -> Vec<(String, &'static str)> {
-    routes::table().iter().map(|route| (route.method.to_string(), route.path)).collect()
+    let endpoints = routes::table().into_iter().map(|route| route.endpoint);
+    endpoints.map(|endpoint| (endpoint.method.to_string(), endpoint.path)).collect()
 }

@@ -60,7 +60,7 @@ pub async fn serve(
 
 async fn reload_files(shared: Arc<Shared>) {
     let users = async {
-        if let Auth::Users(users, _) = &shared.pipeline.auth {
+        if let Auth::Users(users, _) = &shared.pipeline.admission.auth {
             users.poll_files().await;
         }
     };
@@ -73,7 +73,7 @@ async fn reload_files(shared: Arc<Shared>) {
 }
 
 async fn accept(listener: Listener, workers: &[Worker], shared: Arc<Shared>) {
-    let pipeline = &shared.pipeline;
+    let admission = &shared.pipeline.admission;
     let limit = connection_limit();
     let mut tasks = JoinSet::<()>::new();
     let mut open: HashMap<Id, Connection> = HashMap::new();
@@ -85,14 +85,14 @@ async fn accept(listener: Listener, workers: &[Worker], shared: Arc<Shared>) {
         let may_accept = tasks.len() < limit + MAX_CLOSING;
         let accepted = tokio::select! {
             biased;
-            () = pipeline.state.shutdown.cancelled() => break,
+            () = admission.state.shutdown.cancelled() => break,
             Some(ended) = tasks.join_next_with_id() => {
                 open.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
                 continue;
             }
             _ = expiry.tick(), if !open.is_empty() => {
                 let now = Instant::now();
-                open.retain(|_, connection| !connection.activity.expire(now, &pipeline.auth));
+                open.retain(|_, connection| !connection.activity.expire(now, &admission.auth));
                 continue;
             }
             accepted = with_runtime(worker.clone(), listener.accept()), if may_accept => accepted,
@@ -121,7 +121,7 @@ async fn accept(listener: Listener, workers: &[Worker], shared: Arc<Shared>) {
     drop(listener);
     let mut drained = pin!(async { while tasks.join_next().await.is_some() {} });
     if tokio::time::timeout(GRACE_PERIOD, drained.as_mut()).await.is_err() {
-        pipeline.interrupt.cancel();
+        admission.interrupt.cancel();
         drained.await;
     }
 }

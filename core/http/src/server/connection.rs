@@ -41,7 +41,7 @@ pub async fn serve(
     pipeline: Arc<Pipeline>,
     activity: Arc<Activity>,
 ) {
-    let shutdown = &pipeline.state.shutdown;
+    let shutdown = &pipeline.admission.state.shutdown;
     let transport: Box<dyn Transport> = match tls.map(TlsAcceptor::from) {
         None => Box::new(stream),
         Some(tls) => match shutdown.run_until_cancelled(Box::pin(tls.accept(stream))).await {
@@ -82,7 +82,7 @@ async fn serve_requests(
     long_query: Option<LongQuery>,
 ) -> Socket {
     // Polling the server's own token would take a lock that all connections share.
-    let shutdown = pipeline.state.shutdown.child_token();
+    let shutdown = pipeline.admission.state.shutdown.child_token();
     let activity = socket.activity.clone();
     let long_query = Cell::new(long_query);
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -93,7 +93,7 @@ async fn serve_requests(
         let pipeline = pipeline.clone();
         let activity = activity.clone();
         async move {
-            let response = pipeline.respond(request.map(Body::new), &activity).await;
+            let response = pipeline.respond(request.map(Body::new), activity.clone()).await;
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, activity }))
         }
     });

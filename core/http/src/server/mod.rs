@@ -2,10 +2,11 @@
 
 mod accept;
 mod activity;
+mod admission;
 mod body;
 mod connection;
 mod pipeline;
-mod router;
+mod route;
 mod socket;
 mod workers;
 
@@ -13,10 +14,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use admission::Admission;
 use pipeline::Pipeline;
 use quorumlite::Result;
 use quorumlite::http::{HttpOptions, Server};
-pub use router::Route;
+pub use route::Route;
 use tokio_util::sync::CancellationToken;
 
 use crate::events::EventLog;
@@ -41,16 +43,14 @@ pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> R
             started: SystemTime::now(),
             events,
         });
-        let bodies = body::Budget::default();
-        let interrupt = CancellationToken::new();
-        let pipeline = Pipeline {
-            router: router::Router::new(routes),
+        let admission = Admission {
             state,
             auth,
             browser,
-            bodies,
-            interrupt,
+            bodies: body::Budget::default(),
+            interrupt: CancellationToken::new(),
         };
+        let pipeline = Pipeline::new(admission, routes);
         Box::pin(accept::serve(listener, workers, tls, pipeline))
     });
     Ok(server)

@@ -77,6 +77,27 @@ async fn malformed_requests_get_a_client_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn paths_and_methods_are_matched_as_by_rqlite() {
+    let server = Server::start().await;
+    assert_eq!(server.get("/db/query/?q=SELECT+1").await.status, 200);
+    assert_eq!(server.get("/db/query//?q=SELECT+1").await.text(), "there is no such path\n");
+
+    let head = server.request("HEAD", "/db/query?q=SELECT+1").send().await;
+    assert_eq!(head.status, 200);
+    assert!(head.body.is_empty());
+
+    let refused = server.request("PUT", "/db/query").send().await;
+    assert_eq!(refused.status, 405);
+    assert_eq!(refused.header("allow"), Some("GET,HEAD,POST"));
+    assert!(refused.header("x-rqlite-version").is_some());
+
+    let invalid = server.request("DELETE", "/api/feeds/%FF/").send().await;
+    assert_eq!(invalid.status, 400);
+    assert_eq!(invalid.text(), "the path is not UTF-8\n");
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_body_is_not_executed() {
     let server = Server::start().await;
     for path in ["/db/execute", "/db/load"] {
