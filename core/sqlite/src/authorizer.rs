@@ -1,16 +1,14 @@
-//! Decides what a statement may do, and notes what it does, while SQLite compiles it
+//! Decides what a statement may do, while SQLite compiles it
 //! (<https://www.sqlite.org/c3ref/set_authorizer.html>).
 
-use std::collections::BTreeSet;
 use std::ffi::c_int;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_vfs::CONDITIONS_TABLE;
 use rusqlite::ffi;
 
-use crate::sql::{
-    INSPECTING_PRAGMAS, Pragma, begins_with, is_one_of, reads_pragma_table, starts_with,
-};
+use crate::policy::{Origin, Policy, Scope};
+use crate::sql::{INSPECTING_PRAGMAS, is_one_of, starts_with};
 
 /// The savepoint around each request on the leader.
 pub(crate) const REQUEST_SAVEPOINT: &str = "quorumlite_request";
@@ -41,73 +39,6 @@ const HARMLESS_PRAGMAS: &[&str] = &[
 const TUNING_PRAGMAS: &[&str] =
     &["cache_size", "cache_spill", "locking_mode", "mmap_size", "temp_store", "threads"];
 
-/// Who has sent the SQL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Origin {
-    #[default]
-    Application,
-    /// It has an allow-list, cannot reach other files or the raw pages, and its memory is limited.
-    Http,
-    /// As [`Origin::Http`], and it can change only the rows of the application's tables.
-    Device,
-}
-
-/// What the connection is used for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Scope {
-    /// Reads on a shared connection.
-    Query,
-    /// Reads and writes on a shared connection, within a transaction that its user controls.
-    Write,
-    /// As [`Scope::Write`], on the leader, which holds back all results until its commit.
-    Batch,
-    /// As [`Scope::Batch`], with savepoints.
-    Replay,
-    /// Anything, on a connection with one user.
-    #[default]
-    Session,
-    /// As [`Scope::Session`]. Even SQL from the network may write the schema directly, as dumps do.
-    Script,
-}
-
-/// A statement that controls transactions. Savepoints have their name in lower case.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Control {
-    Begin,
-    Commit,
-    Rollback,
-    Savepoint(String),
-    Release(String),
-    RollbackTo(String),
-}
-
-/// What a statement does.
-#[derive(Debug, Clone, Default)]
-pub struct Access {
-    pub control: Option<Control>,
-    pub is_read_only: bool,
-    /// Present if it is a PRAGMA. This comes from its tokens, because the authorizer also reports
-    /// the PRAGMAs that a virtual table runs when it is first used.
-    pub pragma: Option<Pragma>,
-    /// Whether it is an ATTACH.
-    pub attaches: bool,
-    /// Whether it calls `last_insert_rowid()`, even through a view or a trigger.
-    pub reads_last_rowid: bool,
-    /// The tables of the main database that it uses. One that is only joined by USING may be missing.
-    pub tables: BTreeSet<String>,
-    /// Whether it names a temporary object. Triggers do not count.
-    pub uses_temporary: bool,
-    /// The triggers through which it changes the main database.
-    pub(crate) triggers: BTreeSet<String>,
-    /// Whether it changes rows or objects in the main database.
-    pub(crate) changes_main: bool,
-    pub changes_schema: bool,
-    /// The database and the table of an ALTER TABLE.
-    pub(crate) altered: Option<(String, String)>,
-    /// Whether it is `PRAGMA database_list`.
-    pub(crate) lists_files: bool,
-}
-
 /// One call of the authorizer.
 pub(crate) struct Action<'a> {
     pub(crate) code: c_int,
@@ -120,74 +51,18 @@ pub(crate) struct Action<'a> {
     pub(crate) is_running: bool,
 }
 
-/// Whether SQLite may answer `sql` from its cached schema, without checking that this is current.
-pub(crate) fn trusts_cached_schema(sql: &str) -> bool {
-    begins_with(sql, &["EXPLAIN"])
-        || Pragma::of(sql).is_some_and(|pragma| pragma.only_inspects())
-        || reads_pragma_table(sql, INSPECTING_PRAGMAS)
-}
-
-impl Scope {
-    pub(crate) fn is_shared(self) -> bool {
-        !matches!(self, Scope::Session | Scope::Script)
-    }
-
-    /// Whether SQL from `origin` is kept from writing the schema and shadow tables directly.
-    pub(crate) fn is_defensive(self, origin: Origin) -> bool {
-        self.is_shared() || origin != Origin::Application && self != Scope::Script
-    }
-}
-
-impl Access {
-    /// Whether it may write anything but temporary objects.
-    pub fn writes_main(&self) -> bool {
-        !self.is_read_only && self.control.is_none() && (self.changes_main || !self.uses_temporary)
-    }
-
-    pub(crate) fn note(&mut self, action: &Action<'_>) {
-        let name = || action.second.unwrap_or_default().to_ascii_lowercase();
-        match (action.code, action.first) {
-            (ffi::SQLITE_TRANSACTION, "BEGIN") => self.control = Some(Control::Begin),
-            (ffi::SQLITE_TRANSACTION, "COMMIT") => self.control = Some(Control::Commit),
-            (ffi::SQLITE_TRANSACTION, _) => self.control = Some(Control::Rollback),
-            (ffi::SQLITE_SAVEPOINT, "BEGIN") => self.control = Some(Control::Savepoint(name())),
-            (ffi::SQLITE_SAVEPOINT, "RELEASE") => self.control = Some(Control::Release(name())),
-            (ffi::SQLITE_SAVEPOINT, _) => self.control = Some(Control::RollbackTo(name())),
-            (ffi::SQLITE_PRAGMA, pragma) => {
-                self.lists_files |= pragma.eq_ignore_ascii_case("database_list");
-            }
-            (ffi::SQLITE_ATTACH, _) => self.attaches = true,
-            (ffi::SQLITE_FUNCTION, _) => {
-                self.reads_last_rowid |= action.second == Some("last_insert_rowid")
-            }
-            (ffi::SQLITE_ALTER_TABLE, database) => self.altered = Some((database.into(), name())),
-            _ => {}
-        }
-        self.uses_temporary |= action.is_temporary() && action.accessor.is_none();
-        if action.database == "main" && action.changes_rows() {
-            self.changes_main = true;
-            self.triggers.extend(action.accessor.map(str::to_owned));
-            self.changes_schema |= action.first == "sqlite_master";
-        }
-        let is_table = action.changes_rows() || action.code == ffi::SQLITE_READ;
-        if is_table
-            && action.database != "temp"
-            && !starts_with(action.first, "sqlite_")
-            && !self.tables.contains(action.first)
-        {
-            self.tables.insert(action.first.to_owned());
-        }
-    }
-}
-
 impl Action<'_> {
-    fn changes_rows(&self) -> bool {
+    pub(crate) fn changes_rows(&self) -> bool {
         matches!(self.code, ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE)
     }
 
     /// ALTER TABLE reads the temporary schema even if it is empty.
-    fn is_temporary(&self) -> bool {
+    pub(crate) fn is_temporary(&self) -> bool {
         self.database == "temp" && self.first != "sqlite_temp_master"
+    }
+
+    fn names(&self, object: &str) -> bool {
+        is_one_of(object, &[self.first, self.second.unwrap_or_default()])
     }
 
     /// Whether the function takes or returns a memory address. An extension calls `fts5()` in a
@@ -200,9 +75,10 @@ impl Action<'_> {
 
     /// # Errors
     /// `Forbidden`.
-    pub(crate) fn check(&self, scope: Scope, origin: Origin) -> Result<()> {
-        let is_shared = scope.is_shared();
-        let is_trusted = origin == Origin::Application;
+    pub(crate) fn check(&self, policy: Policy) -> Result<()> {
+        let Policy { scope, origin } = policy;
+        let is_shared = policy.is_shared();
+        let is_trusted = !policy.is_remote();
         let is_own = |name: &str| name.eq_ignore_ascii_case(REQUEST_SAVEPOINT);
         let (code, message) = match self.code {
             ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (
@@ -255,24 +131,19 @@ impl Action<'_> {
                 ErrorCode::ForbiddenStatement,
                 "temporary tables, views and triggers need a connection of their own: use a session, or WITH",
             ),
-            _ if !is_trusted
-                && [self.first, self.second.unwrap_or_default()]
-                    .iter()
-                    .any(|it| it.eq_ignore_ascii_case("sqlite_dbpage")) =>
-            {
-                (
-                    ErrorCode::ForbiddenStatement,
-                    "SQL from the network cannot use sqlite_dbpage: download a backup instead",
-                )
-            }
+            _ if !is_trusted && self.names("sqlite_dbpage") => (
+                ErrorCode::ForbiddenStatement,
+                "SQL from the network cannot use sqlite_dbpage: download a backup instead",
+            ),
             _ => return Ok(()),
         };
         Err(Error::new(code, message))
     }
 
     /// Whether the statement succeeds without any effect, instead of being refused.
-    pub(crate) fn is_ignored(&self, scope: Scope, origin: Origin) -> bool {
-        (self.code, scope, origin) == (ffi::SQLITE_PRAGMA, Scope::Script, Origin::Http)
+    pub(crate) fn is_ignored(&self, policy: Policy) -> bool {
+        self.code == ffi::SQLITE_PRAGMA
+            && policy == (Policy { scope: Scope::Script, origin: Origin::Http })
             && self.second.is_some()
             && is_one_of(self.first, TUNING_PRAGMAS)
     }

@@ -10,10 +10,10 @@ use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::ffi;
 
-use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, Outcome};
 use crate::error::{convert, deferred_violation, locate};
 use crate::hooks::timed_out;
+use crate::policy::{Origin, Scope};
 use crate::sql::{Pragma, Verb, after_blanks, reads_counters};
 use crate::step::Step;
 
@@ -71,7 +71,8 @@ impl Connection {
         let mut first = None;
         // Without savepoints, a failed request costs the lock. That is too much if it had to be waited for.
         let mut uses_savepoints = self.in_transaction();
-        let lock_deadline = requests.iter().map(|it| it.deadline).min().unwrap_or_else(env::now);
+        let lock_deadline =
+            requests.iter().map(|request| request.deadline).min().unwrap_or_else(env::now);
         'again: loop {
             if !self.in_transaction() {
                 let asked = env::now();
@@ -176,7 +177,7 @@ impl Connection {
         let Request { statements, steps, origin, .. } = *request;
         self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
         let mut results = Vec::with_capacity(statements.len());
-        let has_sql = statements.iter().any(|it| !after_blanks(&it.sql).is_empty());
+        let has_sql = statements.iter().any(|statement| !after_blanks(&statement.sql).is_empty());
         for (position, statement) in statements.iter().enumerate() {
             self.configure(statement.settings)?;
             let outcome = match steps.get(position) {

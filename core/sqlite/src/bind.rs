@@ -15,16 +15,23 @@ pub(crate) fn bind(prepared: &mut Prepared, params: &Params) -> Result<()> {
         Params::Positional(values)
             if values.len() == names.len() && names.iter().all(|name| bare(name).is_none()) =>
         {
-            return values
-                .iter()
-                .enumerate()
-                .try_for_each(|(index, value)| prepared.bind(index, value));
+            return bind_in_order(prepared, values.iter());
         }
         Params::Positional(values) => by_number(names, values),
         Params::Named(values) => by_name(names, values),
     };
     let values = values.map_err(|message| Error::new(ErrorCode::SqlParameters, message))?;
-    values.into_iter().enumerate().try_for_each(|(index, value)| prepared.bind(index, value))
+    bind_in_order(prepared, values.into_iter())
+}
+
+fn bind_in_order<'a>(
+    prepared: &mut Prepared,
+    values: impl Iterator<Item = &'a Value>,
+) -> Result<()> {
+    for (index, value) in values.enumerate() {
+        prepared.bind(index, value)?;
+    }
+    Ok(())
 }
 
 /// SQLite treats `$1` as a name, but users of other databases mean a position.
@@ -36,12 +43,11 @@ fn by_number<'a>(names: &[Option<String>], values: &'a [Value]) -> Result<Vec<&'
     let positions = positions.ok_or_else(|| {
         format!("the statement has named parameters (:{name}): pass them by name")
     })?;
-    match positions.iter().copied().max().unwrap_or(0) {
-        last if last == values.len() => {
-            Ok(positions.into_iter().map(|it| &values[it - 1]).collect())
-        }
-        last => Err(wrong_count(last)),
+    let last = positions.iter().copied().max().unwrap_or(0);
+    if last != values.len() {
+        return Err(wrong_count(last));
     }
+    Ok(positions.into_iter().map(|position| &values[position - 1]).collect())
 }
 
 fn by_name<'a>(
@@ -59,8 +65,10 @@ fn by_name<'a>(
         let name = bare(full).ok_or_else(|| {
             format!("parameter {number} of the statement has no name (?), but parameters were given by name: pass a list, or write :name")
         })?;
-        let found =
-            [Some(name), full.as_deref()].into_iter().flatten().filter_map(|it| given.get(it));
+        let found = [Some(name), full.as_deref()]
+            .into_iter()
+            .flatten()
+            .filter_map(|spelling| given.get(spelling));
         match found.fold((0, 0), |(_, before), (at, times)| (*at, before + times)) {
             (_, 0) => return Err(format!("the statement's parameter {name} was not given")),
             (at, 1) => {

@@ -14,9 +14,9 @@ use quorumlite_base::value::Value;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{OpenFlags, ffi};
 
-use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits};
 use crate::error::{convert, from_code};
+use crate::policy::{Origin, Scope};
 use crate::settings::sqlite_defaults;
 use crate::sql::{
     ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, unfinished_script,
@@ -92,7 +92,7 @@ impl Connection {
 
     /// The size of the database in bytes.
     pub fn size(&mut self, limits: &Limits) -> Result<u64> {
-        let [pages, bytes] = ["page_count", "page_size"].map(|it| self.pragma(it, limits));
+        let [pages, bytes] = ["page_count", "page_size"].map(|name| self.pragma(name, limits));
         Ok((pages?.as_i64().unwrap_or(0) * bytes?.as_i64().unwrap_or(0)).unsigned_abs())
     }
 

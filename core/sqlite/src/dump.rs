@@ -67,7 +67,7 @@ impl Dump<'_> {
         }
         let mut objects = self.texts(OBJECTS, None)?;
         let has = |objects: &[Vec<String>], column: usize, text| {
-            objects.iter().any(|it| it[column] == text)
+            objects.iter().any(|object| object[column] == text)
         };
         let has_sequences = has(&objects, 1, "sqlite_sequence");
         if !patterns.is_empty() {
@@ -88,7 +88,8 @@ impl Dump<'_> {
         }
         if has_sequences {
             let counters = "SELECT name, format('%d', seq) FROM sqlite_sequence WHERE seq NOT NULL";
-            for counter in self.texts(counters, None)?.iter().filter(|it| has(&objects, 1, &it[0]))
+            for counter in
+                self.texts(counters, None)?.iter().filter(|row| has(&objects, 1, &row[0]))
             {
                 let table = string(&counter[0]);
                 let last = &counter[1];
@@ -110,7 +111,9 @@ impl Dump<'_> {
         }
         // The text may end within a comment.
         let closed = [";", "\n;", "*/;"].map(|end| format!("{sql}{end}\n"));
-        self.write(closed.iter().find(|it| tokens(it).last() == Some(";")).unwrap_or(&closed[0]))?;
+        self.write(
+            closed.iter().find(|text| tokens(text).last() == Some(";")).unwrap_or(&closed[0]),
+        )?;
         if kind != "table" {
             return Ok(());
         }
@@ -124,7 +127,7 @@ impl Dump<'_> {
             self.texts("SELECT lower(name) FROM pragma_table_xinfo(?1)", Some(table))?.concat();
         let name = ["rowid", "_rowid_", "oid"]
             .into_iter()
-            .find(|name| columns.iter().all(|it| it != name));
+            .find(|name| columns.iter().all(|column| column != name));
         let is_hidden = !self.texts(HAS_HIDDEN_ROWID, Some(table))?.is_empty();
         let Some(name) = name.filter(|_| is_hidden) else { return Ok(None) };
         let has_gaps = format!(

@@ -12,10 +12,12 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi::{self, sqlite3};
 
-use crate::authorizer::{Access, Action, Origin, Scope};
+use crate::access::Access;
+use crate::authorizer::Action;
 use crate::guards::allow_list::Unlisted;
 use crate::guards::vector_tables;
 use crate::memory;
+use crate::policy::Policy;
 
 /// Instructions between two checks of the deadline. It is low, since one instruction can be slow.
 const PROGRESS_INSTRUCTIONS: c_int = 200;
@@ -24,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub(crate) struct Hooks {
-    pub(crate) policy: Cell<(Scope, Origin)>,
+    pub(crate) policy: Cell<Policy>,
     /// Set before the first statement from the network is compiled.
     pub(crate) unlisted: OnceCell<Unlisted>,
     /// What the statement does that is being compiled, if the connection has asked for that.
@@ -73,7 +75,8 @@ impl Hooks {
     /// Runs `work` until `deadline` or `cancel`.
     pub(crate) fn during<T>(
         &self,
-        (deadline, lock_deadline): (Instant, Instant),
+        deadline: Instant,
+        lock_deadline: Instant,
         cancel: &Cancel,
         work: impl FnOnce() -> T,
     ) -> T {
@@ -91,14 +94,14 @@ impl Hooks {
     }
 
     fn check(&self, action: &Action<'_>) -> Result<()> {
-        let (scope, origin) = self.policy.get();
-        action.check(scope, origin)?;
-        if origin != Origin::Application
+        let policy = self.policy.get();
+        action.check(policy)?;
+        if policy.is_remote()
             && let Some(unlisted) = self.unlisted.get()
         {
-            unlisted.check(action, scope)?;
+            unlisted.check(action, policy.scope)?;
         }
-        if scope.is_defensive(origin) {
+        if policy.is_defensive() {
             vector_tables::check_change(action)?;
         }
         Ok(())
@@ -112,8 +115,13 @@ impl Hooks {
             call.next_poll = Some(now + POLL_INTERVAL);
             call.cancel.run_check();
         }
-        let reason = call.cancel.reason().or_else(|| (now >= call.deadline).then(timed_out));
-        reason.map(|reason| self.failure.replace(Some(reason))).is_some()
+        let reason = match call.cancel.reason() {
+            Some(reason) => reason,
+            None if now >= call.deadline => timed_out(),
+            None => return false,
+        };
+        self.failure.replace(Some(reason));
+        true
     }
 }
 
@@ -155,20 +163,21 @@ unsafe extern "C" fn authorize(
         accessor: accessor.as_deref(),
         is_running: access.is_none(),
     };
-    for access in access.iter_mut() {
+    if let Some(access) = access.as_mut() {
         access.note(&action);
     }
-    let (scope, origin) = hooks.policy.get();
-    if action.is_ignored(scope, origin) {
+    if action.is_ignored(hooks.policy.get()) {
         return ffi::SQLITE_IGNORE;
     }
-    let refusal = hooks.check(&action).map_err(|error| hooks.failure.replace(Some(error)));
-    // Compiling has no other limit on its time.
-    if refusal.is_err() || code == ffi::SQLITE_SELECT && hooks.should_stop() {
-        ffi::SQLITE_DENY
-    } else {
-        ffi::SQLITE_OK
+    if let Err(refusal) = hooks.check(&action) {
+        hooks.failure.replace(Some(refusal));
+        return ffi::SQLITE_DENY;
     }
+    // Compiling has no other limit on its time.
+    if code == ffi::SQLITE_SELECT && hooks.should_stop() {
+        return ffi::SQLITE_DENY;
+    }
+    ffi::SQLITE_OK
 }
 
 unsafe extern "C" fn progress(data: *mut c_void) -> c_int {
@@ -186,11 +195,16 @@ unsafe extern "C" fn busy(data: *mut c_void, attempts: c_int) -> c_int {
         }
         call.lock_deadline.min(call.deadline).saturating_duration_since(env::now())
     });
-    let Some(left) = left.filter(|left| !left.is_zero() && !hooks.should_stop()) else { return 0 };
+    let left = left.unwrap_or_default();
+    if left.is_zero() || hooks.should_stop() {
+        return 0;
+    }
     // SAFETY: the VFS is registered, and has this method.
     unsafe {
         let vfs = ffi::sqlite3_vfs_find(quorumlite_vfs::NAME.as_ptr());
-        (*vfs).xSleep.map(|sleep| sleep(vfs, left.min(POLL_INTERVAL).as_micros() as c_int));
+        if let Some(sleep) = (*vfs).xSleep {
+            sleep(vfs, left.min(POLL_INTERVAL).as_micros() as c_int);
+        }
     }
     1
 }

@@ -97,12 +97,12 @@ impl Connection {
         }
         let program = self.run(&format!("EXPLAIN {}", statement.sql), limits).ok()?;
         // P1 of this instruction is 1 for the temporary database, and P2 is 0 for a read.
-        let begins = program.values().iter().filter(|it| it[1].as_str() == Some("Transaction"));
+        let begins = program.values().iter().filter(|row| row[1].as_str() == Some("Transaction"));
         let begins: Vec<_> = begins.collect();
-        if begins.is_empty() || begins.iter().any(|it| it[3].as_i64() != Some(0)) {
+        if begins.is_empty() || begins.iter().any(|row| row[3].as_i64() != Some(0)) {
             return None;
         }
-        let is_temporary = begins.iter().all(|it| it[2].as_i64() == Some(1));
+        let is_temporary = begins.iter().all(|row| row[2].as_i64() == Some(1));
         Some(if is_temporary { Schema::Temporary } else { Schema::Stored })
     }
 }
@@ -141,7 +141,7 @@ fn check(connection: &mut Connection, pragmas: &[&str], cancel: &Cancel) -> Resu
             .values()
             .first()
             .and_then(|row| row[0].as_str())
-            .filter(|it| *it != "ok")
+            .filter(|found| *found != "ok")
             .map(String::from)),
         Err(error) if error.code().primary() == ErrorCode::SQLITE_CORRUPT => {
             Ok(Some(error.message().to_owned()))

@@ -11,6 +11,7 @@
 #![warn(unreachable_pub)]
 #![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
 
+mod access;
 mod authorizer;
 mod batch;
 mod bind;
@@ -26,6 +27,7 @@ mod inspect;
 mod memory;
 mod per_database;
 mod plain_file;
+mod policy;
 mod pool;
 mod prepared;
 mod settings;
@@ -37,7 +39,7 @@ mod step;
 mod unknown_name;
 mod user_defined;
 
-pub use authorizer::{Access, Control, Origin, Scope};
+pub use access::{Access, Control};
 pub use batch::Request;
 pub use connection::{Connection, Cursor, Limits, MAX_RESULT_BYTES, Outcome, initialize};
 pub use copy::with_sequences;
@@ -46,6 +48,7 @@ pub use hooks::timed_out;
 pub use inspect::{ColumnInfo, Schema, StatementInfo, integrity_check, quick_check};
 pub use per_database::PerDatabase;
 pub use plain_file::prepare_plain_file;
+pub use policy::{Origin, Scope};
 pub use pool::{HolderPermit, Pool, Pooled, Read};
 pub use settings::sqlite_defaults;
 pub use sql::*;

@@ -97,9 +97,11 @@ pub(crate) fn take(bytes: i64) -> bool {
 }
 
 unsafe extern "C" fn allocate(bytes: c_int) -> *mut c_void {
-    let original = ORIGINAL.get().filter(|_| take(bytes.into()));
-    // SAFETY: the argument comes from SQLite.
-    original.map_or(std::ptr::null_mut(), |it| unsafe { (it.allocate)(bytes) })
+    match ORIGINAL.get() {
+        // SAFETY: the argument comes from SQLite.
+        Some(original) if take(bytes.into()) => unsafe { (original.allocate)(bytes) },
+        _ => std::ptr::null_mut(),
+    }
 }
 
 unsafe extern "C" fn release(allocation: *mut c_void) {
@@ -114,9 +116,14 @@ unsafe extern "C" fn release(allocation: *mut c_void) {
 }
 
 unsafe extern "C" fn resize(allocation: *mut c_void, bytes: c_int) -> *mut c_void {
+    let Some(original) = ORIGINAL.get() else { return std::ptr::null_mut() };
     // SAFETY: as above.
     unsafe {
-        let original = ORIGINAL.get().filter(|it| take(i64::from(bytes - (it.size)(allocation))));
-        original.map_or(std::ptr::null_mut(), |it| (it.resize)(allocation, bytes))
+        let growth = bytes - (original.size)(allocation);
+        if take(growth.into()) {
+            (original.resize)(allocation, bytes)
+        } else {
+            std::ptr::null_mut()
+        }
     }
 }

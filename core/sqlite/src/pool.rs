@@ -20,8 +20,8 @@ use rusqlite::limits::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::PerDatabase;
-use crate::authorizer::{Origin, Scope};
 use crate::connection::{Connection, Limits, MAX_RESULT_BYTES};
+use crate::policy::{Origin, Scope};
 
 /// A query that has taken at most this long may run on the thread of an event loop next time.
 const QUICK: Duration = Duration::from_micros(200);
@@ -119,7 +119,9 @@ impl Pool {
     /// Closes the idle connections now, and the others when they return.
     pub fn close(&self) {
         let idle = self.idle.lock().take();
-        idle.inspect(|_| self.mount.close());
+        if idle.is_some() {
+            self.mount.close();
+        }
     }
 
     /// Waits for the right to keep a connection to `database` between calls. Those who wait for the write
@@ -273,7 +275,9 @@ impl Pool {
         let (slot, hash) = self.slot(&statement.sql);
         let mut limits = read.limits();
         if !may_be_slow {
-            (slot.load(Relaxed) == hash).then_some(())?;
+            if slot.load(Relaxed) != hash {
+                return None;
+            }
             limits.deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
         }
         let _permit = self.queries.try_acquire().ok()?;
@@ -283,9 +287,13 @@ impl Pool {
         let limit_values = |bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes).ok();
         let usual = if may_be_slow { None } else { limit_values(MAX_INLINE_BYTES) };
         let result = self.run(&mut pooled, statement, settings, &limits);
-        usual.map(|bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes));
+        if let Some(bytes) = usual {
+            _ = pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes);
+        }
         pooled.native().set_may_block(true);
-        pooled.native().end_lazily().then_some(())?;
+        if !pooled.native().end_lazily() {
+            return None;
+        }
         let is_final = |error: &Error| {
             may_be_slow
                 && matches!(
@@ -293,7 +301,10 @@ impl Pool {
                     ErrorKind::Sql | ErrorKind::Forbidden | ErrorKind::Timeout
                 )
         };
-        Some(result).filter(|result| result.as_ref().map_or_else(is_final, |_| true))
+        match result {
+            Err(error) if !is_final(&error) => None,
+            result => Some(result),
+        }
     }
 
     fn run(
@@ -330,14 +341,18 @@ impl Pool {
         let mut serial = None;
         let mut waits_alone = 0;
         loop {
-            serial = serial.or_else(|| self.lacks_files.load(Relaxed).then(|| self.serial.lock()));
+            if serial.is_none() && self.lacks_files.load(Relaxed) {
+                serial = Some(self.serial.lock());
+            }
             // Connections that are being closed, and the node's own work, release descriptors soon.
             waits_alone += u32::from(self.running() <= 1);
             let may_wait = waits_alone <= MAX_DESCRIPTOR_WAITS && env::now() < limits.deadline;
             match self.take(database, Scope::Query, origin) {
                 Err(error) if may_wait && error.code() == ErrorCode::OutOfResources => {
                     self.lacks_files.store(true, Relaxed);
-                    limits.cancel.reason().map_or(Ok(()), Err)?;
+                    if let Some(reason) = limits.cancel.reason() {
+                        return Err(reason);
+                    }
                     env::block_for(DESCRIPTOR_WAIT);
                 }
                 taken => return taken,
@@ -348,7 +363,8 @@ impl Pool {
     fn take_idle(&self, database: &str) -> Option<Connection> {
         let mut idle = self.idle.lock();
         let idle = idle.as_mut()?;
-        Some(idle.remove(idle.iter().rposition(|it| it.database() == database)?))
+        let newest = idle.iter().rposition(|connection| connection.database() == database)?;
+        Some(idle.remove(newest))
     }
 
     fn lend(self: &Arc<Self>, mut connection: Connection, scope: Scope, origin: Origin) -> Pooled {
@@ -361,7 +377,7 @@ impl Pool {
 
 impl Read {
     fn limits(&self) -> Limits {
-        let max_bytes = self.max_bytes.map_or(MAX_RESULT_BYTES, |it| it.min(MAX_RESULT_BYTES));
+        let max_bytes = self.max_bytes.unwrap_or(MAX_RESULT_BYTES).min(MAX_RESULT_BYTES);
         Limits { max_bytes, ..Limits::new(self.deadline, &self.cancel) }
     }
 }
@@ -391,16 +407,18 @@ impl DerefMut for Pooled {
 
 impl Drop for Pooled {
     fn drop(&mut self) {
-        let Some(connection) = self.connection.take().filter(|it| !self.is_broken && it.is_idle())
-        else {
+        let Some(connection) = self.connection.take() else { return };
+        if self.is_broken || !connection.is_idle() {
             return;
-        };
+        }
         let mut idle = self.pool.idle.lock();
         let excess = idle.as_mut().and_then(|idle| {
             idle.push(connection);
             (idle.len() > 2 * self.pool.max_queries).then(|| idle.remove(0))
         });
-        drop((idle, excess));
+        // The connection is closed outside the lock.
+        drop(idle);
+        drop(excess);
     }
 }
 

@@ -12,7 +12,7 @@ use quorumlite_base::statement::{DeclaredTypes, Rows};
 use quorumlite_base::value::Value;
 use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
 
-use crate::authorizer::Access;
+use crate::access::Access;
 use crate::error::{from_code, last_error};
 use crate::guards::redaction::Redaction;
 use crate::sql::{Pragma, begins_with};
@@ -65,8 +65,9 @@ impl Prepared {
                 access.control.clone().filter(|_| ffi::sqlite3_stmt_isexplain(handle) == 0);
             let pragma = Pragma::compiled_by(sql);
             let numbers = 1..=ffi::sqlite3_bind_parameter_count(handle);
-            let parameters =
-                numbers.map(|it| text(ffi::sqlite3_bind_parameter_name(handle, it))).collect();
+            let parameters = numbers
+                .map(|number| text(ffi::sqlite3_bind_parameter_name(handle, number)))
+                .collect();
             Ok(Prepared {
                 handle,
                 access: Access { is_read_only, control, pragma, ..access }.into(),
@@ -89,23 +90,24 @@ impl Prepared {
         self.check(unsafe {
             match value {
                 Value::Null => ffi::sqlite3_bind_null(handle, number),
-                Value::Integer(it) => ffi::sqlite3_bind_int64(handle, number, *it),
-                Value::Real(it) => ffi::sqlite3_bind_double(handle, number, *it),
-                Value::Text(it) => ffi::sqlite3_bind_text64(
-                    handle,
-                    number,
-                    it.as_ptr().cast(),
-                    it.len() as u64,
-                    copy,
-                    ffi::SQLITE_UTF8 as u8,
-                ),
-                Value::Blob(it) => ffi::sqlite3_bind_blob64(
-                    handle,
-                    number,
-                    it.as_ptr().cast(),
-                    it.len() as u64,
-                    copy,
-                ),
+                Value::Integer(integer) => ffi::sqlite3_bind_int64(handle, number, *integer),
+                Value::Real(real) => ffi::sqlite3_bind_double(handle, number, *real),
+                Value::Text(text) => {
+                    let start = text.as_ptr().cast();
+                    let encoding = ffi::SQLITE_UTF8 as u8;
+                    ffi::sqlite3_bind_text64(
+                        handle,
+                        number,
+                        start,
+                        text.len() as u64,
+                        copy,
+                        encoding,
+                    )
+                }
+                Value::Blob(blob) => {
+                    let start = blob.as_ptr().cast();
+                    ffi::sqlite3_bind_blob64(handle, number, start, blob.len() as u64, copy)
+                }
             }
         })
     }
@@ -183,8 +185,9 @@ impl Prepared {
             unsafe { ffi::sqlite3_stmt_status(self.handle, ffi::SQLITE_STMTSTATUS_REPREPARE, 0) };
         if self.column_count() == 0 {
             return Rows::default();
-        } else if let Some((head, _)) =
-            self.head.as_ref().filter(|(_, known)| *known == compilations)
+        }
+        if let Some((head, known)) = &self.head
+            && *known == compilations
         {
             return head.like(values);
         }
@@ -197,16 +200,18 @@ impl Prepared {
                 self.column_text(ffi::sqlite3_column_decltype, column).as_deref(),
             );
         }
-        self.head
-            .insert((Rows::new(names, Vec::new()).with_types(types), compilations))
-            .0
-            .like(values)
+        let head = Rows::new(names, Vec::new()).with_types(types);
+        let rows = head.like(values);
+        self.head = Some((head, compilations));
+        rows
     }
 
     fn check(&self, code: c_int) -> Result<()> {
+        if code == ffi::SQLITE_OK {
+            return Ok(());
+        }
         // SAFETY: see the top of the file.
-        let error = || unsafe { last_error(ffi::sqlite3_db_handle(self.handle)) };
-        (code == ffi::SQLITE_OK).then_some(()).ok_or_else(error)
+        Err(unsafe { last_error(ffi::sqlite3_db_handle(self.handle)) })
     }
 }
 

@@ -52,10 +52,10 @@ impl Digest {
             for value in row {
                 let (tag, number, bytes) = match value {
                     Value::Null => (0, 0, &[][..]),
-                    Value::Integer(it) => (1, it.cast_unsigned(), &[][..]),
-                    Value::Real(it) => (2, it.to_bits(), &[][..]),
-                    Value::Text(it) => (3, it.len() as u64, it.as_bytes()),
-                    Value::Blob(it) => (4, it.len() as u64, &it[..]),
+                    Value::Integer(integer) => (1, integer.cast_unsigned(), &[][..]),
+                    Value::Real(real) => (2, real.to_bits(), &[][..]),
+                    Value::Text(text) => (3, text.len() as u64, text.as_bytes()),
+                    Value::Blob(blob) => (4, blob.len() as u64, &blob[..]),
                 };
                 for part in &[&[tag], &number.to_le_bytes()[..], bytes] {
                     hash.update(part);
@@ -120,10 +120,12 @@ impl Step {
             Ok(now) if seen.rows.is_some_and(|rows| rows != digest.finish(&now.rows)) => {
                 "return different rows".into()
             }
-            Ok(now) if seen.rows_affected.is_some_and(|it| it != now.rows_affected) => {
+            Ok(now) if seen.rows_affected.is_some_and(|count| count != now.rows_affected) => {
                 "change a different number of rows".into()
             }
-            Ok(now) if seen.last_insert_rowid.is_some_and(|it| it != now.last_insert_rowid) => {
+            Ok(now)
+                if seen.last_insert_rowid.is_some_and(|rowid| rowid != now.last_insert_rowid) =>
+            {
                 "insert at a different rowid".into()
             }
             Ok(now) => return Ok(Outcome { rows: Rows::default(), bytes: 0, ..now }),

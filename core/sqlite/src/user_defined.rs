@@ -61,8 +61,8 @@ impl Connection {
             move |context: &Context<'_>| compute(arguments(context)).map(to_sql).map_err(failure);
         // Before version 0.42, rusqlite passes a shared reference.
         self.sqlite
-            .create_scalar_function(name, arity.map_or(-1, i32::from), flags, move |it| {
-                function(it)
+            .create_scalar_function(name, arity.map_or(-1, i32::from), flags, move |context| {
+                function(context)
             })
             .map_err(convert)
     }
@@ -103,10 +103,10 @@ impl Connection {
 fn arguments(context: &Context<'_>) -> Vec<Value> {
     let argument = |position| match context.get_raw(position) {
         ValueRef::Null => Value::Null,
-        ValueRef::Integer(it) => Value::Integer(it),
-        ValueRef::Real(it) => Value::Real(it),
-        ValueRef::Text(it) => Value::Text(String::from_utf8_lossy(it).into_owned()),
-        ValueRef::Blob(it) => Value::Blob(it.to_vec()),
+        ValueRef::Integer(integer) => Value::Integer(integer),
+        ValueRef::Real(real) => Value::Real(real),
+        ValueRef::Text(text) => Value::Text(String::from_utf8_lossy(text).into_owned()),
+        ValueRef::Blob(blob) => Value::Blob(blob.to_vec()),
     };
     (0..context.len()).map(argument).collect()
 }
@@ -114,10 +114,10 @@ fn arguments(context: &Context<'_>) -> Vec<Value> {
 fn to_sql(value: Value) -> SqlValue {
     match value {
         Value::Null => SqlValue::Null,
-        Value::Integer(it) => SqlValue::Integer(it),
-        Value::Real(it) => SqlValue::Real(it),
-        Value::Text(it) => SqlValue::Text(it),
-        Value::Blob(it) => SqlValue::Blob(it),
+        Value::Integer(integer) => SqlValue::Integer(integer),
+        Value::Real(real) => SqlValue::Real(real),
+        Value::Text(text) => SqlValue::Text(text),
+        Value::Blob(blob) => SqlValue::Blob(blob),
     }
 }
 

@@ -110,15 +110,17 @@ impl Auth {
                 }
             }
         }
-        match self.allows(&grant) {
-            true => Ok(grant),
-            false if is_limited => Err(ApiError::new(
+        if self.allows(&grant) {
+            return Ok(grant);
+        }
+        if is_limited {
+            return Err(ApiError::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 ErrorCode::HttpOverloaded,
                 "too many wrong passwords came from this address: check the password, and retry",
-            )),
-            false => Err(ApiError::new(StatusCode::UNAUTHORIZED, ErrorCode::HttpUnauthorized, "")),
+            ));
         }
+        Err(ApiError::new(StatusCode::UNAUTHORIZED, ErrorCode::HttpUnauthorized, ""))
     }
 
     /// Whether `grant` is valid under the current users file.

@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi;
 
-use crate::authorizer::{Action, Scope};
+use crate::authorizer::Action;
 use crate::error::convert;
 use crate::functions::SET_ROWID;
+use crate::policy::Scope;
 use crate::sql::{BEFORE_TABLE, begins_with, has_keyword, is_one_of, tokens, unquote};
 
 /// SQLite's scalar, date, aggregate and window functions.

@@ -1,0 +1,193 @@
+//! Compiles statements under the connection's policy, and caches them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::error::{ErrorCode, Result};
+
+use super::{Connection, Limits};
+use crate::access::Access;
+use crate::error::{convert, write_in_query};
+use crate::guards::allow_list::Unlisted;
+use crate::guards::{stored_like, vector_tables};
+use crate::policy::{Policy, Scope};
+use crate::prepared::Prepared;
+use crate::sql::{INSPECTING_PRAGMAS, Pragma, begins_with, only_statement, reads_pragma_table};
+use crate::{memory, settings, stack};
+
+/// Longer SQL is not cached.
+const MAX_CACHED_BYTES: usize = 16 << 10;
+
+/// A statement in the cache. Only calls with the same policy may use it.
+pub(super) struct Cached {
+    prepared: Prepared,
+    policy: Policy,
+}
+
+impl Connection {
+    /// Compiles `sql` to find out what it does. Some PRAGMAs already act then.
+    pub fn access(&mut self, sql: &str, limits: &Limits) -> Result<Arc<Access>> {
+        self.call(limits, |this| this.with_prepared(sql, |_, prepared| Ok(prepared.access.clone())))
+    }
+
+    /// Runs `work` on the statement `sql`, which is in the cache afterwards if that is possible.
+    pub(crate) fn with_prepared<T>(
+        &mut self,
+        sql: &str,
+        work: impl FnOnce(&mut Connection, &mut Prepared) -> Result<T>,
+    ) -> Result<T> {
+        let (mut key, mut prepared) = self.prepare(sql)?;
+        let result = work(self, &mut prepared);
+        prepared.reset();
+        let policy = self.hooks.policy.get();
+        if prepared.access.pragma.as_ref().is_some_and(settings::may_change)
+            && !policy.is_shared()
+            && let Ok(settings) = self.trusted(|this| settings::read(&this.sqlite))
+        {
+            self.settings = settings;
+        }
+        if key.is_none() && may_cache(sql, &prepared.access) {
+            key = Some(sql.to_owned());
+        }
+        if let Some(key) = key {
+            self.statements.insert(key, Cached { prepared, policy });
+        }
+        result
+    }
+
+    /// Takes the statement out of the cache, together with its key, or else compiles it.
+    pub(super) fn prepare(&mut self, sql: &str) -> Result<(Option<String>, Prepared)> {
+        if let Some((key, cached)) = self.statements.remove_entry(sql)
+            && cached.policy == self.hooks.policy.get()
+        {
+            return Ok((Some(key), cached.prepared));
+        }
+        Ok((None, self.compile_on_current_schema(sql)?))
+    }
+
+    fn compile_on_current_schema(&mut self, sql: &str) -> Result<Prepared> {
+        let pragma = Pragma::compiled_by(sql);
+        // SQLite would answer with the mode that the file had at this connection's last read.
+        let reads_mode =
+            |pragma: &Pragma| pragma.name == "auto_vacuum" && pragma.argument.is_none();
+        if trusts_cached_schema(sql) || pragma.as_ref().is_some_and(reads_mode) {
+            self.check_schema()?;
+        }
+        let sql = only_statement(sql)?;
+        let compiled = match &pragma {
+            Some(pragma) if pragma.name == "busy_timeout" => self.compile_busy_timeout(sql, pragma),
+            _ => self.compile(sql),
+        };
+        let is_shared = self.hooks.policy.get().is_shared();
+        match compiled {
+            // SQLite looks for a newer schema only after some errors, such as a missing table. The
+            // caller of a shared connection cannot know which schema that has last seen.
+            Err(error) if error.code() == ErrorCode::SQLITE_ERROR && is_shared => {
+                self.check_schema()?;
+                self.compile(sql)
+            }
+            compiled => compiled,
+        }
+    }
+
+    /// This PRAGMA installs SQLite's own busy handler, which cannot be cancelled. Ours takes over its time.
+    fn compile_busy_timeout(&mut self, sql: &str, pragma: &Pragma) -> Result<Prepared> {
+        let known = self.hooks.busy_timeout.get();
+        self.sqlite.busy_timeout(known.unwrap_or_default()).map_err(convert)?;
+        let compiled = self.compile(sql);
+        if compiled.is_ok() && pragma.argument.is_some() {
+            let millis =
+                self.sqlite.pragma_query_value(None, "busy_timeout", |row| row.get::<_, u32>(0));
+            self.hooks
+                .busy_timeout
+                .set(millis.ok().map(|millis| Duration::from_millis(millis.into())));
+        }
+        // SAFETY: as in `new`.
+        unsafe { self.hooks.install_busy(self.sqlite.handle()) };
+        compiled
+    }
+
+    /// Makes SQLite read the schema again if another connection has changed it.
+    pub(crate) fn check_schema(&self) -> Result<()> {
+        self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
+    }
+
+    /// Whether a statement with `access` depends on a temporary object in a way that compiling does not
+    /// show: it changes the main database through such a trigger, or reads no column of such a table.
+    pub fn hides_temporary(&mut self, access: &Access) -> bool {
+        let sql = "SELECT 1 FROM sqlite_temp_master WHERE name = ? COLLATE NOCASE";
+        if self.hooks.policy.get().is_shared() {
+            return false;
+        }
+        self.trusted(|this| {
+            let exists = |name| this.sqlite.prepare_cached(sql)?.exists([name]);
+            access.triggers.iter().chain(&access.tables).any(|name| exists(name) != Ok(false))
+        })
+    }
+
+    /// Whether `sql` uses a table of sqlite-vec, which keeps a part of a row that it has refused.
+    pub fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> bool {
+        let Ok(access) = self.access(sql, limits) else { return false };
+        let has_vectors =
+            |table: &String| vector_tables::is_vector_table(&self.sqlite, "main", table);
+        access.tables.iter().any(has_vectors)
+    }
+
+    /// Finds what SQL from the network may not use, which the authorizer refuses from then on.
+    fn unlisted(&self) -> Result<&Unlisted> {
+        if let Some(unlisted) = self.hooks.unlisted.get() {
+            return Ok(unlisted);
+        }
+        let unlisted = Unlisted::of(&self.sqlite)?;
+        Ok(self.hooks.unlisted.get_or_init(|| unlisted))
+    }
+
+    pub(crate) fn compile(&mut self, sql: &str) -> Result<Prepared> {
+        let is_remote = self.hooks.policy.get().is_remote();
+        if is_remote {
+            self.unlisted()?.check_text(sql)?;
+        }
+        stored_like::check(&self.sqlite, sql)?;
+        let compile = || {
+            self.hooks.access.replace(Some(Access::default()));
+            // SAFETY: every statement is dropped before the connection.
+            unsafe {
+                Prepared::new(self.sqlite.handle(), sql, || {
+                    self.hooks.access.take().unwrap_or_default()
+                })
+            }
+        };
+        let mut prepared = match compile() {
+            // Deeply nested views need more stack.
+            Err(_) if memory::forgive() => stack::with_deep_stack(compile).map_err(convert)?,
+            compiled => compiled,
+        }?;
+        prepared.redaction.hides_paths = is_remote && prepared.access.lists_files;
+        if let Some((database, table)) = &prepared.access.altered {
+            vector_tables::check_alter(&self.sqlite, database, table)?;
+        }
+        // SQLite regards some PRAGMAs as writes, even without an argument.
+        let is_write = !prepared.access.is_read_only && prepared.access.pragma.is_none();
+        if self.hooks.policy.get().scope == Scope::Query && is_write {
+            Err(write_in_query())
+        } else {
+            Ok(prepared)
+        }
+    }
+}
+
+/// Many PRAGMAs act when they are compiled, and SQLite never compiles an EXPLAIN again. The check
+/// of an ALTER TABLE depends on the schema.
+fn may_cache(sql: &str, access: &Access) -> bool {
+    sql.len() <= MAX_CACHED_BYTES
+        && access.pragma.is_none()
+        && access.altered.is_none()
+        && !trusts_cached_schema(sql)
+}
+
+/// Whether SQLite may answer `sql` from its cached schema, without checking that this is current.
+fn trusts_cached_schema(sql: &str) -> bool {
+    begins_with(sql, &["EXPLAIN"])
+        || Pragma::of(sql).is_some_and(|pragma| pragma.only_inspects())
+        || reads_pragma_table(sql, INSPECTING_PRAGMAS)
+}

@@ -1,0 +1,150 @@
+//! Runs statements, and reads their rows at once or in batches.
+
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::value::Value;
+
+use super::{Connection, Limits};
+use crate::bind::bind;
+use crate::prepared::Prepared;
+use crate::sql::Verb;
+
+/// A batch ends with the row that reaches one of these.
+const BATCH_ROWS: usize = 1000;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The result of one statement.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    pub rows: Rows,
+    /// The memory of `rows`, in bytes.
+    pub bytes: usize,
+    /// `sqlite3_changes()` for INSERT, UPDATE and DELETE, and otherwise 0.
+    pub rows_affected: u64,
+    /// What `sqlite3_total_changes()` counts in addition.
+    pub indirect_changes: u64,
+    /// The rowid of the last row that the statement has inserted, or 0.
+    pub last_insert_rowid: i64,
+}
+
+/// Identifies a query that is open on a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cursor(u64);
+
+/// How much of a result to read.
+#[derive(Clone, Copy)]
+enum Extent {
+    /// All of it, which fails beyond [`Limits::max_bytes`].
+    All,
+    Batch,
+}
+
+/// Rows that follow each other in a result.
+struct Part {
+    rows: Rows,
+    /// Their memory.
+    bytes: usize,
+    is_last: bool,
+}
+
+impl Connection {
+    /// Runs one statement to its end.
+    ///
+    /// # Errors
+    /// SQLite's, the policy's, `TIMEOUT`, `BUSY_RESULT_TOO_LARGE`, and those of the node.
+    pub fn execute(&mut self, sql: &str, params: &Params, limits: &Limits) -> Result<Outcome> {
+        self.execute_into(sql, params, limits, None)
+    }
+
+    /// As [`Connection::execute`]. If there is a `sink`, it gets the rows in batches as they fill up, and
+    /// only the last ones are returned.
+    pub fn execute_into(
+        &mut self,
+        sql: &str,
+        params: &Params,
+        limits: &Limits,
+        mut sink: Option<&mut dyn FnMut(Rows) -> Result<()>>,
+    ) -> Result<Outcome> {
+        self.call(limits, |this| {
+            this.with_prepared(sql, |this, prepared| {
+                bind(prepared, params)?;
+                let old_total = this.sqlite.total_changes();
+                this.hooks.old_rowid.set(Some(this.sqlite.last_insert_rowid()));
+                let extent = if sink.is_some() { Extent::Batch } else { Extent::All };
+                let mut part = read_rows(prepared, limits, extent)?;
+                while !part.is_last
+                    && let Some(sink) = &mut sink
+                {
+                    sink(part.rows)?;
+                    part = read_rows(prepared, limits, extent)?;
+                }
+                Ok(this.outcome(sql, part, old_total))
+            })
+        })
+    }
+
+    /// The outcome of `sql`, which has just ended. `total_changes()` was `old_total` before.
+    fn outcome(&self, sql: &str, last: Part, old_total: u64) -> Outcome {
+        let all_changes = self.sqlite.total_changes().wrapping_sub(old_total);
+        // Other statements change rows only as a side effect, such as those of a new virtual table.
+        let has_changed = all_changes > 0 && Verb::of(sql) == Verb::Change;
+        let rows_affected = if has_changed { self.sqlite.changes() } else { 0 };
+        let rowid = self.sqlite.last_insert_rowid();
+        let has_inserted = rows_affected > 0 && self.hooks.old_rowid.get() != Some(rowid);
+        Outcome {
+            rows: last.rows,
+            bytes: last.bytes,
+            rows_affected,
+            indirect_changes: all_changes.saturating_sub(rows_affected),
+            last_insert_rowid: if has_inserted { rowid } else { 0 },
+        }
+    }
+
+    /// Starts a query, whose rows [`Connection::fetch`] returns.
+    pub fn open_cursor(&mut self, statement: &Statement, limits: &Limits) -> Result<Cursor> {
+        let (_, mut prepared) = self.call(limits, |this| this.prepare(&statement.sql))?;
+        bind(&mut prepared, &statement.params)?;
+        self.cursor_count += 1;
+        self.cursors.insert(Cursor(self.cursor_count), prepared);
+        Ok(Cursor(self.cursor_count))
+    }
+
+    /// The next rows of `cursor`, and whether they are the last. The end or an error closes it.
+    pub fn fetch(&mut self, cursor: Cursor, limits: &Limits) -> Result<(Rows, bool)> {
+        let mut prepared = self.cursors.remove(&cursor).ok_or_else(Error::closed)?;
+        let part = self.call(limits, |_| read_rows(&mut prepared, limits, Extent::Batch))?;
+        if !part.is_last {
+            self.cursors.insert(cursor, prepared);
+        }
+        Ok((part.rows, part.is_last))
+    }
+}
+
+fn read_rows(prepared: &mut Prepared, limits: &Limits, extent: Extent) -> Result<Part> {
+    let mut values = Vec::new();
+    let mut bytes = 0;
+    while let Some(row) = prepared.step(limits.is_lossy)? {
+        bytes += size_of_val(&row) + size_of_val(&row[..]);
+        bytes += row.iter().map(Value::size).sum::<usize>();
+        values.push(row);
+        match extent {
+            Extent::All if bytes > limits.max_bytes => return Err(too_large(limits.max_bytes)),
+            Extent::Batch if values.len() >= BATCH_ROWS || bytes >= BATCH_BYTES => {
+                return Ok(Part { rows: prepared.rows(values), bytes, is_last: false });
+            }
+            _ => {}
+        }
+    }
+    let rows = prepared.rows(values);
+    bytes += rows.columns().iter().map(String::len).sum::<usize>();
+    Ok(Part { rows, bytes, is_last: true })
+}
+
+fn too_large(max_bytes: usize) -> Error {
+    let message = format!(
+        "the result is larger than {} MiB: select fewer rows or columns, or read it in batches, \
+         with query_stream()",
+        max_bytes as f64 / f64::from(1 << 20)
+    );
+    Error::new(ErrorCode::BusyResultTooLarge, message).with_retryable(false)
+}
