@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 
 import nanoarrow
 import pytest
 import quorumlite
+from leaks import measure
 from skips import import_or_skip
 
 
@@ -56,10 +58,14 @@ def test_results_without_rows_or_columns(node: quorumlite.Node) -> None:
     assert len(nanoarrow.Array(node.execute("DELETE FROM t").rows)) == 0
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_an_unread_stream_is_freed(node: quorumlite.Node) -> None:
-    rows = node.query("SELECT * FROM t")
-    for _ in range(1000):
+    rows = node.query("SELECT zeroblob(1024 * 1024)")
+    before = measure()["rss_kib"]
+    for _ in range(500):
         rows.__arrow_c_stream__(None)
+    # Each stream has its own copy of the value, so a leak would take 500 MiB.
+    assert measure()["rss_kib"] - before < 50 * 1024
 
 
 def test_pandas(node: quorumlite.Node) -> None:

@@ -1,10 +1,13 @@
 //! Changing members, roles and the leader through the API.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumlite::{Config, Consistency, ErrorKind, Node, Role, VoterPolicy, WriteOptions};
 
-use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
+use crate::support::{
+    Cluster, ENDLESS_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
+    without_waiting,
+};
 
 async fn role(node: &Node, id: &str) -> Option<Role> {
     let members = node.members().await.expect("the members");
@@ -162,14 +165,13 @@ async fn a_transfer_to_an_ineligible_member_fails_immediately() {
     node.promote(&name(away), None).await.unwrap();
     cluster.nodes[away].close().await.unwrap();
     let term = cluster.nodes[leader].status().unwrap().term;
-    let began = Instant::now();
-    let e = node.transfer_leadership(&name(away), None).await.unwrap_err();
+    let e = without_waiting(node.transfer_leadership(&name(away), Some(ENDLESS_TIMEOUT)))
+        .await
+        .unwrap_err();
     assert!(
         e.code().as_str() == "CONFIG_QUORUM" && e.message().contains("is unreachable"),
         "{e:?}"
     );
-    // Half of its timeout.
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
     // The leader did not pause writes for the transfer.
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     assert_eq!(cluster.nodes[leader].status().unwrap().term, term);

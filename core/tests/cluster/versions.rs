@@ -2,11 +2,14 @@
 
 use std::ops::RangeInclusive;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumlite::{Config, Consistency, ErrorKind, Node};
 
-use crate::support::{equal_content, eventually, free_address, integer, member, query};
+use crate::support::{
+    ENDLESS_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
+    without_waiting,
+};
 
 fn config(dir: &Path, id: &str, address: &str, join: &[&str]) -> Config {
     member(dir, id, address, join).timeout(Duration::from_secs(3))
@@ -86,13 +89,12 @@ async fn a_node_of_another_build_may_not_join() {
     for (feature_version, advice) in [(0, "upgrade \"n2\""), (u32::MAX, "upgrade \"n1\"")] {
         let other = member(dir.path(), "n2", &b, &[&a]);
         let other = other.pretended_feature_versions(feature_version..=feature_version);
-        let begun = Instant::now();
-        let error = Node::open(other).await.expect_err("it is refused");
+        let other = other.timeout(ENDLESS_TIMEOUT);
+        let error = without_waiting(Node::open(other)).await.expect_err("it is refused");
         assert_eq!(
             (error.kind(), error.code().as_str()),
             (ErrorKind::Forbidden, "FORBIDDEN_VERSION")
         );
-        assert!(begun.elapsed() < Duration::from_secs(15), "long before its timeout");
         assert!(error.message().contains(advice), "{error}");
         // The refusal is recorded after the peer disconnects.
         let noted = || async { first.status().expect("a status").last_refusal };

@@ -1,9 +1,7 @@
 //! Memory and file descriptors do not leak, however often one opens, closes and calls.
 //!
 //! QUORUMLITE_LEAK_OPENS and QUORUMLITE_LEAK_CALLS say how often (200 and 10,000 unless set).
-#![cfg(target_os = "linux")]
-
-use std::time::Instant;
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 use quorumlite::{Config, Node, TransactionMode, TransactionOptions, params};
 
@@ -12,58 +10,67 @@ use crate::support::files::WAL;
 use crate::support::subprocess::ran_in_subprocess;
 
 #[derive(Debug, Clone, Copy)]
-struct Measured {
-    rss_kib: u64,
+struct Usage {
+    /// Unlike the resident size, this does not count what the allocator keeps for reuse.
+    heap_bytes: usize,
     descriptors: usize,
-    threads: u64,
+    threads: usize,
 }
 
-fn measure() -> Measured {
-    let status = std::fs::read_to_string("/proc/self/status").expect("/proc");
-    let field = |name: &str| -> u64 {
-        let line = status.lines().find(|l| l.starts_with(name)).expect("a field");
-        line.split_whitespace().nth(1).expect("a value").parse().expect("a number")
-    };
-    let descriptors = std::fs::read_dir("/proc/self/fd").expect("/proc").count();
-    Measured { rss_kib: field("VmRSS:"), descriptors, threads: field("Threads:") }
+impl Usage {
+    fn now() -> Usage {
+        let count = |folder| std::fs::read_dir(folder).expect("/proc").count();
+        // SAFETY: it only reads the allocator's counters.
+        let heap = unsafe { libc::mallinfo2() };
+        Usage {
+            heap_bytes: heap.uordblks + heap.hblkhd,
+            descriptors: count("/proc/self/fd"),
+            threads: count("/proc/self/task"),
+        }
+    }
+
+    /// Caches and pools grow and shrink, but only a leak raises their minimum.
+    fn least(samples: &[Usage]) -> Usage {
+        let least = |field: fn(&Usage) -> usize| samples.iter().map(field).min().expect("a sample");
+        Usage {
+            heap_bytes: least(|usage| usage.heap_bytes),
+            descriptors: least(|usage| usage.descriptors),
+            threads: least(|usage| usage.threads),
+        }
+    }
 }
 
 fn times(name: &str, unless_set: usize) -> usize {
     std::env::var(name).map_or(unless_set, |text| text.parse().expect("a number"))
 }
 
-/// Measures after a third, when caches and pools are full, and at the end.
+/// Compares the last third of some steps with the middle one. The first fills the caches and pools.
 struct LeakCheck {
     name: &'static str,
-    count: usize,
-    began: Instant,
-    warm: Option<Measured>,
+    samples: Vec<Usage>,
 }
 
 impl LeakCheck {
-    fn new(name: &'static str, count: usize) -> LeakCheck {
-        LeakCheck { name, count, began: Instant::now(), warm: None }
+    fn new(name: &'static str, steps: usize) -> LeakCheck {
+        LeakCheck { name, samples: Vec::with_capacity(steps) }
     }
 
-    fn step(&mut self, i: usize) {
-        if i == self.count / 3 {
-            self.warm = Some(measure());
-        }
+    fn step(&mut self) {
+        self.samples.push(Usage::now());
     }
 
-    fn end(self) {
-        let warm = self.warm.expect("a third");
-        let end = measure();
-        let LeakCheck { name, count, began, .. } = self;
-        println!(
-            "{name}: {count} in {:.1} s; warm {warm:?}; end {end:?}",
-            began.elapsed().as_secs_f64()
-        );
-        // Reader and thread pools vary in size. Leaking a descriptor or a few KiB per call would
-        // far exceed this margin.
-        assert!(end.rss_kib <= warm.rss_kib + 32_768, "{name}: memory leaks");
-        assert!(end.descriptors <= warm.descriptors + 32, "{name}: descriptors leak");
-        assert!(end.threads <= 600, "{name}: threads leak");
+    /// Fails if the heap has grown by more than `tolerated_bytes`, however many steps there were.
+    fn end(self, tolerated_bytes: usize) {
+        let LeakCheck { name, samples } = self;
+        let third = samples.len() / 3;
+        let warm = Usage::least(&samples[third..2 * third]);
+        let end = Usage::least(&samples[2 * third..]);
+        println!("{name}: {third} steps from {warm:?} to {end:?}");
+        assert!(end.heap_bytes <= warm.heap_bytes + tolerated_bytes, "{name}: memory leaks");
+        // Leaking one in each step would exceed this. Pools may still grow a little.
+        let tolerated = (third * 3 / 4).min(32);
+        assert!(end.descriptors <= warm.descriptors + tolerated, "{name}: descriptors leak");
+        assert!(end.threads <= warm.threads + tolerated, "{name}: threads leak");
     }
 }
 
@@ -79,11 +86,11 @@ async fn memory_and_descriptors_do_not_leak() {
     let opens = times("QUORUMLITE_LEAK_OPENS", 200);
     let mut check = LeakCheck::new("open and close", opens);
     for i in 0..opens {
-        check.step(i);
+        check.step();
         let node = Node::open(config(i)).await.expect("a node opens");
         node.close().await.expect("it closes");
     }
-    check.end();
+    check.end(128 << 10);
 
     // A small log bounds the log cache, so that other growth is visible.
     let config = config(opens).max_log_bytes(2 * 1024 * 1024);
@@ -91,8 +98,8 @@ async fn memory_and_descriptors_do_not_leak() {
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)", ()).await.expect("a table");
     let rounds = times("QUORUMLITE_LEAK_CALLS", 10_000) / 20;
     let mut check = LeakCheck::new("20 calls", rounds);
-    for i in 0..rounds {
-        check.step(i);
+    for _ in 0..rounds {
+        check.step();
         let mut calls = tokio::task::JoinSet::new();
         for j in 0..20i64 {
             let node = node.clone();
@@ -118,7 +125,7 @@ async fn memory_and_descriptors_do_not_leak() {
             call.expect("a call");
         }
     }
-    check.end();
+    check.end(2 << 20);
     node.close().await.expect("it closes");
 }
 
@@ -160,8 +167,8 @@ async fn abandoned_transactions_leave_nothing_behind() {
     node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
     let rounds = times("QUORUMLITE_LEAK_TRANSACTIONS", 1000) / CONCURRENCY;
     let mut check = LeakCheck::new("20 abandoned transactions", rounds);
-    for i in 0..rounds {
-        check.step(i);
+    for _ in 0..rounds {
+        check.step();
         let mut callers = tokio::task::JoinSet::new();
         let (begun, mut begins) = tokio::sync::mpsc::channel(CONCURRENCY);
         for j in 0..CONCURRENCY {
@@ -199,7 +206,7 @@ async fn abandoned_transactions_leave_nothing_behind() {
             .expect("a write waits for none of them");
         node.execute(large, ()).await.expect("another one");
     }
-    check.end();
+    check.end(4 << 20);
     let wal = dir.path().join(WAL);
     let bytes = || std::fs::metadata(&wal).expect("the write-ahead log").len();
     // All writes together made several times as much.

@@ -4,17 +4,15 @@
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumlite::{Config, Consistency, Error, ErrorKind, Node, Role, params};
 
 use crate::support::authority::Authority;
 use crate::support::{
-    Cluster, SECRET, equal_content, eventually, free_address, integer, member, query,
+    Cluster, ENDLESS_TIMEOUT, SECRET, equal_content, eventually, free_address, integer, member,
+    query, without_waiting,
 };
-
-/// A refusal must come well before the configured 30-second timeout.
-const MAX_REFUSAL_TIME: Duration = Duration::from_secs(15);
 
 /// A node that uses plain TCP.
 fn unprotected(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Config {
@@ -26,11 +24,10 @@ fn unprotected(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Config {
 }
 
 async fn refused(config: Config, code: &str) -> Error {
-    let started = Instant::now();
-    let e = Node::open(config).await.expect_err("the node must be refused");
+    let opening = Node::open(config.timeout(ENDLESS_TIMEOUT));
+    let e = without_waiting(opening).await.expect_err("the node must be refused");
     assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Forbidden, code), "{e:?}");
     assert!(!e.retryable(), "{e:?}");
-    assert!(started.elapsed() < MAX_REFUSAL_TIME, "it took {:?}", started.elapsed());
     e
 }
 

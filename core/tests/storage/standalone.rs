@@ -1,11 +1,11 @@
 //! One node without a network.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumlite::{Config, Consistency, ErrorKind, Node, ReadOptions, Statement, Value, params};
 
 use crate::support::files::MAIN;
-use crate::support::{self, eventually, integer, query};
+use crate::support::{self, ENDLESS_TIMEOUT, eventually, integer, query, without_waiting};
 
 fn standalone(dir: &tempfile::TempDir) -> Config {
     Config::new(dir.path().join("data"))
@@ -168,14 +168,12 @@ async fn the_log_is_purged_behind_a_durable_database() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_read_ends_at_its_deadline() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(standalone(&dir)).await.unwrap();
+    let node = Node::open(standalone(&dir).timeout(ENDLESS_TIMEOUT)).await.unwrap();
     let forever = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                    SELECT count(*) FROM n";
     let options = ReadOptions { timeout: Some(Duration::from_millis(100)), ..Default::default() };
-    let started = Instant::now();
-    let e = node.query_with(Statement::from(forever), options).await.unwrap_err();
+    let e = without_waiting(node.query_with(Statement::from(forever), options)).await.unwrap_err();
     assert_eq!(e.kind(), ErrorKind::Timeout);
-    assert!(started.elapsed() < Duration::from_secs(10));
     node.close().await.unwrap();
 }
 

@@ -59,6 +59,15 @@ pub fn eventually_sync<T>(what: &str, mut condition: impl FnMut() -> Option<T>) 
     }
 }
 
+/// A timeout that no test reaches. See [`without_waiting`].
+pub const ENDLESS_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Awaits a call that has [`ENDLESS_TIMEOUT`], and must end for another reason. Unlike a bound on
+/// the elapsed time, this tells the two apart on a busy machine too.
+pub async fn without_waiting<T>(call: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TEST_TIMEOUT, call).await.expect("the call does not wait for its timeout")
+}
+
 /// Copies a directory with all that is below it.
 pub fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("copied");
