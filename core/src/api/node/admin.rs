@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_cluster::codec::policy_from_proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_system::Fence;
@@ -12,22 +12,22 @@ use quorumlite_system::Fence;
 use super::Node;
 use crate::backend::{Backend, Route};
 use crate::ipc::protocol::admin_call::Call;
+use crate::ipc::protocol::admin_command::Command;
 use crate::ipc::protocol::reply::Body;
-use crate::ipc::protocol::{self, ContentHash, Records, StoredBackups, from_micros, unsupported};
+use crate::ipc::protocol::{
+    self, AdminCommand, ContentHash, DropDatabase, KeepVoters, Leave, MemberName, MemberRemoval,
+    Records, StoredBackups, from_micros, unsupported,
+};
 use crate::local::LocalNode;
 
 impl Node {
-    /// Runs the command `name` (see [`run`]) on a member or a database.
+    /// Runs `command` in the process that owns the node.
     pub(super) fn admin(
         &self,
-        name: &str,
-        target: &str,
-        force: bool,
+        command: Command,
         timeout: Option<Duration>,
     ) -> Boxed<'_, Result<()>> {
-        let name = name.to_owned();
-        let node_id = target.to_owned();
-        let call = Call::Command(protocol::AdminCommand { name, node_id, force });
+        let call = Call::Command(AdminCommand { command: Some(command) });
         boxed(async move { self.ask(call, timeout).await.map(drop) })
     }
 
@@ -37,9 +37,8 @@ impl Node {
         call: Call,
         timeout: Option<Duration>,
     ) -> Boxed<'_, Result<Option<Body>>> {
-        use Call::{Command, IssueToken, KeepVoters, RevokeToken};
         let has_effect =
-            matches!(call, Command(_) | KeepVoters(_) | IssueToken(_) | RevokeToken(_));
+            matches!(call, Call::Command(_) | Call::IssueToken(_) | Call::RevokeToken(_));
         match self.backend.route() {
             Route::Local(node) => boxed(answer(&self.backend, node, call, timeout)),
             Route::Remote(node) if has_effect => boxed(node.call_once(call.into(), timeout)),
@@ -59,13 +58,8 @@ async fn answer(
     Ok(match call {
         Call::Members(_) => Some(Body::Records(Records::of(core.reporter.ping_members().await))),
         Call::WaitForLeader(_) => Some(Body::Text(core.replica.wait_for_leader(deadline).await?)),
-        Call::Command(command) => {
+        Call::Command(AdminCommand { command: Some(command) }) => {
             run(node, command, backend.sql().fence, deadline).await?;
-            None
-        }
-        Call::KeepVoters(call) => {
-            let policy = call.policy.as_ref().map(policy_from_proto);
-            node.advance_to(core.membership.keep_voters(policy, deadline).await?);
             None
         }
         Call::IssueToken(protocol::IssueToken { name, rights, expires_us, databases }) => {
@@ -103,41 +97,49 @@ async fn answer(
     })
 }
 
+/// Runs `command`. Later reads of this node include the log entry that it has added, if any.
 async fn run(
     node: &LocalNode,
-    command: protocol::AdminCommand,
+    command: Command,
     fence: Option<Fence>,
     deadline: Instant,
 ) -> Result<()> {
-    let protocol::AdminCommand { name, node_id, force } = command;
     let core = node.core()?;
     let membership = &core.membership;
-    let position = match name.as_str() {
-        "transfer_leadership" => return membership.transfer_leadership(&node_id, deadline).await,
-        "leave" => return membership.leave(force, deadline).await,
-        "suspend" => {
+    let index = match command {
+        Command::TransferLeadership(MemberName { node_id }) => {
+            return membership.transfer_leadership(&node_id, deadline).await;
+        }
+        Command::Leave(Leave { force }) => return membership.leave(force, deadline).await,
+        Command::Suspend(_) => {
             core.suspend().await;
             return Ok(());
         }
-        "resume" => {
+        Command::Resume(_) => {
             core.resume().await;
             return Ok(());
         }
-        "promote" => membership.change_member(Method::Promote, &node_id, false, deadline).await?,
-        "demote" => membership.change_member(Method::Demote, &node_id, force, deadline).await?,
-        "remove_member" => {
+        Command::Promote(MemberName { node_id }) => {
+            membership.change_member(Method::Promote, &node_id, false, deadline).await?
+        }
+        Command::Demote(MemberRemoval { node_id, force }) => {
+            membership.change_member(Method::Demote, &node_id, force, deadline).await?
+        }
+        Command::RemoveMember(MemberRemoval { node_id, force }) => {
             membership.change_member(Method::RemoveMember, &node_id, force, deadline).await?
         }
-        "drop_database" => core.databases.drop_database(&node_id, fence, deadline).await?,
-        "reset_clock" => {
-            let position = membership.reset_clock(deadline).await?;
-            core.replica.wait_applied(position, deadline).await?;
-            position
+        Command::KeepVoters(KeepVoters { policy }) => {
+            membership.keep_voters(policy.as_ref().map(policy_from_proto), deadline).await?
         }
-        _ => {
-            return Err(Error::invalid(format!("unknown administrative command {name}")));
+        Command::DropDatabase(DropDatabase { name }) => {
+            core.databases.drop_database(&name, fence, deadline).await?
+        }
+        Command::ResetClock(_) => {
+            let index = membership.reset_clock(deadline).await?;
+            core.replica.wait_applied(index, deadline).await?;
+            index
         }
     };
-    node.advance_to(position);
+    node.advance_to(index);
     Ok(())
 }

@@ -6,6 +6,8 @@ use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_pages::{MAIN, names};
 
 use super::Node;
+use crate::ipc::protocol::DropDatabase;
+use crate::ipc::protocol::admin_command::Command;
 
 impl Node {
     /// The names of the node's databases: first `main`, and then the others, sorted. A device has only
@@ -102,7 +104,7 @@ impl Node {
     /// `Config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for `main`
     /// (`CONFIG_INVALID`); otherwise as [`Node::execute`].
     pub fn drop_database(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
-        self.admin("drop_database", name, false, None)
+        self.admin(Command::DropDatabase(DropDatabase { name: name.to_owned() }), None)
     }
 
     /// A handle whose transactions may create the database `name`.

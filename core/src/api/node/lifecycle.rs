@@ -3,6 +3,8 @@
 use quorumlite_base::error::Result;
 
 use super::Node;
+use crate::ipc::protocol::Empty;
+use crate::ipc::protocol::admin_command::Command;
 
 impl Node {
     /// Disconnects the node from its cluster until [`Node::resume`], for example while a mobile
@@ -16,7 +18,7 @@ impl Node {
     /// # Errors
     /// `Closed`, or the error that stopped the node.
     pub fn suspend(&self) -> impl Future<Output = Result<()>> + Send {
-        self.admin("suspend", "", false, None)
+        self.admin(Command::Suspend(Empty {}), None)
     }
 
     /// Ends a suspension. The node listens again at the same address, and reconnects and catches up
@@ -25,6 +27,6 @@ impl Node {
     /// # Errors
     /// As [`Node::suspend`].
     pub fn resume(&self) -> impl Future<Output = Result<()>> + Send {
-        self.admin("resume", "", false, None)
+        self.admin(Command::Resume(Empty {}), None)
     }
 }

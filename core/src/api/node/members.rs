@@ -9,7 +9,8 @@ use quorumlite_cluster::codec::policy_to_proto;
 
 use super::Node;
 use crate::ipc::protocol::admin_call::Call;
-use crate::ipc::protocol::{Empty, KeepVoters, body_of};
+use crate::ipc::protocol::admin_command::Command;
+use crate::ipc::protocol::{Empty, KeepVoters, Leave, MemberName, MemberRemoval, body_of};
 
 impl Node {
     /// Waits until the cluster has a leader, and returns its ID.
@@ -36,7 +37,8 @@ impl Node {
         node_id: &'a str,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.admin("transfer_leadership", node_id, false, timeout)
+        let member = MemberName { node_id: node_id.to_owned() };
+        self.admin(Command::TransferLeadership(member), timeout)
     }
 
     /// Makes a learner a voter once it has caught up. Does nothing to a voter.
@@ -45,7 +47,8 @@ impl Node {
     /// `Config` if it is not a member (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would
     /// exceed the voter policy (`CONFIG_QUORUM`); `Unavailable` or `Timeout` without a quorum.
     pub async fn promote(&self, node_id: &str, timeout: Option<Duration>) -> Result<()> {
-        self.admin("promote", node_id, false, timeout).await
+        let member = MemberName { node_id: node_id.to_owned() };
+        self.admin(Command::Promote(member), timeout).await
     }
 
     /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
@@ -59,7 +62,8 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        self.admin("demote", node_id, force, timeout).await
+        let removal = MemberRemoval { node_id: node_id.to_owned(), force };
+        self.admin(Command::Demote(removal), timeout).await
     }
 
     /// Removes a member. It keeps its data, receives no more updates and fails with `NOT_A_MEMBER`,
@@ -77,7 +81,8 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        self.admin("remove_member", node_id, force, timeout).await
+        let removal = MemberRemoval { node_id: node_id.to_owned(), force };
+        self.admin(Command::RemoveMember(removal), timeout).await
     }
 
     /// Removes this node from its cluster; close it afterwards. Does nothing if it is no longer a
@@ -90,7 +95,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.admin("leave", "", force, timeout)
+        self.admin(Command::Leave(Leave { force }), timeout)
     }
 
     /// Sets the cluster-wide policy for maintaining the number of voters. `None`, the default,
@@ -112,8 +117,8 @@ impl Node {
             if let Some(policy) = &policy {
                 policy.validate()?;
             }
-            let call = KeepVoters { policy: policy.as_ref().map(policy_to_proto) };
-            self.ask(Call::KeepVoters(call), timeout).await.map(drop)
+            let policy = policy.as_ref().map(policy_to_proto);
+            self.admin(Command::KeepVoters(KeepVoters { policy }), timeout).await
         })
     }
 }

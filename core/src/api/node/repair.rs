@@ -8,6 +8,7 @@ use quorumlite_base::status::ContentHash;
 
 use super::Node;
 use crate::ipc::protocol::admin_call::Call;
+use crate::ipc::protocol::admin_command::Command;
 use crate::ipc::protocol::{Empty, body_of};
 
 impl Node {
@@ -22,7 +23,7 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        self.admin("reset_clock", "", false, timeout)
+        self.admin(Command::ResetClock(Empty {}), timeout)
     }
 
     /// A hash of the pages of all local databases, and the applied index that it belongs to. Two nodes
