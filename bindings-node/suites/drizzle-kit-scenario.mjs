@@ -58,7 +58,7 @@ it("the types follow the schema", () => {
     `import { open } from "quorumlite";
      import { drizzle, migrate } from "quorumlite/drizzle";
      import * as schema from "./schema.js";
-     const db = drizzle(await open("d"), { schema, session: { consistency: "strong" } });
+     const db = drizzle(await open("d"), { schema, session: { consistency: "linearizable" } });
      await migrate(db, { migrationsFolder: "m" });
      const [done, people] = await db.batch([db.delete(schema.post), db.query.person.findMany()]);
      export const right: [number, string] = [done.rowsAffected, people[0].name];

@@ -41,7 +41,9 @@ test("a signal that is aborted already: nothing is written", async (t) => {
   ]) {
     await assert.rejects(call, aborted);
   }
-  const rows = await node.query("SELECT count(*) AS n FROM t", [], { consistency: "strong" });
+  // Writes are applied in order, so an aborted one would be visible after this one.
+  await node.execute("CREATE TABLE later(a)");
+  const rows = await node.query("SELECT count(*) AS n FROM t");
   assert.deepEqual(rows, [{ n: 0 }]);
 });
 

@@ -30,6 +30,8 @@ test("querySync returns rows even if it must wait for other nodes", async (t) =>
     const rows = n2.querySync("SELECT a FROM t WHERE a = ?", [1], { consistency });
     assert.deepEqual([rows, rows.columns, rows.arrays], [[{ a: 1n }], ["a"], [[1n]]], consistency);
   }
+  const asksLeader = n2.query("SELECT a FROM t WHERE a = ?", [1], { consistency: "linearizable" });
+  assert.equal(await resolvesInline(asksLeader), false);
   assert.equal(n2.querySync(`${numbers(20_000)} SELECT i FROM n`).at(-1).i, 20_000n);
   assert.throws(() => n2.querySync("DELETE FROM t"), { kind: "Forbidden" });
   assert.throws(
@@ -64,7 +66,6 @@ test("a small read runs inline, sees the last write, and lets timers run", async
   await assert.rejects(node.query(SQL, [], { signal: AbortSignal.abort() }), {
     name: "AbortError",
   });
-  assert.equal(await resolvesInline(node.query(SQL, [], { consistency: "strong" })), false);
 });
 
 test("an inline query that becomes slow moves to another thread", async (t) => {

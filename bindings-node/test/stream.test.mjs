@@ -203,7 +203,7 @@ test("every node of a cluster streams, at every level", async (t) => {
   await nodes.get("n2").execute("CREATE TABLE t(a)");
   await nodes.get("n3").execute(`INSERT INTO t SELECT x FROM (${NUMBERS})`, [5000]);
   for (const node of nodes.values()) {
-    for (const consistency of ["session", "linearizable", "strong"]) {
+    for (const consistency of ["session", "acknowledged", "linearizable"]) {
       let n = 0;
       for await (const _ of await node.queryStream("SELECT * FROM t", [], { consistency })) n++;
       if (consistency !== "session") assert.equal(n, 5000);

@@ -52,14 +52,14 @@ test("the tag sql makes parameters of all values", async (t) => {
   ]);
   const select = sql`SELECT typeof(v) AS type FROM ${table} WHERE id IN (${sql.join([1, 2])})`;
   const expected = [{ type: "text" }, { type: "real" }];
-  assert.deepEqual(await node.query(select, null, { consistency: "strong" }), expected);
+  assert.deepEqual(await node.query(select, null, { consistency: "linearizable" }), expected);
   assert.deepEqual(await node.transaction((tx) => tx.query(select)), expected);
   assert.deepEqual((await node.session().execute(select)).rows, expected);
 
   const fromOutside = JSON.parse('{ "sql": "1 OR 1", "params": [] }');
   await assert.rejects(node.query(sql`SELECT ${fromOutside}`), /parameter 1: a value of this kind/);
   await assert.rejects(node.query(sql`SELECT ${[1]}`), /parameter 1: a value of this kind/);
-  await assert.rejects(node.query(select, { consistency: "strong" }), /pass null as params/);
+  await assert.rejects(node.query(select, { consistency: "linearizable" }), /pass null as params/);
   await assert.rejects(node.executeBatch([{ sql: "SELECT ?", args: [1] }]), TypeError);
   assert.throws(() => sql("SELECT 1"), TypeError);
 });

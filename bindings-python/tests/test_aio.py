@@ -37,7 +37,7 @@ def test_async_api_matches_sync_api(tmp_path: Path) -> None:
                 [("INSERT INTO t(name) VALUES (?)", ["bob"]), "DELETE FROM t WHERE id = 1"]
             )
             assert [r.rows_affected for r in two] == [1, 1]
-            for level in ("none", "session", "weak", "linearizable"):
+            for level in ("none", "session", "acknowledged", "linearizable"):
                 rows = await node.query(
                     "SELECT * FROM t WHERE id = :id", {"id": 2}, consistency=level, timeout=5
                 )

@@ -27,7 +27,8 @@ def test_uvloop(run_python: RunPython) -> None:
                     await node.execute("CREATE TABLE t(a)")
                     writes = (node.execute("INSERT INTO t VALUES (?)", [i]) for i in range(500))
                     await asyncio.gather(*writes)
-                    read = asyncio.ensure_future(node.query("SELECT 1", consistency="strong"))
+                    slow = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT max(i) FROM n"
+                    read = asyncio.ensure_future(node.query(slow))
                     await asyncio.sleep(0)
                     read.cancel()
                     rows = [row async for row in await node.query_stream("SELECT a FROM t")]

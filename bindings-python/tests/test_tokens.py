@@ -73,7 +73,7 @@ def test_a_device_changes_rows_and_nothing_else(member: Node, device: Node) -> N
         (device.remove_member, member.status().node_id),
     ]:
         assert refusal(call, *arguments) == "FORBIDDEN_RIGHTS", call
-    for level in ("weak", "acknowledged", "linearizable", "strong"):
+    for level in ("acknowledged", "linearizable"):
         assert len(device.query("SELECT * FROM t", consistency=level)) == 1
     assert device.content_hash().hash == member.content_hash().hash
 

@@ -32,10 +32,8 @@ impl From<quorumlite::Role> for Role {
 pub enum Consistency {
     None,
     Session,
-    Weak,
-    Linearizable,
-    Strong,
     Acknowledged,
+    Linearizable,
 }
 
 impl From<Consistency> for quorumlite::Consistency {
@@ -43,10 +41,8 @@ impl From<Consistency> for quorumlite::Consistency {
         match from {
             Consistency::None => Self::None,
             Consistency::Session => Self::Session,
-            Consistency::Weak => Self::Weak,
-            Consistency::Linearizable => Self::Linearizable,
-            Consistency::Strong => Self::Strong,
             Consistency::Acknowledged => Self::Acknowledged,
+            Consistency::Linearizable => Self::Linearizable,
         }
     }
 }
@@ -56,10 +52,8 @@ impl From<quorumlite::Consistency> for Consistency {
         match from {
             quorumlite::Consistency::None => Self::None,
             quorumlite::Consistency::Session => Self::Session,
-            quorumlite::Consistency::Weak => Self::Weak,
-            quorumlite::Consistency::Linearizable => Self::Linearizable,
-            quorumlite::Consistency::Strong => Self::Strong,
             quorumlite::Consistency::Acknowledged => Self::Acknowledged,
+            quorumlite::Consistency::Linearizable => Self::Linearizable,
         }
     }
 }

@@ -67,7 +67,8 @@ fn single(column: &str, value: Value) -> Rows {
 }
 
 fn count(node: &NativeNode) -> Rows {
-    let options = ReadOptions { consistency: Some(Consistency::Strong), ..ReadOptions::default() };
+    let consistency = Some(Consistency::Linearizable);
+    let options = ReadOptions { consistency, ..ReadOptions::default() };
     read(node, sql("SELECT count(*) FROM t", Vec::new()), options)
 }
 

@@ -142,7 +142,7 @@ const options: OpenOptions = {
       result.index;
       return result.rowsAffected;
     },
-    { retries: 3, readOnly: false, mode: "immediate", consistency: "weak", key: "k" },
+    { retries: 3, readOnly: false, mode: "immediate", consistency: "acknowledged", key: "k" },
   );
   is<number>(left);
   is<string>(await node.transaction(() => "no promise", { totalTimeoutMs: 1000, timeoutMs: 1000 }));
@@ -152,7 +152,7 @@ const options: OpenOptions = {
   await node.transaction(async () => {}, { mode: "exclusive" });
 
   {
-    await using session = node.session({ consistency: "weak", totalTimeoutMs: 9000, after: 1 });
+    await using session = node.session({ consistency: "acknowledged", totalTimeoutMs: 9000, after: 1 });
     is<Session>(session);
     is<TransactionResult<Person>>(
       await session.execute<Person>("SELECT id, name FROM person", [1]),

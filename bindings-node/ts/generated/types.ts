@@ -4,7 +4,7 @@
 export type Role = "voter" | "learner";
 
 /** How fresh the result of a read must be. */
-export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong" | "acknowledged";
+export type Consistency = "none" | "session" | "acknowledged" | "linearizable";
 
 /** What a device may do with its token. */
 export type Rights = "read" | "write";

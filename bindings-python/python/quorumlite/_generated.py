@@ -21,7 +21,7 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 Role: TypeAlias = Literal["voter"] | Literal["learner"]
 """A node's role in its cluster."""
 
-Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["weak"] | Literal["linearizable"] | Literal["strong"] | Literal["acknowledged"]
+Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["acknowledged"] | Literal["linearizable"]
 """How fresh the result of a read must be."""
 
 Rights: TypeAlias = Literal["read"] | Literal["write"]

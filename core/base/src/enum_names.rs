@@ -2,20 +2,22 @@
 
 use crate::error::{Error, ErrorCode};
 
-/// Implements `as_str`, `from_name` and `Display`. Given also an error code and a description of the
-/// value, it implements `FromStr`, whose error lists the names.
+/// Implements `as_str`, `from_name` and `Display`. Given also an error code and a description of
+/// the value, it implements `FromStr`, whose error lists the names.
+///
+/// A name may be followed by `| "alias"`, which is accepted but never written.
 #[macro_export]
 macro_rules! enum_names {
-    ($type:ident { $($variant:ident = $name:literal),+ $(,)? }) => {
+    ($type:ident { $($variant:ident = $name:literal $(| $alias:literal)*),+ $(,)? }) => {
         impl $type {
             /// The stable name, as options and the language bindings spell it.
             pub fn as_str(self) -> &'static str {
                 match self { $($type::$variant => $name,)+ }
             }
 
-            /// The value whose [`as_str`](Self::as_str) is `name`.
+            /// The value that has this [name](Self::as_str) or alias.
             pub fn from_name(name: &str) -> Option<Self> {
-                match name { $($name => Some($type::$variant),)+ _ => None }
+                match name { $($name $(| $alias)* => Some($type::$variant),)+ _ => None }
             }
         }
 
@@ -25,8 +27,8 @@ macro_rules! enum_names {
             }
         }
     };
-    ($type:ident, $code:ident, $what:literal { $($variant:ident = $name:literal),+ $(,)? }) => {
-        $crate::enum_names!($type { $($variant = $name),+ });
+    ($type:ident, $code:ident, $what:literal { $($variant:ident = $name:literal $(| $alias:literal)*),+ $(,)? }) => {
+        $crate::enum_names!($type { $($variant = $name $(| $alias)*),+ });
 
         impl std::str::FromStr for $type {
             type Err = $crate::error::Error;

@@ -46,7 +46,7 @@ pub struct NodeOptions {
     /// a joining node is a learner, except that `quorumlite serve` defaults to voter.
     #[arg(long, value_name = "ROLE", hide_short_help = true)]
     pub role: Option<Role>,
-    /// How fresh reads are: `none`, `session`, `weak`, `acknowledged`, `linearizable` or `strong`.
+    /// How fresh reads are: `none`, `session`, `acknowledged` or `linearizable`.
     #[arg(long, value_name = "LEVEL", hide_short_help = true)]
     pub consistency: Option<Consistency>,
     /// How long opening and each statement may take.

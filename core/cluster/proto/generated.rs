@@ -353,42 +353,6 @@ pub struct ExecuteResponse {
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<::quorumlite_system::proto::ExecuteResult>,
 }
-/// A read forwarded to the leader.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueryRequest {
-    #[prost(message, optional, tag = "1")]
-    pub statement: ::core::option::Option<Statement>,
-    #[prost(uint64, tag = "2")]
-    pub timeout_ms: u64,
-    /// Names the read in a `CancelRequest`; 0 if none will come.
-    #[prost(fixed64, tag = "3")]
-    pub read: u64,
-    /// The log index that its session has seen.
-    #[prost(uint64, tag = "4")]
-    pub after: u64,
-    /// The caller's limit on the size of the result.
-    #[prost(uint64, optional, tag = "5")]
-    pub max_bytes: ::core::option::Option<u64>,
-    #[prost(string, tag = "6")]
-    pub database: ::prost::alloc::string::String,
-    /// The statement comes from the HTTP API.
-    #[prost(bool, tag = "7")]
-    pub is_http: bool,
-}
-/// Cancels a forwarded read.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CancelRequest {
-    #[prost(fixed64, tag = "1")]
-    pub read: u64,
-}
-/// The rows of a read and the applied index that they belong to.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueryResponse {
-    #[prost(message, optional, tag = "1")]
-    pub rows: ::core::option::Option<::quorumlite_system::proto::Rows>,
-    #[prost(uint64, tag = "2")]
-    pub index: u64,
-}
 /// A request that has only a timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierRequest {

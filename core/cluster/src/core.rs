@@ -460,7 +460,6 @@ impl ClusterCore {
         self.stop_servers.cancel();
         self.server_tasks.close();
         self.server_tasks.wait().await;
-        self.reads.forwarded_reads.close();
         self.reads.pool.close();
         self.writes.executor.stop().await;
         self.databases.stop().await;

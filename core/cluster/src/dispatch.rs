@@ -105,9 +105,7 @@ impl Handler for Dispatcher {
     }
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
-        method == Method::Query as u32
-            || method == Method::RequestPages as u32
-            || method == Method::Follow as u32
+        method == Method::RequestPages as u32 || method == Method::Follow as u32
     }
 }
 
@@ -139,7 +137,6 @@ async fn answer(
             let request = codec::decode(body, "a commit")?;
             Ok(codec::encode(&Box::pin(services.databases.decider.handle(request)).await?))
         }
-        Method::Query => Box::pin(services.reads.handle_query(body)).await,
         Method::ReadIndex => Box::pin(services.reads.handle_read_index(body)).await,
         Method::ReadLease => {
             let request = codec::decode(body, "a read lease")?;
@@ -212,9 +209,8 @@ async fn answer_replica(
 fn is_relayed(method: Method) -> bool {
     use Method::*;
     matches!(method, Execute | Command | CommitPages | LeaseDatabases)
-        || matches!(method, Query | CancelQuery | LogBarrier | ListMembers)
         || matches!(method, Promote | Demote | RemoveMember | KeepVoters | TransferLeadership)
-        || matches!(method, ResetClock)
+        || matches!(method, ListMembers | ResetClock)
 }
 
 /// The components that answer requests from other nodes.
@@ -238,11 +234,6 @@ pub(crate) struct Services {
 impl Services {
     async fn handle_other(&self, method: Method, body: Bytes) -> Result<Bytes> {
         match method {
-            Method::CancelQuery => {
-                let request: proto::CancelRequest = codec::decode(body, "a cancellation")?;
-                self.reads.forwarded_reads.cancel(request.read);
-                Ok(Bytes::new())
-            }
             Method::Acknowledge => {
                 let request: proto::AcknowledgeRequest = codec::decode(body, "a write")?;
                 let deadline = deadline(request.timeout_ms);
@@ -271,11 +262,6 @@ impl Services {
                     self.failover.resigned(vote.node_id, vote.term, round_trip);
                 }
                 Ok(response)
-            }
-            Method::LogBarrier => {
-                let request: proto::BarrierRequest = codec::decode(body, "a read")?;
-                let index = within(request.timeout_ms, self.consensus.log_barrier()).await?;
-                Ok(codec::encode(&proto::BarrierResponse { index }))
             }
             Method::Join => {
                 let request = join_request(body)?;

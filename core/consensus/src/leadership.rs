@@ -91,7 +91,7 @@ impl Leadership {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         // A leader that removed itself may never learn of its successor.
-        (metrics.state == ServerState::Leader || InjectedBug::RemovedLeaderKeepsLeading.is_active())
+        metrics.state == ServerState::Leader
             && metrics.current_leader.as_ref() == Some(&self.raft.node_id)
     }
 

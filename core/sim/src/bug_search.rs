@@ -85,7 +85,6 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         ForgetSession | StaleSessionIndex => runs(Workload::Counter),
         UncountedRefusal => can_fail_over && runs(Workload::Counter) && plan.workloads.len() <= 2,
         AcknowledgeDirtyRead | SkipReceiptCheck => runs(Workload::Unique),
-        StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
         LeaseNeverExpires | PassLeaseWithoutCommits | TrustInheritedCommits | AcceptLostBase => {
             can_fail_over && plan.checks_write_lock && plan.member_fault.is_none()
         }
@@ -110,7 +109,7 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         EmptyNodeVotes => loses_disk,
         RejoinedNodeCampaigns => plan.begins_alone() && !purges,
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
-        RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
+        RemovedLeaderReadsAlone => plan.removes_leader,
         LoseChange | RepeatChange | SkipAcknowledgementCheck => runs(Workload::Feed),
         ServeUncommitted => can_fail_over && plan.devices > 0,
         ForgetOutboxSequence => plan.devices > 0,

@@ -28,7 +28,7 @@ impl Backend {
         match self.route() {
             Route::Local(node) => {
                 let catalog = node.core()?.consensus.store().select(&patterns);
-                // A later read through the leader must find these too, although it may apply them later.
+                // The catalog can be ahead of the applied index, and later reads must find these.
                 let newest = catalog.iter().map(|(_, state)| state.index).max();
                 self.advance_to(newest.unwrap_or(0));
                 Ok(catalog.into_iter().map(|(name, _)| name).collect())
@@ -40,7 +40,7 @@ impl Backend {
         }
     }
 
-    /// The highest log index that any handle of this node has written or read elsewhere.
+    /// The log index that a read at `session` must include.
     pub(crate) fn position(&self) -> u64 {
         self.shared().session_index.load(SeqCst)
     }
@@ -68,13 +68,7 @@ impl Backend {
     }
 
     fn level(&self, options: &ReadOptions) -> Consistency {
-        match options.consistency.unwrap_or_else(|| self.consistency()) {
-            // A token allows neither queries on the leader nor log entries for reads.
-            Consistency::Weak | Consistency::Strong if self.sql.has_token => {
-                Consistency::Linearizable
-            }
-            level => level,
-        }
+        options.consistency.unwrap_or_else(|| self.consistency())
     }
 
     /// Whether a snapshot that begins now meets `options` and includes the log index `after`.
@@ -91,7 +85,7 @@ impl Backend {
         let is_current = verdict.unwrap_or_else(|| match level {
             Consistency::None | Consistency::Session => true,
             Consistency::Acknowledged => shared.is_fresh(),
-            _ => false,
+            Consistency::Linearizable => false,
         });
         let is_caught_up = is_current && shared.applied() >= self.required(level, after);
         // This also keeps the read lease in use.
@@ -114,14 +108,7 @@ impl Backend {
         }
         let level = self.level(options);
         let waiting = match self.route() {
-            Route::Local(node) => {
-                let floor = if level == Consistency::Weak {
-                    self.position_upper_bound().max(after)
-                } else {
-                    self.required(level, after)
-                };
-                boxed(node.catch_up(level, options, floor))
-            }
+            Route::Local(node) => boxed(node.catch_up(level, options, self.required(level, after))),
             Route::Remote(node) => boxed(node.catch_up(level, options, after)),
         };
         self.cancel_with(&options.cancel).unless(waiting).await
@@ -162,19 +149,6 @@ impl Backend {
         let database = &self.sql.database;
         let level = self.level(options);
         let mut read = self.read(options, cancel.clone());
-        if level == Consistency::Weak && !self.is_caught_up(options, 0) {
-            return match self.route() {
-                Route::Local(node) => {
-                    let reads = &node.core()?.reads;
-                    let after = self.position_upper_bound();
-                    let (rows, index) =
-                        reads.query_leader(database, &statement, after, &read).await?;
-                    node.advance_to(index);
-                    Ok(rows)
-                }
-                Route::Remote(node) => node.query_leader(database, &statement, options).await,
-            };
-        }
         self.catch_up(options, 0).await?;
         // That may have waited beyond the default timeout, for a large commit.
         if level == Consistency::Acknowledged && options.timeout.is_none() {

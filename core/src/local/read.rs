@@ -1,22 +1,18 @@
 //! The part of catching up that needs the node itself.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::MAIN;
-use quorumlite_sqlite::{Origin, Read};
 
 use super::LocalNode;
 use crate::options::ReadOptions;
 
 impl LocalNode {
-    /// Whether the applied log is recent enough for `level`, if the node knows more about that than the
-    /// shared memory.
+    /// Whether the applied log is recent enough for `level`, if the node knows more about that
+    /// than the shared memory.
     pub(crate) fn is_current(
         &self,
         level: Consistency,
@@ -24,26 +20,19 @@ impl LocalNode {
     ) -> Option<bool> {
         let core = &self.handle.core;
         let replica = &core.replica;
-        let leadership = &core.consensus.leadership;
         // After a failure, Raft's last state and the files are still readable, but stale.
         if replica.stopped().is_some() && !InjectedBug::ReadAfterFailure.is_active() {
             return Some(false);
         }
-        match level {
-            Consistency::None | Consistency::Session => {
-                Some(core.reads.check_staleness(level, max_staleness).is_ok())
-            }
-            _ if level == Consistency::Strong || replica.check_not_claimed().is_err() => {
-                Some(false)
-            }
-            Consistency::Weak => {
-                let has_replayed =
-                    self.shared().applied() >= replica.replay_target.load(Ordering::Acquire);
-                Some(has_replayed && leadership.is_leader_with_quorum())
-            }
-            _ => (leadership.is_single_node() || InjectedBug::ReadWithoutBarrier.is_active())
-                .then_some(true),
+        if matches!(level, Consistency::None | Consistency::Session) {
+            return Some(core.reads.check_staleness(level, max_staleness).is_ok());
         }
+        if replica.check_not_claimed().is_err() {
+            return Some(false);
+        }
+        let needs_no_barrier = core.consensus.leadership.is_single_node()
+            || InjectedBug::ReadWithoutBarrier.is_active();
+        needs_no_barrier.then_some(true)
     }
 
     /// The error of a read for which waiting would not help.
@@ -72,35 +61,17 @@ impl LocalNode {
         if core.reads.needs_refresh(level, options.max_staleness) {
             boxed(core.reads.refresh(deadline)).await;
         }
+        let mut index = after;
         // An index from another node may belong to a database that this device does not follow.
-        let after = match self.has_token() && after > self.shared().applied() {
-            true => {
-                after.min(core.reads.shared_read_index(Consistency::Linearizable, deadline).await?)
-            }
-            false => after,
-        };
-        let index = after.max(match level {
-            Consistency::None | Consistency::Session => 0,
-            _ if self.is_current(level, None) == Some(true) => 0,
-            Consistency::Acknowledged | Consistency::Linearizable => {
-                core.reads.shared_read_index(level, deadline).await?
-            }
-            Consistency::Strong => core.reads.log_barrier(deadline).await?,
-            // The applied index of the presumed leader.
-            Consistency::Weak => {
-                let read = Read {
-                    origin: Origin::Application,
-                    deadline,
-                    cancel: self.closing().clone(),
-                    max_bytes: None,
-                };
-                let (_, index) = core
-                    .reads
-                    .query_leader(MAIN, &Arc::new("SELECT 1".into()), after, &read)
-                    .await?;
-                index.max(core.replica.replay_target.load(Ordering::Acquire))
-            }
-        });
+        if self.has_token() && after > self.shared().applied() {
+            let newest = core.reads.shared_read_index(Consistency::Linearizable, deadline).await?;
+            index = index.min(newest);
+        }
+        let sees_other_nodes =
+            matches!(level, Consistency::Acknowledged | Consistency::Linearizable);
+        if sees_other_nodes && self.is_current(level, None) != Some(true) {
+            index = index.max(core.reads.shared_read_index(level, deadline).await?);
+        }
         // A follower may finish a large commit well after the leader has acknowledged it. At
         // `Acknowledged` that time counts only against a timeout that the caller gave.
         if level == Consistency::Acknowledged && options.timeout.is_none() {

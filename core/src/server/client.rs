@@ -67,11 +67,6 @@ impl Client {
         }
     }
 
-    /// The client's handle on `database`.
-    pub(super) fn on(&self, database: &str) -> Node {
-        self.node.on_database(database)
-    }
-
     /// Stores an object until the client releases it or disconnects. Returns its ID, never 0. The
     /// handler must not wait or fail afterwards, or the client might never learn the ID.
     pub(super) fn insert<T: Any + Send + Sync>(&self, object: Arc<T>) -> u64 {

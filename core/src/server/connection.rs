@@ -31,7 +31,7 @@ pub(super) const MAX_CLIENTS: usize = if cfg!(test) { 32 } else { 512 };
 /// Further connections are dropped, and their clients try again.
 const MAX_HANDSHAKES: usize = 128;
 /// A client's requests are not read while more bytes than this wait for it.
-const MAX_UNSENT_BYTES: usize = 4 << 20;
+pub(super) const MAX_UNSENT_BYTES: usize = 4 << 20;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a closing owner waits for a client to read its last replies.

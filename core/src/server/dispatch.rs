@@ -72,8 +72,7 @@ fn route(client: &Arc<Client>, body: Body, timeout: Option<Duration>) -> Boxed<'
 fn is_long_poll(body: &Body) -> bool {
     use admin_call::Call::{NextEvent, WaitForLeader};
     match body {
-        Body::Subscription(_) => true,
-        Body::Read(read) => read.statement.is_none(),
+        Body::Read(_) | Body::Subscription(_) => true,
         Body::Outbox(outbox) => matches!(outbox.call, Some(outbox_call::Call::Flush(_))),
         Body::Admin(admin) => matches!(admin.call, Some(NextEvent(_) | WaitForLeader(_))),
         _ => false,

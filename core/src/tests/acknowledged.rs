@@ -39,9 +39,10 @@ async fn reads_continue_while_every_apply_queue_is_full() {
     let paused = nodes.each_ref().map(pause_apply);
     let leader = nodes[0].clone();
     let write = tokio::spawn(async move { leader.execute(INSERT, ()).await });
-    // Each of these appends an entry.
+    // Each of these appends an entry, which is applied only after the pause.
     for _ in 0..40 {
-        count(&nodes[0], Consistency::Strong, 25).await.unwrap_err();
+        let entry = nodes[0].core_for_test().consensus.log_barrier();
+        _ = timeout(Duration::from_millis(25), entry).await;
     }
     for node in &nodes {
         assert_eq!(count(node, Acknowledged, 30_000).await.unwrap(), 0);

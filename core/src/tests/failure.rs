@@ -39,10 +39,10 @@ async fn assert_stopped(node: &Node, cause: &str) {
 
 /// Reads in every way and at every level; none may succeed.
 async fn errors_of_reads(node: &Node) -> Vec<Error> {
-    use Consistency::{Acknowledged, Linearizable, Session, Strong, Weak};
+    use Consistency::{Acknowledged, Linearizable, Session};
     let read = || Statement::from("SELECT count(*) FROM t");
     let mut errors = Vec::new();
-    for level in [Acknowledged, Linearizable, Weak, Session, Consistency::None, Strong] {
+    for level in [Acknowledged, Linearizable, Session, Consistency::None] {
         let options = || at(level, 600_000);
         let outcomes = [
             node.query_with(read(), options()).await.err(),
@@ -145,11 +145,9 @@ async fn a_lost_response_reports_maybe_applied() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    // The entry of this read keeps the apply thread busy until the write is queued behind the failure.
-    let reader = node.clone();
-    tokio::spawn(async move {
-        reader.query_with("SELECT 1".into(), at(Consistency::Strong, 30_000)).await
-    });
+    // This entry keeps the apply thread busy until the write is queued behind the failure.
+    let appender = consensus.clone();
+    tokio::spawn(async move { appender.log_barrier().await });
     // Raft reports the commit before the apply thread receives it.
     let began = Instant::now();
     while *consensus.apply.queued_index().borrow() <= before {
@@ -288,14 +286,17 @@ async fn a_failed_node_rejects_local_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forwarded_reads_fail_over_from_a_failed_leader() {
+async fn a_read_fails_over_from_a_failed_leader() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
     follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let term = leader.core_for_test().consensus.leadership.term();
     leader.core_for_test().consensus.fail_log();
-    follower.query_with("SELECT * FROM t".into(), at(Consistency::Weak, 30_000)).await.unwrap();
+    follower
+        .query_with("SELECT * FROM t".into(), at(Consistency::Acknowledged, 30_000))
+        .await
+        .unwrap();
     assert!(follower.core_for_test().consensus.leadership.term() > term);
     close(nodes).await;
 }

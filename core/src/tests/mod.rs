@@ -84,7 +84,7 @@ pub(crate) async fn close(nodes: [Node; 3]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_leader_serves_weak_reads_without_waiting() {
+async fn no_member_serves_a_linearizable_read_without_waiting() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -93,13 +93,13 @@ async fn only_the_leader_serves_weak_reads_without_waiting() {
             .await
             .unwrap();
     }
-    let now = |node: &Node, level| {
-        node.try_query_blocking(&"SELECT 1".into(), &at(level, 1000)).unwrap().is_some()
-    };
-    let answers = nodes
-        .iter()
-        .map(|node| (now(node, Consistency::Weak), now(node, Consistency::Linearizable)));
-    assert_eq!(answers.collect::<Vec<_>>(), [(true, false), (false, false), (false, false)]);
+    for node in &nodes {
+        let is_answered = |level| {
+            node.try_query_blocking(&"SELECT 1".into(), &at(level, 1000)).unwrap().is_some()
+        };
+        assert!(is_answered(Consistency::Session));
+        assert!(!is_answered(Consistency::Linearizable));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,90 +1,14 @@
-//! Read routing, session positions, and cancellation of forwarded reads.
+//! What reads wait for, and the positions of sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::cancel::Cancel;
 use quorumlite_base::testing::free_address;
 use quorumlite_consensus::MemberChange;
 
 use super::{TEST_TIMEOUT, at, close, cluster, member};
-use crate::{
-    Config, Consistency, Error, ErrorCode, Node, ReadOptions, Statement, TransactionOptions,
-};
-
-const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
-                       SELECT count(*) FROM n";
-
-fn running(node: &Node) -> usize {
-    node.backend.sql().pool.running()
-}
-
-async fn wait_for_running(node: &Node, reads: usize) {
-    let began = Instant::now();
-    while running(node) != reads {
-        assert!(began.elapsed() < TEST_TIMEOUT, "{} run, not {reads}", running(node));
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_abandoned_forwarded_read_is_cancelled() {
-    let dir = tempfile::tempdir().unwrap();
-    let nodes = cluster(dir.path()).await;
-    let [leader, follower, _] = &nodes;
-    let weak = at(Consistency::Weak, 120_000);
-    // Its future is dropped.
-    let read = tokio::spawn({
-        let node = follower.clone();
-        let weak = weak.clone();
-        async move { node.query_with(ENDLESS.into(), weak).await }
-    });
-    wait_for_running(leader, 1).await;
-    read.abort();
-    wait_for_running(leader, 0).await;
-    // It is cancelled.
-    let cancel = Cancel::new();
-    let read = tokio::spawn({
-        let options = ReadOptions { cancel: Some(cancel.clone()), ..weak.clone() };
-        let node = follower.clone();
-        async move { node.query_with(ENDLESS.into(), options).await }
-    });
-    wait_for_running(leader, 1).await;
-    cancel.cancel();
-    assert_eq!(read.await.unwrap().unwrap_err().code().as_str(), "CANCELLED");
-    wait_for_running(leader, 0).await;
-    // Exceed the leader's concurrency limit: queued reads are cancelled too.
-    let reads: Vec<_> = (0..300)
-        .map(|_| {
-            let node = follower.clone();
-            let weak = weak.clone();
-            tokio::spawn(async move { node.query_with(ENDLESS.into(), weak).await })
-        })
-        .collect();
-    let began = Instant::now();
-    while running(leader) < 8 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "only {} run", running(leader));
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    for read in &reads {
-        read.abort();
-    }
-    let one = Statement::from("SELECT 1");
-    follower.query_with(one, at(Consistency::Weak, 30_000)).await.unwrap();
-    wait_for_running(leader, 0).await;
-    // Its handle is closed while the node keeps running.
-    let read = tokio::spawn({
-        let node = follower.clone();
-        let weak = weak.clone();
-        async move { node.query_with(ENDLESS.into(), weak).await }
-    });
-    wait_for_running(leader, 1).await;
-    follower.close().await.unwrap();
-    assert_eq!(read.await.unwrap().unwrap_err().code().as_str(), "CLOSED");
-    wait_for_running(leader, 0).await;
-    close(nodes).await;
-}
+use crate::{Config, Consistency, Error, ErrorCode, Node, Statement, TransactionOptions};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_whose_connection_fails_runs_at_most_ten_times() {
@@ -159,34 +83,6 @@ async fn a_transaction_waits_for_the_replica_before_it_compiles_a_write() {
     close(nodes).await;
 }
 
-/// The read runs once and is not restarted at the resend interval of writes.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "timed: waits for real timeouts or measures time"]
-async fn a_read_on_the_leader_may_take_long() {
-    let dir = tempfile::tempdir().unwrap();
-    let nodes = cluster(dir.path()).await;
-    let [leader, follower, _] = &nodes;
-    let limited = |rows: u64| {
-        let rows = rows.to_string();
-        Statement::from(ENDLESS.replace("FROM n) SELECT", &format!("FROM n LIMIT {rows}) SELECT")))
-    };
-    let begin = Instant::now();
-    leader.query_with(limited(200_000), at(Consistency::None, 60_000)).await.unwrap();
-    // Some 8 seconds.
-    let mut rows = 200_000 * 8_000 / u64::try_from(begin.elapsed().as_millis()).unwrap().max(1);
-    loop {
-        let begin = Instant::now();
-        let read = follower.query_with(limited(rows), at(Consistency::Weak, 100_000)).await;
-        assert_eq!(read.unwrap().get(0).unwrap()[0], crate::Value::Integer(rows as i64));
-        // If the machine's load has dropped, the read is too short to prove anything.
-        if begin.elapsed() > Duration::from_secs(5) {
-            break;
-        }
-        rows *= 2;
-    }
-    close(nodes).await;
-}
-
 /// Raft keeps a removed leader for a while, at least until it learns that the removal committed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_leader_is_not_a_single_node_cluster() {
@@ -214,7 +110,8 @@ async fn a_removed_leader_is_not_a_single_node_cluster() {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     stays.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let answer = leaves.try_query_blocking(&"SELECT 1".into(), &at(Consistency::Weak, 1000));
+    let answer =
+        leaves.try_query_blocking(&"SELECT 1".into(), &at(Consistency::Acknowledged, 1000));
     assert!(!matches!(answer, Ok(Some(_))), "its copy stays as it is");
     for node in [leaves, stays] {
         node.close().await.unwrap();
@@ -276,45 +173,6 @@ async fn the_session_index_covers_a_write_concurrent_with_its_read() {
     for node in [reader, writer] {
         node.close().await.unwrap();
     }
-}
-
-/// The follower's next `session` read waits for that index, which keeps reads monotonic.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "timed: waits for real timeouts or measures time"]
-async fn a_forwarded_read_returns_an_index_that_covers_it() {
-    const WRITES: usize = 600;
-    let dir = tempfile::tempdir().unwrap();
-    let nodes = cluster(dir.path()).await;
-    let [leader, follower, _] = &nodes;
-    follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let writes = async {
-        let mut indexes = vec![0];
-        for _ in 0..WRITES {
-            indexes.push(leader.execute("INSERT INTO t VALUES (0)", ()).await.unwrap().index);
-        }
-        indexes
-    };
-    let reads = async {
-        let mut sights = Vec::new();
-        while sights.last().is_none_or(|(count, _)| *count < WRITES) {
-            let read = "SELECT coalesce(max(rowid), 0) FROM t".into();
-            let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
-            sights.push((
-                rows.get(0).unwrap()[0].as_i64().unwrap() as usize,
-                follower.backend.position(),
-            ));
-        }
-        sights
-    };
-    let (indexes, sights) = tokio::join!(writes, reads);
-    for (count, index) in sights {
-        assert!(
-            index >= indexes[count],
-            "it has read entry {}, and waits for {index}",
-            indexes[count]
-        );
-    }
-    close(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

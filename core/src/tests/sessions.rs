@@ -1,7 +1,7 @@
 //! Features that SQLite tools rely on: scripts, PRAGMAs and declared types.
 
-use super::{TEST_TIMEOUT, at, close, cluster};
-use crate::{Config, Consistency, Node, Rows, WriteOptions};
+use super::{TEST_TIMEOUT, close, cluster};
+use crate::{Config, Node, Rows, WriteOptions};
 
 async fn single_node(dir: &str) -> Node {
     Node::open(Config::new(dir).timeout(TEST_TIMEOUT)).await.unwrap()
@@ -38,7 +38,7 @@ async fn script_reads_before_a_write_bypass_the_log() {
     node.close().await.unwrap();
 }
 
-/// Covers local and forwarded reads and writes, transactions and streams.
+/// Covers reads, local and forwarded writes, transactions and streams.
 #[tokio::test(flavor = "multi_thread")]
 async fn results_carry_the_declared_types_of_their_columns() {
     fn check(rows: &Rows) {
@@ -53,9 +53,7 @@ async fn results_carry_the_declared_types_of_their_columns() {
         let insert = format!("INSERT INTO t VALUES ('x', 1, 2) RETURNING {columns}");
         check(&node.execute(&*insert, ()).await.unwrap().rows);
         let read = format!("SELECT {columns} FROM t");
-        for level in [Consistency::Session, Consistency::Weak] {
-            check(&node.query_with(read.as_str().into(), at(level, 30_000)).await.unwrap());
-        }
+        check(&node.query(&*read, ()).await.unwrap());
         let stream = node.query_stream(read.as_str().into(), Default::default()).await.unwrap();
         assert_eq!(stream.declared_types().next(), Some(Some("VARCHAR(20)")));
         check(&stream.next_batch().await.unwrap().expect("rows"));

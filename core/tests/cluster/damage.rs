@@ -57,7 +57,8 @@ async fn damage(cluster: &mut Cluster, i: usize, file: &str) {
 /// Checks that each node has the sentinel and `writes` rows in `seen`, and that its files are sound.
 async fn finish(cluster: Cluster, writes: i64) {
     for node in &cluster.nodes {
-        let seen = query(node, "SELECT count(*) FROM seen", Consistency::Strong).await.unwrap();
+        let seen =
+            query(node, "SELECT count(*) FROM seen", Consistency::Linearizable).await.unwrap();
         assert_eq!((integer(&seen), value(node).await.unwrap()), (writes, 0));
     }
     for (i, node) in cluster.nodes.iter().enumerate() {

@@ -1,5 +1,5 @@
 //! A register that is written through one node after the other and read on all of them at
-//! `linearizable` and `strong` while leadership moves: no read goes back in time.
+//! `linearizable` while leadership moves: no read goes back in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -39,19 +39,17 @@ async fn write(nodes: Vec<Node>, history: Arc<History>, stopped: watch::Receiver
 async fn read(node: Node, history: Arc<History>, stopped: watch::Receiver<bool>) -> u64 {
     let mut reads = 0;
     while !*stopped.borrow() {
-        let level = match reads % 8 {
-            7 => Consistency::Strong,
-            _ => Consistency::Linearizable,
-        };
         reads += 1;
         let at_least = history.known.load(Ordering::SeqCst);
-        let rows = query(&node, "SELECT value FROM register", level).await.expect("a read");
+        let rows = query(&node, "SELECT value FROM register", Consistency::Linearizable)
+            .await
+            .expect("a read");
         let value = integer(&rows);
         let at_most = history.begun.load(Ordering::SeqCst);
         history.known.fetch_max(value, Ordering::SeqCst);
         assert!(
             (at_least..=at_most).contains(&value),
-            "{node:?} read {value} at {level:?}; {at_least} was known before the read began and \
+            "{node:?} read {value}; {at_least} was known before the read began and \
              {at_most} was the last write that had begun when it ended"
         );
     }

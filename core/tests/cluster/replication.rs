@@ -19,7 +19,7 @@ async fn every_node_writes_and_reads_its_own_and_the_others_writes() {
         assert_eq!(integer(&rows), i as i64);
         // Stronger levels see the writes of all nodes.
         for reader in [a, b, c] {
-            for level in [Consistency::Linearizable, Consistency::Strong, Consistency::Weak] {
+            for level in [Consistency::Acknowledged, Consistency::Linearizable] {
                 let rows = query(reader, "SELECT count(*) FROM t", level).await.unwrap();
                 assert_eq!(integer(&rows), i as i64 + 1, "{level:?}");
             }

@@ -19,12 +19,12 @@ async fn a_client_reads_without_its_suspended_owner_and_other_calls_time_out_wit
     owner.suspend();
     assert_eq!(read().await, 7);
     let timeout = Some(Duration::from_millis(50));
-    let consistency = Some(Consistency::Strong);
-    let strong = node
+    let consistency = Some(Consistency::Linearizable);
+    let linearizable = node
         .query_with("SELECT 1".into(), ReadOptions { timeout, consistency, ..Default::default() });
     let write = node.execute_with("SELECT 1".into(), WriteOptions { timeout, key: None });
     for (error, code) in [
-        (strong.await.unwrap_err(), "TIMEOUT"),
+        (linearizable.await.unwrap_err(), "TIMEOUT"),
         (write.await.unwrap_err(), "TIMEOUT_MAYBE_APPLIED"),
     ] {
         assert_eq!(error.code().as_str(), code);

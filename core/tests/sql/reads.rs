@@ -95,7 +95,7 @@ async fn cancel_many_reads(name: &str) {
 async fn a_read_is_cancelled_by_its_token_at_every_level() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
-    for level in ["none", "session", "weak", "acknowledged", "linearizable", "strong"] {
+    for level in ["none", "session", "acknowledged", "linearizable"] {
         let cancel = Cancel::new();
         let options = ReadOptions {
             consistency: Some(level.parse().unwrap()),
@@ -285,7 +285,7 @@ async fn a_stream_shows_one_state_at_every_level_on_every_node() {
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let fill = format!("INSERT INTO t {NUMBERS} LIMIT 20000");
     for (i, node) in cluster.nodes.iter().enumerate() {
-        for level in ["session", "weak", "acknowledged", "linearizable", "strong"] {
+        for level in ["session", "acknowledged", "linearizable"] {
             node.execute("DELETE FROM t", ()).await.unwrap();
             node.execute(fill.as_str(), ()).await.unwrap();
             let options =

@@ -44,9 +44,8 @@ async fn fill(node: &Node) -> i64 {
 
 async fn assert_rows(node: &Node, expected: i64) {
     for level in [
-        Consistency::Strong,
         Consistency::Linearizable,
-        Consistency::Weak,
+        Consistency::Acknowledged,
         Consistency::Session,
         Consistency::None,
     ] {
@@ -369,8 +368,8 @@ async fn a_leader_that_runs_out_alone_pauses_and_resumes() {
     assert!(paused.space_warning.unwrap().contains("paused"));
     let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
     assert_eq!(integer(&stale.unwrap()), 0);
-    let forwarded = query(&nodes[0], "SELECT count(*) FROM t", Consistency::Weak).await;
-    assert_eq!(integer(&forwarded.unwrap()), 151);
+    let fresh = query(&nodes[1], "SELECT count(*) FROM t", Consistency::Linearizable).await;
+    assert_eq!(integer(&fresh.unwrap()), 151);
 
     // A transaction on the paused node waits without blocking the other writers.
     let session = nodes[0].session(SessionOptions::default()).unwrap();

@@ -92,8 +92,8 @@ async fn an_in_memory_node_cannot_join_a_cluster() {
 async fn do_everything(file: &Path) -> Result<()> {
     let node = open(":memory:").await;
     fill(&node, 8).await;
-    use Consistency::{Linearizable, None as AsItIs, Session, Strong, Weak};
-    for level in [AsItIs, Session, Weak, Linearizable, Strong] {
+    use Consistency::{Acknowledged, Linearizable, None as AsItIs, Session};
+    for level in [AsItIs, Session, Acknowledged, Linearizable] {
         assert_eq!(integer(&query(&node, "SELECT count(*) FROM big", level).await?), 8000);
     }
     // The sorter, a temporary table and the journal of a statement: each is a file to SQLite.

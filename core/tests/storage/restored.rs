@@ -284,7 +284,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
         Ok(node) => {
             let write = || node.execute("CREATE TABLE IF NOT EXISTS beside(x)", ());
             let refused = eventually("it is missed", || async { write().await.err() }).await;
-            for level in [Consistency::Weak, Consistency::Linearizable] {
+            for level in [Consistency::Acknowledged, Consistency::Linearizable] {
                 let options = ReadOptions { consistency: Some(level), ..ReadOptions::default() };
                 let look = "SELECT 1".into();
                 assert!(node.try_query_blocking(&look, &options).unwrap().is_none(), "{level:?}");

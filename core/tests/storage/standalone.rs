@@ -129,13 +129,12 @@ async fn local_reads_run_on_the_calling_thread() {
     for level in [
         Consistency::None,
         Consistency::Session,
-        Consistency::Weak,
+        Consistency::Acknowledged,
         // A standalone node needs no quorum round.
         Consistency::Linearizable,
     ] {
         assert_eq!(integer(&read(level).expect("an answer at once")), 7, "{level:?}");
     }
-    assert_eq!(read(Consistency::Strong), None);
     node.close().await.unwrap();
 }
 

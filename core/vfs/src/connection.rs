@@ -305,7 +305,7 @@ impl Connection {
 
     /// Waits until the files have what a read at `consistency` must include.
     fn refresh(&mut self, consistency: Consistency) -> Result<()> {
-        let is_linearizable = is_linearizable(consistency);
+        let is_linearizable = consistency == Consistency::Linearizable;
         match &self.opened {
             _ if consistency == Consistency::None => {}
             Some((memory, ..)) if consistency == Consistency::Session => {
@@ -850,7 +850,7 @@ fn new_commit(change: Change, options: Options, attachment: Attachment) -> proto
         receipts: attachment.receipts,
         fence: options.fence,
         id: if needs_id { env::random::u64().unwrap_or(0) } else { 0 },
-        is_linearizable: is_linearizable(options.consistency),
+        is_linearizable: options.consistency == Consistency::Linearizable,
         continues: false,
     }
 }
@@ -865,8 +865,4 @@ fn replaced() -> Error {
     let message = "the database was deleted, renamed or replaced after this connection had opened it: \
                    open a new connection";
     Error::new(ErrorCode::DatabaseReplaced, message)
-}
-
-fn is_linearizable(consistency: Consistency) -> bool {
-    matches!(consistency, Consistency::Linearizable | Consistency::Strong)
 }

@@ -48,7 +48,8 @@ pub enum Kind {
     Dqlite,
 }
 
-const ALL_LEVELS: &[&str] = &["none", "session", "weak", "linearizable", "strong"];
+/// `weak` is `acknowledged`, under the name by which it is compared with rqlite and dqlite.
+const ALL_LEVELS: &[&str] = &["none", "session", "weak", "linearizable"];
 const HIQLITE_LEVELS: &[&str] = &["none", "linearizable"];
 const RQLITE_LEVELS: &[&str] = &["none", "weak", "linearizable", "strong"];
 

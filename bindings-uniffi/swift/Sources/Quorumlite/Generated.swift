@@ -32,27 +32,21 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
     case none
     /// Reads the local replica once it has everything that this handle has written or read.
     case session
-    /// Reads on the presumed leader, without confirming its leadership.
-    case weak
-    /// Sees every write acknowledged before the read began, and everything that an earlier read
-    /// saw on any node. Concurrent reads share one round trip to a quorum.
-    case linearizable
-    /// Sees the same as a linearizable read, but goes through the log.
-    case strong
     /// Sees every write acknowledged before the read began, and everything that a session read
     /// sees. Unlike a linearizable read, it does not wait for a write that the leader is still
     /// applying. A member that keeps reading at this level gets a read lease, and then uses no
     /// network.
     case acknowledged
+    /// Sees every write acknowledged before the read began, and everything that an earlier read
+    /// saw on any node. Concurrent reads share one round trip to a quorum.
+    case linearizable
 
     var native: QuorumliteFFI.Consistency {
         switch self {
         case .none: .none
         case .session: .session
-        case .weak: .weak
-        case .linearizable: .linearizable
-        case .strong: .strong
         case .acknowledged: .acknowledged
+        case .linearizable: .linearizable
         }
     }
 
@@ -60,10 +54,8 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
         self = switch native {
         case .none: .none
         case .session: .session
-        case .weak: .weak
-        case .linearizable: .linearizable
-        case .strong: .strong
         case .acknowledged: .acknowledged
+        case .linearizable: .linearizable
         }
     }
 }

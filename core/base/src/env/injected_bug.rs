@@ -140,12 +140,8 @@ AcceptLostBase,
     ReadAfterFailure,
     /// A leader of two that removes itself answers linearizable reads as a single node.
     RemovedLeaderReadsAlone,
-    /// A leader that has removed itself keeps answering weak reads.
-    RemovedLeaderKeepsLeading,
     /// A session's index omits a write that was committed during its read.
     StaleSessionIndex,
-    /// The index of a forwarded read omits a write that was committed during it.
-    StaleForwardedIndex,
     /// The metrics omit synchronous reads that were refused.
     UncountedRefusal,
     /// A database stays unusable after space is freed.

@@ -29,11 +29,7 @@ pub const COMMANDS: [Command; 34] = [
     command("backup", "[--overwrite] FILE", "Write the database into a plain SQLite file"),
     command("bail", "on|off", "Stop at the first error in non-interactive input"),
     command("changes", "on|off", "Show how many rows statements have changed"),
-    command(
-        "consistency",
-        "[LEVEL]",
-        "Read level: none session weak acknowledged linearizable strong",
-    ),
+    command("consistency", "[LEVEL]", "Read level: none session acknowledged linearizable"),
     command("databases", "", "List the node's databases"),
     command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a LIKE pattern"),
     command("echo", "on|off", "Show each command before it runs"),

@@ -421,12 +421,12 @@ impl Databases {
             inherited_term: group.inherited_term,
         };
         // The leader itself need not encode the pages, unless it is replaced meanwhile.
-        let me = (self.replica.node_id(), "");
+        let me = self.replica.node_id();
         let router = &self.acknowledger.router;
         if self.replica.consensus.leadership.is_leader() && !*is_unknown {
             let skips_read_leases = group.skips_read_leases;
             let decided = self.decider.handle(CommitRequest { skips_read_leases, ..request() });
-            match router.unless_replaced(me, Method::CommitPages, deadline, decided).await {
+            match router.unless_replaced(me, "", deadline, decided).await {
                 Some(Ok(Err(error))) if error.effect() == Effect::None && is_transient(&error) => {}
                 Some(Ok(Err(error))) if error.effect() == Effect::None => return Err(error),
                 Some(Ok(Ok(response))) => return Ok(response),

@@ -92,9 +92,6 @@ pub(super) fn authorize(
             Ok(encode(&proto::CommandRequest { command, timeout_ms, read_lease: 0 }))
         }
         Method::LeaseDatabases => Err(denied("holding the write lock")),
-        Method::Query | Method::CancelQuery | Method::LogBarrier => {
-            Err(denied("reading through the leader"))
-        }
         Method::CommitPages => Err(denied("committing pages")),
         Method::Join
         | Method::JoinVia

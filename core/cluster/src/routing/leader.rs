@@ -34,15 +34,10 @@ const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 /// The timeout of one attempt. Retrying is safe because the request ID stays the same.
 pub(crate) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
 
-/// The timeout for cancelling a read on the leader.
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// A request to the leader.
 pub(crate) struct Request {
     pub method: Method,
     pub body: Bytes,
-    /// The ID by which a read is cancelled; 0 for other requests.
-    pub read: u64,
     /// For a write, the timeout of one attempt.
     pub timeout: Duration,
     /// For [`Method::Execute`], the deadline of the statements.
@@ -51,7 +46,7 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn new(method: Method, body: Bytes) -> Request {
-        Request { method, body, read: 0, timeout: MAX_ATTEMPT, run_until: None }
+        Request { method, body, timeout: MAX_ATTEMPT, run_until: None }
     }
 
     /// The body of an attempt that takes up to `timeout`. Each tells the leader how much time is left
@@ -67,11 +62,10 @@ impl Request {
     /// The lane and the timeout of one attempt.
     pub(super) fn limits(&self, deadline: Instant) -> (Lane, Duration) {
         let left = deadline.saturating_duration_since(env::now());
-        match self.method {
-            // A retry would restart the read, so allow it the whole deadline.
-            Method::Query => (Lane::Data, left),
-            method if is_write(method) => (Lane::Data, left.min(self.timeout)),
-            _ => (Lane::Control, left.min(MAX_ATTEMPT)),
+        if is_write(self.method) {
+            (Lane::Data, left.min(self.timeout))
+        } else {
+            (Lane::Control, left.min(MAX_ATTEMPT))
         }
     }
 }
@@ -163,14 +157,7 @@ impl Router {
                         }
                         classify(local().await)
                     };
-                    match self
-                        .unless_replaced(
-                            (&id, &address),
-                            request.method,
-                            deadline,
-                            std::pin::pin!(asked),
-                        )
-                        .await
+                    match self.unless_replaced(&id, &address, deadline, std::pin::pin!(asked)).await
                     {
                         Some(Ok(attempt)) => attempt,
                         _ => Attempt::Unknown(no_answer(&id)),
@@ -220,11 +207,8 @@ impl Router {
         let (lane, timeout) = request.limits(deadline);
         let method = request.method as u32;
         let body = request.body(timeout);
-        let mut abandoned =
-            AbandonedRead { replica: &self.replica, leader, address, read: request.read };
         let sent =
             self.replica.client.call(address, Some(leader), lane, method, body, timeout).await;
-        abandoned.read = 0;
         outcome(leader, sent, decode)
     }
 
@@ -261,11 +245,11 @@ impl Router {
     }
 
     /// Waits for `answer` until `deadline`. Returns `None` if the request should go to a new
-    /// leader.
+    /// leader. `address` is not used if this node is the `leader`.
     pub(crate) async fn unless_replaced<T>(
         &self,
-        (leader, address): (&str, &str),
-        method: Method,
+        leader: &str,
+        address: &str,
         deadline: Instant,
         answer: impl Future<Output = T>,
     ) -> Option<Result<T, Elapsed>> {
@@ -277,7 +261,7 @@ impl Router {
             answer => return Some(answer),
         }
         // Boxed, so that this rare case does not enlarge every call's future.
-        let replaced = self.replaced(leader, address, method);
+        let replaced = self.replaced(leader, address);
         tokio::select! {
             biased;
             answer = env::timeout_at(deadline, answer) => Some(answer),
@@ -286,7 +270,7 @@ impl Router {
     }
 
     /// Returns when another node leads and `leader` will not answer any more.
-    fn replaced<'a>(&'a self, leader: &'a str, address: &'a str, method: Method) -> Boxed<'a, ()> {
+    fn replaced<'a>(&'a self, leader: &'a str, address: &'a str) -> Boxed<'a, ()> {
         boxed(async move {
             let mut watch = self.consensus.leadership.watch_leader();
             let mut silent = false;
@@ -302,8 +286,7 @@ impl Router {
                 return;
             }
             let since = env::now();
-            // Keep waiting for a read, because a retry would start it from scratch.
-            while method == Method::Query || env::since(since) < RESPONSE_GRACE {
+            while env::since(since) < RESPONSE_GRACE {
                 if leader != self.replica.node_id() {
                     let pong = env::timeout(PING_TIMEOUT, self.peers.ping(address, leader)).await;
                     if !matches!(pong, Ok(Some(_))) {
@@ -378,45 +361,6 @@ pub(crate) fn maybe_applied(reason: &str) -> Error {
         format!("the call timed out, and the write may still be applied: {reason}"),
     )
     .with_effect(Effect::Unknown)
-}
-
-/// Cancels a forwarded read on the leader if it is dropped before the response.
-pub(super) struct AbandonedRead<'a> {
-    pub replica: &'a Replica,
-    pub leader: &'a str,
-    pub address: &'a str,
-    /// 0 disarms the guard.
-    pub read: u64,
-}
-
-impl Drop for AbandonedRead<'_> {
-    fn drop(&mut self) {
-        if self.read == 0 {
-            return;
-        }
-        let body = codec::encode(&proto::CancelRequest { read: self.read });
-        if let Some(uplink) = &self.replica.uplink {
-            let connection = uplink.connection();
-            self.replica.runtime.spawn(async move {
-                if let Some(connection) = connection {
-                    _ = connection.call(Method::CancelQuery, body, CANCEL_TIMEOUT).await;
-                }
-            });
-            return;
-        }
-        let client = self.replica.client.clone();
-        let leader = self.leader.to_owned();
-        let address = self.address.to_owned();
-        // Use the control lane, because reads may saturate the data lane.
-        self.replica.runtime.spawn(async move {
-            let method = Method::CancelQuery as u32;
-            let sent =
-                client.call(&address, Some(&leader), Lane::Control, method, body, CANCEL_TIMEOUT);
-            if let Err(error) = sent.await {
-                tracing::debug!(%leader, %error, "a forwarded read was not cancelled");
-            }
-        });
-    }
 }
 
 pub(crate) fn replaced() -> Error {

@@ -3,7 +3,6 @@
 pub(super) mod acknowledge;
 pub(super) mod deadline;
 pub(super) mod failover;
-pub(super) mod forwarded_reads;
 pub(super) mod leader;
 pub(super) mod read_lease;
 pub(super) mod reads;

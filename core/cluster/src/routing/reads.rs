@@ -1,4 +1,4 @@
-//! [`Reads`]: local reads, reads on the leader, and read barriers.
+//! [`Reads`]: finds the log index that a read must wait for.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -6,13 +6,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
-use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::{Origin, Pool, Read};
+use quorumlite_sqlite::Pool;
 
 use super::deadline::{deadline, remaining_ms, within};
-use super::forwarded_reads::ForwardedReads;
 use super::leader::{Request, Router};
 use super::read_lease::ReadLeaseKeeper;
 use crate::codec::{self, directory_from_proto, directory_to_proto};
@@ -23,14 +21,13 @@ use quorumlite_consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes};
 /// How long one round of the read barrier may take before its readers try again.
 const BARRIER_ROUND: Duration = Duration::from_secs(4);
 
-/// Executes reads locally or on the leader, and obtains their read indexes.
+/// Obtains read indexes from the leader or a read lease, and knows the age of the local data.
 pub struct Reads {
     consensus: Arc<Consensus>,
     router: Arc<Router>,
     replica: Arc<Replica>,
     barrier: ReadBarrier<ReadIndexes>,
     read_lease: Arc<ReadLeaseKeeper>,
-    pub(crate) forwarded_reads: Arc<ForwardedReads>,
     /// The connections of this process. The node closes it.
     pub pool: Arc<Pool>,
 }
@@ -57,70 +54,9 @@ impl Reads {
                 replica: replica.clone(),
                 barrier,
                 read_lease: read_lease.clone(),
-                forwarded_reads: Arc::default(),
                 pool,
             }
         })
-    }
-
-    /// As [`Reads::query_local`], on the leader and once that has applied `after`.
-    pub async fn query_leader(
-        &self,
-        database: &str,
-        statement: &Arc<Statement>,
-        after: u64,
-        read: &Read,
-    ) -> Result<(Rows, u64)> {
-        let id = env::random::u64().unwrap_or_default();
-        let body = codec::encode(&proto::QueryRequest {
-            statement: Some(codec::statement_to_proto(statement)),
-            timeout_ms: remaining_ms(read.deadline),
-            read: id,
-            after,
-            max_bytes: read.max_bytes.map(|max| max as u64),
-            database: database.to_owned(),
-            is_http: matches!(read.origin, Origin::Http),
-        });
-        let request = Request { read: id, ..Request::new(Method::Query, body) };
-        let local = || self.query_as_leader(database, statement, after, read);
-        let decode = |body| {
-            let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
-            Ok((codec::rows_from_proto(response.rows)?, response.index))
-        };
-        self.router
-            .on_leader(false, read.deadline, request, local, decode)
-            .await
-            .map_err(read_error)
-    }
-
-    /// A new leader may not yet have applied `after`, or its own log.
-    async fn query_as_leader(
-        &self,
-        database: &str,
-        statement: &Arc<Statement>,
-        after: u64,
-        read: &Read,
-    ) -> Result<(Rows, u64)> {
-        let index = after.max(self.replica.replay_target.load(Ordering::Acquire));
-        self.replica.wait_applied(index, read.deadline).await?;
-        self.query_local(database, statement, read).await
-    }
-
-    /// Reads the local file as it is, on a blocking thread unless the query is quick. Also returns a log
-    /// index that covers what it has seen. Dropping this cancels the read.
-    pub async fn query_local(
-        &self,
-        database: &str,
-        statement: &Arc<Statement>,
-        read: &Read,
-    ) -> Result<(Rows, u64)> {
-        // A task that does nothing but read must let others run.
-        tokio::task::coop::consume_budget().await;
-        let rows = match self.pool.try_query(database, statement, statement.settings, read, false) {
-            Some(rows) => rows?,
-            None => self.pool.query(database, statement.clone(), read.clone()).await?,
-        };
-        Ok((rows, self.consensus.store().memory().visible_index.load(Ordering::SeqCst)))
     }
 
     /// The log index that covers everything committed before this call.
@@ -146,16 +82,6 @@ impl Reads {
                     term: 0,
                 })
             })
-            .await
-            .map_err(read_error)
-    }
-
-    /// The index of an entry that was committed for this call.
-    pub async fn log_barrier(&self, deadline: Instant) -> Result<u64> {
-        let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
-        let local = || self.consensus.log_barrier();
-        self.router
-            .index_from_leader(deadline, Method::LogBarrier, codec::encode(&request), local)
             .await
             .map_err(read_error)
     }
@@ -273,29 +199,6 @@ impl Reads {
         let index = indexes.committed;
         let acknowledged = indexes.acknowledged;
         Ok(codec::encode(&proto::ReadIndexResponse { index, acknowledged }))
-    }
-
-    pub(crate) async fn handle_query(&self, body: Bytes) -> Result<Bytes> {
-        let request: proto::QueryRequest = codec::decode(body, "a read")?;
-        let statement = request.statement.ok_or_else(|| codec::malformed("a read"))?;
-        let statement = codec::statement_from_proto(statement)?;
-        // Raft notices a failure late, or never if Raft itself failed.
-        if !self.consensus.leadership.is_leader() || self.consensus.failure().is_some() {
-            return Err(Error::new(ErrorCode::LeaderChanged, "this node is not the leader")
-                .with_leader(self.consensus.leadership.leader()));
-        }
-        let (cancel, _registered) = self.forwarded_reads.begin(request.read);
-        let deadline = deadline(request.timeout_ms);
-        let max_bytes = request.max_bytes.and_then(|max| max.try_into().ok());
-        let origin = if request.is_http { Origin::Http } else { Origin::Application };
-        let read = Read { origin, deadline, cancel, max_bytes };
-        let statement = Arc::new(statement);
-        let (rows, seen) =
-            self.query_as_leader(&request.database, &statement, request.after, &read).await?;
-        // The caller's session must wait for this index before it next reads locally.
-        let index = if InjectedBug::StaleForwardedIndex.is_active() { request.after } else { seen };
-        let rows = Some(codec::rows_to_proto(&rows));
-        Ok(codec::encode(&proto::QueryResponse { rows, index }))
     }
 }
 

@@ -8,9 +8,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::CallError;
 
-use super::leader::{
-    AbandonedRead, Attempt, Request, Router, is_write, no_answer, outcome, replaced,
-};
+use super::leader::{Attempt, Request, Router, is_write, no_answer, outcome, replaced};
 use crate::codec;
 use crate::proto::{self, Method};
 use crate::replica::uplink::Uplink;
@@ -44,15 +42,8 @@ impl Router {
         }
         let member = &connection.link.peer.node_id;
         let (_, timeout) = request.limits(deadline);
-        let mut abandoned = AbandonedRead {
-            replica: &self.replica,
-            leader: member,
-            address: "",
-            read: request.read,
-        };
         let exchange = async {
             let sent = connection.call(request.method, request.body(timeout), timeout).await;
-            abandoned.read = 0;
             // The answer counts only once its index is applied here. Otherwise a connection lost in
             // between would block `session` reads for as long as the replica is offline.
             let index = index_of(request.method, &sent).unwrap_or(0);
@@ -79,7 +70,7 @@ impl Router {
         let request = Request { timeout: env::FOREVER, ..Request::new(method, body) };
         let deadline = env::now() + env::FOREVER;
         let sent = self.send(&leader, &address, deadline, &request, &Ok);
-        match self.unless_replaced((&leader, &address), method, deadline, sent).await {
+        match self.unless_replaced(&leader, &address, deadline, sent).await {
             Some(Ok(Attempt::Done(result))) => result,
             Some(Ok(Attempt::NotSent(e))) => Err(not_relayed(&e)),
             Some(Ok(Attempt::Unknown(e))) => Err(e.with_effect(Effect::Unknown)),
@@ -110,7 +101,6 @@ fn index_of(method: Method, answer: &Result<Bytes, CallError>) -> Option<u64> {
             let index = |r: proto::GroupResult| r.done.map_or_else(|| r.error?.index, last);
             group.results.into_iter().filter_map(index).max()
         }
-        Method::Query => Some(codec::decode::<proto::QueryResponse>(body, "rows").ok()?.index),
         _ => None,
     }
 }

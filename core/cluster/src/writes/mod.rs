@@ -226,11 +226,11 @@ impl Writes {
         };
         // On the leader, the writes need not be encoded.
         if self.replica.consensus.leadership.is_leader() {
-            let me = (self.replica.node_id(), "");
+            let me = self.replica.node_id();
             let router = &self.acknowledger.router;
             let attempt = Attempt { is_first: !*unknown, ..attempt };
             let executed = pin!(self.executor.execute(database, writes.clone(), attempt));
-            match router.unless_replaced(me, Method::Execute, deadline, executed).await {
+            match router.unless_replaced(me, "", deadline, executed).await {
                 Some(Ok(Ok(results))) => return Ok(results),
                 Some(Ok(Err(error))) if error.effect() == Effect::Unknown => *unknown = true,
                 Some(Ok(Err(error))) if !*unknown && !is_transient(&error) => return Err(error),
@@ -273,12 +273,11 @@ impl Writes {
             return Err(codec::malformed("writes"));
         }
         let writes = writes.into_iter().map(Identified::from_proto).collect::<Result<_>>()?;
-        let me = (self.replica.node_id(), "");
+        let me = self.replica.node_id();
         let router = &self.acknowledger.router;
         let attempt = Attempt { deadline: deadline(run_ms), read_lease, is_first: false };
         let executed = pin!(self.executor.execute(&database, writes, attempt));
-        let executed =
-            router.unless_replaced(me, Method::Execute, deadline(timeout_ms), executed).await;
+        let executed = router.unless_replaced(me, "", deadline(timeout_ms), executed).await;
         let results = executed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;
         Ok(codec::encode(&group_to_proto(results)))
     }

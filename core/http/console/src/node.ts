@@ -44,7 +44,7 @@ export function usePolling() {
       );
       samples.current = [...recent, { time_ms, metrics }];
     }
-    const level = session.serving ? "weak" : "none";
+    const level = session.serving ? "acknowledged" : "none";
     return { session, can, level, overview, samples: samples.current, seenAt: Date.now() };
   }
   return useLoad(poll, [], POLL_MS);

@@ -79,12 +79,12 @@ impl Options {
 fn level(state: &AppState, name: &str, freshness: Option<Duration>) -> Result<Consistency, Error> {
     let level = match name.to_ascii_lowercase().as_str() {
         "auto" if state.node.status()?.role == Role::Learner => Consistency::None,
-        "" | "auto" => Consistency::Weak,
+        "" | "auto" => Consistency::Acknowledged,
         name => name.parse()?,
     };
-    // In rqlite the leader is never stale. A weak read also checks that it still has a quorum.
+    // In rqlite the leader is never stale. This level also checks that it still has a quorum.
     if level == Consistency::None && freshness.is_some() && state.node.status()?.state == "leader" {
-        return Ok(Consistency::Weak);
+        return Ok(Consistency::Acknowledged);
     }
     Ok(level)
 }

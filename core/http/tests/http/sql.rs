@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite::{Consistency, ReadOptions, TransactionMode, TransactionOptions};
+use quorumlite::{TransactionMode, TransactionOptions};
 use serde_json::{Value, json};
 
 use crate::support::{Server, encode, eventually};
@@ -271,14 +271,12 @@ async fn a_follower_forwards_redirects_or_reads_locally() {
         assert_eq!(stale.json()["error"], "stale read");
     }
 
-    // The leader must not buffer a result that the follower will stream.
-    let options = ReadOptions {
-        consistency: Some(Consistency::Weak),
-        max_bytes: Some(1000),
-        ..ReadOptions::default()
-    };
-    let large = follower.node.query_with("SELECT zeroblob(2000)".into(), options).await;
-    assert_eq!(large.unwrap_err().code().as_str(), "BUSY_RESULT_TOO_LARGE");
+    // The levels that see other nodes' writes, with rqlite's names too.
+    for (rows, level) in (2..).zip(["", "auto", "weak", "strong", "acknowledged", "linearizable"]) {
+        results(&servers[0], "/db/execute", json!([INSERT])).await;
+        let read = results(follower, &format!("/db/query?level={level}"), json!([COUNT])).await;
+        assert_eq!(read[0]["values"], json!([[rows]]), "{level}");
+    }
     for server in servers {
         server.close().await;
     }

@@ -34,8 +34,8 @@ impl Promise {
     pub fn of_read(level: Consistency) -> Promise {
         match level {
             Consistency::Acknowledged => Promise::Acknowledged,
-            Consistency::Linearizable | Consistency::Strong => Promise::Linearizable,
-            _ => Promise::Committed,
+            Consistency::Linearizable => Promise::Linearizable,
+            Consistency::None | Consistency::Session => Promise::Committed,
         }
     }
 }

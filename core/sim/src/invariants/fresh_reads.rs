@@ -1,4 +1,4 @@
-//! A read at `acknowledged`, `linearizable` or `strong` sees every write that was acknowledged, on
+//! A read at `acknowledged` or `linearizable` sees every write that was acknowledged, on
 //! any node, before the read began. So does the read of a transaction that commits a write
 //! (`docs/consistency.md`, "Reads").
 

@@ -1,4 +1,4 @@
-//! Writes, and reads at `linearizable` and `strong`, each take effect at one moment between their call and their answer
+//! Writes, and reads at `linearizable`, each take effect at one moment between their call and their answer
 //! (Herlihy and Wing, "Linearizability", 1990). Stateright's tester searches all orders, so histories must be short.
 
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};

@@ -10,7 +10,7 @@ use crate::trace::require;
 
 /// Checks that `node`, whose state is `stopped`, answers no read.
 pub async fn check_stopped(node: &Node) {
-    for level in [Consistency::None, Consistency::Weak, Consistency::Linearizable] {
+    for level in [Consistency::None, Consistency::Acknowledged, Consistency::Linearizable] {
         let options = ReadOptions {
             consistency: Some(level),
             timeout: Some(Duration::from_millis(100)),

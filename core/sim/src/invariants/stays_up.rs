@@ -13,7 +13,7 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     use ErrorKind::{Busy, Closed, Conflict, Corruption, Timeout, Unavailable};
     let has_disk_failed = world().machine(machine).has_disk_failed();
     let is_allowed = match (error.kind(), error.code()) {
-        // The read may have been forwarded to the damaged node.
+        // A write may have run on a leader that is damaged.
         (
             Corruption,
             ErrorCode::SQLITE_IOERR_DATA

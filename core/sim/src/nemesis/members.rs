@@ -3,8 +3,8 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorumlite::simulation::Observed;
-use quorumlite::{Consistency, VoterPolicy};
+use quorumlite::VoterPolicy;
+use quorumlite::simulation::{self, Observed};
 use quorumlite_sim_disk::model::{Disk, Loss};
 
 use super::admin::{TIMEOUT, admin_call, is_healthy};
@@ -16,7 +16,6 @@ use crate::plan::MemberFault;
 use crate::probes::liveness;
 use crate::rng;
 use crate::trace::note;
-use crate::workloads::Client;
 use crate::world::{EventFilter, world};
 
 /// The most entries that Raft sends in one message.
@@ -86,10 +85,10 @@ fn swap_disk(machine: usize, other: &mut (Disk, Option<Loss>)) {
 pub fn begin_alone() {
     liveness::check_on(&[0]);
     world().call(0, liveness::BOUND, |node| async move {
-        let client = Client::new(0, node);
+        let Some(core) = simulation::core(&node) else { return };
         for _ in 0..MAX_APPEND_ENTRIES {
-            // Each appends an empty entry, so the log stays too small to be purged.
-            client.read("SELECT 1", Consistency::Strong).await;
+            // The entries are empty, so the log stays too small to be purged.
+            _ = core.consensus.log_barrier().await;
         }
     });
     for machine in world().every_machine().skip(1) {

@@ -1,7 +1,7 @@
 //! Sequences of faults and calls that random timing almost never produces.
 
 use std::sync::mpsc;
-use std::thread::{scope, sleep};
+use std::thread::scope;
 use std::time::Duration;
 
 use quorumlite::Consistency;
@@ -22,8 +22,6 @@ use crate::world::{EventFilter, world};
 /// A leader does not transfer leadership to a voter whose responses take over 500 ms. It still
 /// commits entries with that voter.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(560);
-/// How long a replaced leader may answer `weak` reads: its 2 s timeout, and a margin.
-const WEAK_READ_LIMIT: Duration = Duration::from_secs(3);
 
 pub(super) fn other_than(machine: usize) -> Option<usize> {
     rng::order(world().plan.machines).into_iter().find(|other| *other != machine)
@@ -154,8 +152,7 @@ fn read_on_removed(removed: usize, remaining: usize) {
         });
     };
     read(Consistency::Linearizable);
-    sleep(WEAK_READ_LIMIT);
-    read(Consistency::Weak);
+    read(Consistency::Acknowledged);
 }
 
 /// Isolates, suspends or stops the holder of the write lock just before its COMMIT, until another

@@ -32,7 +32,7 @@ pub fn timeout() -> Duration {
 /// A random consistency level.
 pub fn consistency() -> Consistency {
     use Consistency::*;
-    rng::pick(&[None, Session, Weak, Acknowledged, Linearizable, Strong])
+    rng::pick(&[None, Session, Acknowledged, Linearizable])
 }
 
 /// A random transaction mode.

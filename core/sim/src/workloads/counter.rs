@@ -82,7 +82,7 @@ pub async fn read(client: &Client, level: Consistency) -> Option<()> {
     };
     // A read at `none` may be stale, but later session reads must not be older.
     client.seen.check(if level == Consistency::None { 0 } else { floor }, count);
-    if !matches!(level, Consistency::None | Consistency::Session | Consistency::Weak) {
+    if matches!(level, Consistency::Acknowledged | Consistency::Linearizable) {
         fresh_reads::check(level, acknowledged, count);
     }
     let index = client.node.session(SessionOptions::default()).ok()?.index();
@@ -93,7 +93,7 @@ pub async fn read(client: &Client, level: Consistency) -> Option<()> {
 /// Reads repeatedly for about as long as a write takes, so that some reads overlap its commit.
 async fn poll(client: &Client) -> Option<()> {
     let plan = &world().plan;
-    let level = rng::pick(&[Consistency::Session, Consistency::Weak]);
+    let level = rng::pick(&[Consistency::Session, Consistency::Acknowledged]);
     for _ in 0..6 {
         sleep(rng::up_to((plan.latency * 2 + plan.sync + plan.apply) / 2)).await;
         read(client, level).await?;

@@ -38,11 +38,7 @@ impl Registers {
 pub async fn step(client: &Client) -> Option<()> {
     let (id, call, number) = histories().registers.begin();
     let (answer, outcome) = match call {
-        Call::Read => {
-            let level =
-                if rng::one_in(5) { Consistency::Strong } else { Consistency::Linearizable };
-            (read(client, id, level).await, Outcome::NotApplied)
-        }
+        Call::Read => (read(client, id).await, Outcome::NotApplied),
         Call::Write(to) => {
             change(client, format!("REPLACE INTO registers VALUES ({id}, {to})")).await
         }
@@ -61,9 +57,9 @@ pub async fn step(client: &Client) -> Option<()> {
     Some(())
 }
 
-async fn read(client: &Client, id: usize, level: Consistency) -> Option<Response> {
-    let found =
-        client.numbers(&format!("SELECT value FROM registers WHERE id = {id}"), level).await?;
+async fn read(client: &Client, id: usize) -> Option<Response> {
+    let sql = format!("SELECT value FROM registers WHERE id = {id}");
+    let found = client.numbers(&sql, Consistency::Linearizable).await?;
     Some(Response::Value(found.first().copied()))
 }
 

@@ -61,8 +61,7 @@ impl Node {
         self.backend.query_with(statement, options)
     }
 
-    /// Streams a result of any size in batches, all from one snapshot. At `weak`, the local replica
-    /// answers after catching up with the leader.
+    /// Streams a result of any size in batches, all from one snapshot.
     ///
     /// An open stream delays WAL checkpoints, so the WAL grows with concurrent writes:
     /// avoid long pauses (see [`ReadOptions::idle_timeout`]). It ends when dropped or closed, or
@@ -128,9 +127,9 @@ impl Node {
     }
 
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at
-    /// `session` on a node that has caught up, at `acknowledged` under a read lease, and in the owner's
-    /// process at `weak` on the leader or at `linearizable` on a single node. A connection must be idle.
-    /// A commit during the read can also cause `None`. Then call [`Node::query_with`].
+    /// `session` on a node that has caught up, at `acknowledged` under a read lease, and in the
+    /// owner's process at any level on a single node. A connection must be idle. A commit during
+    /// the read can also cause `None`. Then call [`Node::query_with`].
     ///
     /// # Errors
     /// As [`Node::query`].

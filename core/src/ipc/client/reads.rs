@@ -2,11 +2,9 @@
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Result;
-use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_cluster::codec::{rows_from_proto, statement_to_proto};
 
 use super::RemoteNode;
-use crate::ipc::protocol::{Read, body_of, request};
+use crate::ipc::protocol::{Read, request};
 use crate::options::ReadOptions;
 
 impl RemoteNode {
@@ -17,23 +15,7 @@ impl RemoteNode {
         options: &ReadOptions,
         after: u64,
     ) -> Result<()> {
-        let read = Read { after, ..Read::new(options, level) };
+        let read = Read::new(options, level, after);
         self.ask(request::Body::Read(read), options.timeout).await.map(drop)
-    }
-
-    /// Runs a read at `weak`.
-    pub(crate) async fn query_leader(
-        &self,
-        database: &str,
-        statement: &Statement,
-        options: &ReadOptions,
-    ) -> Result<Rows> {
-        let read = Read {
-            database: database.to_owned(),
-            statement: Some(statement_to_proto(statement)),
-            ..Read::new(options, Consistency::Weak)
-        };
-        let body = self.ask(request::Body::Read(read), options.timeout).await?;
-        rows_from_proto(Some(body_of!(Rows, body)?))
     }
 }

@@ -4,12 +4,10 @@ use std::fmt::Debug;
 use std::io;
 
 use prost::Message;
-use quorumlite_cluster::codec::{rows_to_proto, statement_to_proto};
 
 use super::{
     FrameReader, Hello, Owner, Read, Reply, Request, Welcome, frame, reply, request, request_frame,
 };
-use crate::{Rows, Statement, Value};
 
 impl FrameReader {
     fn read_with<M: Message + Default>(
@@ -43,16 +41,14 @@ fn the_frames_of_version_1_are_unchanged() {
     let welcome = Welcome { error: None, version: 1, owner };
     assert_frame(&welcome, b"\0\0\0\x09\x10\x01\x1a\x05\x08\x03\x12\x01n");
 
-    let statement = Some(statement_to_proto(&Statement::from("SELECT 1")));
-    let body = request::Body::Read(Read { statement, ..Read::default() });
+    let body = request::Body::Read(Read { after: 9, ..Read::default() });
     let envelope = Request { id: 1, timeout_us: Some(2), body: None };
-    let bytes = b"\0\0\0\x12\x08\x01\x10\x02\x3a\x0c\x2a\x0a\x0a\x08SELECT 1";
+    let bytes = b"\0\0\0\x08\x08\x01\x10\x02\x3a\x02\x18\x09";
     assert_eq!(request_frame(&envelope, &body)[..], bytes[..]);
     assert_frame(&Request { body: Some(body), ..envelope }, bytes);
 
-    let rows = rows_to_proto(&Rows::new(vec!["x".to_owned()], vec![vec![Value::Integer(1)]]));
-    let rows = Reply { id: 1, created: 3, body: Some(reply::Body::Rows(rows)) };
-    assert_frame(&rows, b"\0\0\0\x0f\x08\x01\x10\x03\x2a\x09\x0a\x01x\x10\x01\x1a\x02\x08\x02");
+    let number = Reply { id: 1, created: 3, body: Some(reply::Body::Number(4)) };
+    assert_frame(&number, b"\0\0\0\x06\x08\x01\x10\x03\x38\x04");
 }
 
 #[test]

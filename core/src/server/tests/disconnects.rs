@@ -1,10 +1,9 @@
 //! What happens to a client's transactions and locks when its link or the owner ends.
 
 use super::*;
+use crate::LockOptions;
 use crate::backend::Route;
 use crate::ipc::client::CallError;
-use crate::ipc::protocol::Empty;
-use crate::{LockOptions, Session};
 
 async fn begin_insert(client: &Node) -> Session {
     let session = client.session(Default::default()).unwrap();

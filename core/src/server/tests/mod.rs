@@ -7,15 +7,15 @@ mod socket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite_cluster::codec::{rows_from_proto, statement_to_proto};
-
 use crate::ipc::client::Link;
-use crate::ipc::protocol::{Hello, Read, Reply, VERSIONS, reply, request, to_micros};
-use crate::{Config, Node, Result, Statement, Value};
+use crate::ipc::protocol::admin_call::Call;
+use crate::ipc::protocol::admin_command::Command;
+use crate::ipc::protocol::{
+    AdminCommand, DropDatabase, Empty, Hello, Reply, VERSIONS, reply, request, to_micros,
+};
+use crate::{Config, Node, Result, Session, Value};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const ENDLESS: &str =
-    "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c";
 
 async fn until<T>(what: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
@@ -36,7 +36,7 @@ async fn client_of(dir: &Path) -> Node {
     Node::open(Config::new(dir).timeout(TIMEOUT).client_only(true)).await.unwrap()
 }
 
-/// Its timeout outlasts [`until`], so a read that ends was cancelled.
+/// Its timeout outlasts [`until`], so a call that ends was cancelled.
 fn hello() -> Hello {
     let (min_version, max_version) = VERSIONS.into_inner();
     let timeout_us = to_micros(10 * TIMEOUT);
@@ -56,19 +56,26 @@ async fn link_to(dir: &Path) -> Link {
     link_with(dir, hello()).await.unwrap()
 }
 
-fn read(statement: impl Into<Statement>) -> request::Body {
-    let statement = Some(statement_to_proto(&statement.into()));
-    let weak = Read::new(&crate::ReadOptions::default(), crate::Consistency::Weak);
-    request::Body::Read(Read { statement, database: "main".to_owned(), ..weak })
+fn command(command: Command) -> request::Body {
+    Call::Command(AdminCommand { command: Some(command) }).into()
 }
 
-fn first_value(reply: Reply) -> Value {
-    match reply.body {
-        Some(reply::Body::Rows(rows)) => {
-            rows_from_proto(Some(rows)).unwrap().values()[0][0].clone()
-        }
-        other => panic!("{other:?}"),
-    }
+fn drop_database(name: &str) -> request::Body {
+    command(Command::DropDatabase(DropDatabase { name: name.to_owned() }))
+}
+
+/// Creates the database `name`, and keeps its write lock. A call that drops it must then wait.
+async fn hold_lock(node: &Node, name: &str) -> Session {
+    node.create_database(name, None).await.unwrap();
+    let database = node.database(name).await.unwrap();
+    let session = database.session(Default::default()).unwrap();
+    session.execute("BEGIN IMMEDIATE", ()).await.unwrap();
+    session
+}
+
+async fn until_waiting(node: &Node, calls: u64) {
+    let what = format!("{calls} calls wait for the write lock");
+    until(&what, async || (node.status().unwrap().write_lock_waiters == calls).then_some(())).await;
 }
 
 fn error_code(mut reply: Reply) -> String {
@@ -76,11 +83,6 @@ fn error_code(mut reply: Reply) -> String {
 }
 
 async fn assert_works(link: &Link) {
-    let reply = link.call(&read("SELECT 7"), None).await.unwrap();
-    assert_eq!(first_value(reply), Value::Integer(7));
-}
-
-async fn until_reads(node: &Node, count: usize) {
-    let what = format!("{count} reads run");
-    until(&what, async || (node.backend.sql().pool.running() == count).then_some(())).await;
+    let reply = link.call(&Call::WaitForLeader(Empty {}).into(), None).await.unwrap();
+    assert_eq!(reply.body, Some(reply::Body::Text(link.owner().node_id.clone())));
 }

@@ -13,7 +13,7 @@ use crate::ipc::protocol::{
     FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, PREAMBLE, Request, SOCKET, Welcome, frame,
     write_all,
 };
-use crate::server::connection::MAX_CLIENTS;
+use crate::server::connection::{MAX_CLIENTS, MAX_UNSENT_BYTES};
 
 /// A connection without a link.
 struct Raw(Stream, FrameReader);
@@ -109,8 +109,10 @@ async fn clients_do_not_keep_a_node_open_and_outlive_single_handles() {
     let node = open(dir.path()).await;
     let (mut busy, _) = Raw::greet(dir.path(), hello()).await;
     first.close().await.unwrap();
-    busy.send(1, read(ENDLESS)).await;
-    until_reads(&node, 1).await;
+    let client = client_of(dir.path()).await;
+    let _holder = hold_lock(&client, "held").await;
+    busy.send(1, drop_database("held")).await;
+    until_waiting(&node, 1).await;
     let _silent = Raw::connect(dir.path()).await;
     tokio::time::timeout(TIMEOUT, node.close()).await.unwrap().unwrap();
     crate::check(dir.path()).expect("the directory is free");
@@ -183,21 +185,26 @@ async fn a_client_that_does_not_read_pauses_only_itself() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path()).await;
     let (mut raw, _) = Raw::greet(dir.path(), hello()).await;
-    // This clears the readiness that the handshake left.
-    raw.0.try_read(&mut [0]).unwrap_err();
-    raw.send(1, read("SELECT zeroblob(8000000)")).await;
-    raw.0.ready(tokio::io::Interest::READABLE).await.unwrap();
-    // The owner is already waiting for one more request.
-    raw.send(2, read("SELECT 2")).await;
-    raw.send(3, read(ENDLESS)).await;
-    assert_works(&link_to(dir.path()).await).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    until_reads(&node, 0).await;
-    assert!(first_value(raw.reply().await.unwrap()) == Value::Blob(vec![0; 8_000_000]));
-    assert_eq!(first_value(raw.reply().await.unwrap()), Value::Integer(2));
-    until_reads(&node, 1).await;
+    let _holder = hold_lock(&node, "held").await;
+    let metrics = request::Body::from(Call::Metrics(Empty {}));
+    let calls = 2 * MAX_UNSENT_BYTES / node.metrics_text().unwrap().len();
+    let request = Request { id: 1, timeout_us: None, body: Some(metrics.clone()) };
+    raw.write(&frame(&request).repeat(calls)).await;
+    raw.send(2, drop_database("held")).await;
+
+    // The owner has time for as many calls of another client, but does not reach the last one.
+    let link = link_to(dir.path()).await;
+    for _ in 0..calls {
+        link.call(&metrics, None).await.unwrap();
+    }
+    assert_eq!(node.status().unwrap().write_lock_waiters, 0);
+
+    for _ in 0..calls {
+        assert!(matches!(raw.reply().await.unwrap().body, Some(reply::Body::Text(_))));
+    }
+    until_waiting(&node, 1).await;
     drop(raw);
-    until_reads(&node, 0).await;
+    until_waiting(&node, 0).await;
     node.close().await.unwrap();
 }
 

@@ -25,9 +25,8 @@ fn required(method: Method) -> Option<Rights> {
         Append | Vote | Transfer | Ping | RequestPages | ReadLease => None,
         ReportPath | ProbePath | CompareFiles | ExchangeDisputes => None,
         SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages | FetchPages => None,
-        Query | CancelQuery | LogBarrier | ResetClock => None,
         Join | JoinVia | RemoveMember | TransferLeadership | ListMembers => None,
-        Promote | Demote | KeepVoters => None,
+        Promote | Demote | KeepVoters | ResetClock => None,
     }
 }
 

@@ -13,7 +13,7 @@ async fn a_follower_relays_every_call_and_can_be_lost() {
     run(&phone, "CREATE TABLE t(v NOT NULL)").await;
     let refused = phone.execute("INSERT INTO t VALUES (NULL)", ()).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "SQLITE_CONSTRAINT_NOTNULL");
-    let levels = [Consistency::Weak, Consistency::Linearizable, Consistency::Strong];
+    let levels = [Consistency::Acknowledged, Consistency::Linearizable];
     for (rows, level) in (1..).zip(levels) {
         insert(&cluster.nodes[0]).await;
         assert_eq!(integer(&query(&phone, COUNT, level).await.unwrap()), rows);
@@ -33,7 +33,7 @@ async fn a_follower_relays_every_call_and_can_be_lost() {
     // It leads now, and is the only address in `join`.
     cluster.nodes[1].close().await.unwrap();
     insert(&phone).await;
-    assert_eq!((local_count(&phone).await, images(&phone)), (6, 1));
+    assert_eq!((local_count(&phone).await, images(&phone)), (5, 1));
     phone.close().await.unwrap();
     let phone = Node::open(replica(cluster.dir.path(), &cluster.addresses[1])).await.unwrap();
     insert(&phone).await;

@@ -10,7 +10,7 @@ import { Editor } from "./editor";
 import { LiveResult, Plan, Results } from "./outputs";
 import { Tables } from "./Tables";
 
-const LEVELS = ["none", "weak", "linearizable", "strong"];
+const LEVELS = ["none", "acknowledged", "linearizable"];
 const LIMITS = [1000, 10_000, 100_000];
 const HISTORY_LENGTH = 50;
 

@@ -30,7 +30,7 @@ struct Run {
     fatal: Option<Error>,
     /// Something was applied, or may be. A 5xx status would make clients apply it again.
     may_have_written: bool,
-    /// The log index of the last write or strong read.
+    /// The log index of the last write or linearizable read.
     index: u64,
 }
 
@@ -93,7 +93,8 @@ impl Run {
                 Box::pin(self.begin_snapshot()).await;
             }
             self.run_list(plan.steps.into()).await;
-            if self.options.raft_index && self.options.level == Consistency::Strong && !writes {
+            if self.options.raft_index && self.options.level == Consistency::Linearizable && !writes
+            {
                 self.index = self.node.status().map_or(0, |status| status.applied_index);
             }
         }

@@ -21,20 +21,14 @@ pub(crate) trait Record: Sized {
 }
 
 impl Read {
-    /// A read with these options, at the level `consistency`.
-    pub(crate) fn new(options: &ReadOptions, consistency: Consistency) -> Read {
-        let max_bytes = options.max_bytes.map(|bytes| bytes as u64);
+    /// A read with these options, at the level `consistency`, that includes the log index `after`.
+    pub(crate) fn new(options: &ReadOptions, consistency: Consistency, after: u64) -> Read {
         let options = ReadOptions { consistency: Some(consistency), ..options.clone() };
-        let options = generated::ReadOptions::from(options).encode_to_vec();
-        Read { options, max_bytes, ..Read::default() }
+        Read { options: generated::ReadOptions::from(options).encode_to_vec(), after }
     }
 
     pub(crate) fn options(&self) -> Result<ReadOptions> {
-        let sent = generated::ReadOptions::decode(&self.options[..]).map_err(|_| unexpected())?;
-        Ok(ReadOptions {
-            max_bytes: self.max_bytes.map(|bytes| bytes as usize),
-            ..sent.try_into()?
-        })
+        generated::ReadOptions::decode(&self.options[..]).map_err(|_| unexpected())?.try_into()
     }
 }
 

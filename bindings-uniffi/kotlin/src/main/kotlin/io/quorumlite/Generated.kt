@@ -22,15 +22,6 @@ public enum class Consistency {
     NONE,
     /** Reads the local replica once it has everything that this handle has written or read. */
     SESSION,
-    /** Reads on the presumed leader, without confirming its leadership. */
-    WEAK,
-    /**
-     * Sees every write acknowledged before the read began, and everything that an earlier read
-     * saw on any node. Concurrent reads share one round trip to a quorum.
-     */
-    LINEARIZABLE,
-    /** Sees the same as a linearizable read, but goes through the log. */
-    STRONG,
     /**
      * Sees every write acknowledged before the read began, and everything that a session read
      * sees. Unlike a linearizable read, it does not wait for a write that the leader is still
@@ -38,6 +29,11 @@ public enum class Consistency {
      * network.
      */
     ACKNOWLEDGED,
+    /**
+     * Sees every write acknowledged before the read began, and everything that an earlier read
+     * saw on any node. Concurrent reads share one round trip to a quorum.
+     */
+    LINEARIZABLE,
 }
 
 internal fun Consistency.toNative() = io.quorumlite.ffi.Consistency.entries[ordinal]

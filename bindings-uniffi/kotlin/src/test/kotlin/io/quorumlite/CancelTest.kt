@@ -77,7 +77,9 @@ internal class CancelTest {
             }
             job.join()
             assertTrue(job.isCancelled)
-            val rows = node.query("SELECT count(*) FROM t", consistency = Consistency.STRONG)
+            // Writes are applied in order, so a cancelled one would be visible after this one.
+            node.execute("CREATE TABLE later(a)")
+            val rows = node.query("SELECT count(*) FROM t")
             assertEquals(0L, rows[0].long(0))
         }
     }
@@ -117,12 +119,12 @@ internal class CancelTest {
             // Detached writes may still be in flight: wait until the count is stable.
             var before = -1L
             while (true) {
-                val now = node.query("SELECT count(*) FROM t", consistency = Consistency.STRONG)[0].long(0)
+                val now = node.query("SELECT count(*) FROM t")[0].long(0)
                 if (now == before) break
                 before = now
                 delay(200.milliseconds)
             }
-            val rows = node.query("SELECT a, count(*), sum(b) FROM t GROUP BY a", consistency = Consistency.STRONG)
+            val rows = node.query("SELECT a, count(*), sum(b) FROM t GROUP BY a")
             assertTrue(rows.all { it.long(1) == 2L && it.long(2) == 3L }, rows.toString())
             val written = rows.map { it.int(0) }.toSet()
             acknowledged.forEachIndexed { i, yes -> if (yes) assertTrue(i in written, "$i was lost") }
