@@ -26,7 +26,6 @@ pub struct Config {
     pub voters: Option<u32>,
     pub announce: Option<bool>,
     pub socket: Option<bool>,
-    pub boot: Option<String>,
     pub backups: Option<Backups>,
     pub restore: Option<Restore>,
     pub credentials: Option<std::collections::HashMap<String, String>>,
@@ -115,9 +114,6 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.socket {
             out = out.socket(v);
-        }
-        if let Some(v) = from.boot {
-            out = out.boot(v);
         }
         if let Some(v) = from.backups {
             out = out.backups(v.try_into()?);

@@ -23,7 +23,7 @@ test("a backup is a SQLite file, and a dump loads into another node", async (t) 
     warnings: [],
   });
   assert.equal(readFileSync(path).subarray(0, 15).toString(), "SQLite format 3");
-  const again = await open(":memory:", { boot: path });
+  const again = await open(":memory:", { importFile: path });
   assert.deepEqual(await again.query("SELECT a FROM t"), [{ a: "x" }]);
   await again.close();
   await assert.rejects(node.backup(path), { kind: "Config", code: "CONFIG_EXISTS" });

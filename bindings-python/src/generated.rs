@@ -64,9 +64,6 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "socket", convert::boolean).map(Some)? {
         out = out.socket(v);
     }
-    if let Some(v) = options::optional(from, "boot", convert::path)? {
-        out = out.boot(v);
-    }
     if let Some(v) = options::attributes(from, "backups", "Backups")? {
         out = out.backups(backups(&v)?);
     }

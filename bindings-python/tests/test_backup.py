@@ -51,7 +51,7 @@ def test_a_dump_is_loaded_by_sqlite3_and_by_a_node(node: quorumlite.Node, tmp_pa
             await other.backup(tmp_path / "other.db")
 
     asyncio.run(run())
-    with quorumlite.open(":memory:", boot=tmp_path / "other.db") as again:
+    with quorumlite.open(":memory:", import_file=tmp_path / "other.db") as again:
         assert len(again.query("SELECT v FROM t")) == 1
     with contextlib.closing(sqlite3.connect(":memory:")) as copy:
         copy.executescript(path.read_bytes().decode())

@@ -111,8 +111,8 @@ export interface BackupOptions {
   /** Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies. */
   vacuum?: boolean | undefined;
   /**
-   * Compresses with gzip. `Node.load`, `boot` and `Node.executeScriptFile` accept compressed
-   * files.
+   * Compresses with gzip. `Node.load`, `importFile` and `Node.executeScriptFile` accept
+   * compressed files.
    */
   compress?: boolean | undefined;
   /** Waits until this log index is applied, for example that of a write made on another node. */

@@ -236,12 +236,12 @@ export const ErrorCode = {
   CONFIG_TRANSACTION_OVER: "CONFIG_TRANSACTION_OVER",
   /**
    * The store has no backup, none for that index or time, or backups of several clusters or of
-   * a drill; or `restore` is combined with `boot`, `join` or the learner role.
+   * a drill; or `restore` is combined with `join` or the learner role.
    */
   CONFIG_RESTORE: "CONFIG_RESTORE",
   /**
-   * The SQLite file given to `load`, `boot` or `import_file` is unreadable or damaged, or has
-   * changed since its import.
+   * The SQLite file given to `load` or `import_file` is unreadable or damaged, or has changed
+   * since its import.
    */
   CONFIG_LOAD: "CONFIG_LOAD",
   /**

@@ -22,7 +22,6 @@ export const OPTIONS = {
     ["voters", "voters", "u32"],
     ["announce", "announce", "bool"],
     ["socket", "socket", "bool"],
-    ["boot", "boot", "path"],
     ["backups", "backups", "Backups"],
     ["restore", "restore", "Restore"],
     ["credentials", "credentials", "map"],

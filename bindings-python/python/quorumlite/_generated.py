@@ -101,10 +101,6 @@ class Options(TypedDict, total=False):
     directory that only the same user can open. Turning it off implies ``exclusive``. Android
     and iOS have no such socket. If a process opens a directory twice, the first call
     decides."""
-    boot: Path | None
-    """An SQLite file, such as a backup, that initializes an empty data directory, for a
-    standalone node or the first node of a new cluster. It is ignored if the directory already
-    has a database. The file is only read, and must not change meanwhile."""
     backups: Backups | None
     """Backs up the cluster to an object store or a directory while this node leads, so set it
     on every voter. Writes never wait for a backup. Failures are retried, and reported by
@@ -171,10 +167,10 @@ class Options(TypedDict, total=False):
     with ``SQLITE_FULL``; deleting still works, and makes room for others. The leader's value
     applies. By default there is no limit."""
     import_file: Path | None
-    """The SQLite file that an application has used so far. The node that creates the cluster
-    imports it once and leaves it unchanged. Unlike ``boot``, it may be set on every node, and
-    the file may be missing or empty. If it holds other data than was imported, opening fails
-    with ``CONFIG_LOAD``."""
+    """An SQLite file or dump from which a new cluster starts, such as a backup or the file that
+    an application has used so far. The node that creates the cluster imports it once and leaves
+    it unchanged. It may be set on every node, and the file may be missing or empty. If it holds
+    other data than was imported, opening fails with ``CONFIG_LOAD``."""
     token: str | None
     """A device's token from ``Node.issue_token``, in place of ``secret`` or certificates. It
     needs ``join`` and the learner role, and excludes ``listen``."""
@@ -238,9 +234,6 @@ _ARGUMENTS = """
             the data directory that only the same user can open. Turning it off implies
             ``exclusive``. Android and iOS have no such socket. If a process opens a directory
             twice, the first call decides.
-        boot: An SQLite file, such as a backup, that initializes an empty data directory, for a
-            standalone node or the first node of a new cluster. It is ignored if the directory
-            already has a database. The file is only read, and must not change meanwhile.
         backups: Backs up the cluster to an object store or a directory while this node leads,
             so set it on every voter. Writes never wait for a backup. Failures are retried, and
             reported by ``Status.backup_error`` and as events.
@@ -289,10 +282,11 @@ _ARGUMENTS = """
         max_database_bytes: The limit in bytes for the size of each database. Writes that would
             make one larger fail with ``SQLITE_FULL``; deleting still works, and makes room for
             others. The leader's value applies. By default there is no limit.
-        import_file: The SQLite file that an application has used so far. The node that creates
-            the cluster imports it once and leaves it unchanged. Unlike ``boot``, it may be set
-            on every node, and the file may be missing or empty. If it holds other data than was
-            imported, opening fails with ``CONFIG_LOAD``.
+        import_file: An SQLite file or dump from which a new cluster starts, such as a backup or
+            the file that an application has used so far. The node that creates the cluster
+            imports it once and leaves it unchanged. It may be set on every node, and the file
+            may be missing or empty. If it holds other data than was imported, opening fails
+            with ``CONFIG_LOAD``.
         token: A device's token from ``Node.issue_token``, in place of ``secret`` or
             certificates. It needs ``join`` and the learner role, and excludes ``listen``.
         read_leases: Lets this member take a read lease while it reads at ``acknowledged``, so
@@ -329,7 +323,6 @@ def expand_options(function: _F) -> _F:
         voters: int | None = None,
         announce: bool = False,
         socket: bool = True,
-        boot: Path | None = None,
         backups: Backups | None = None,
         restore: Restore | None = None,
         credentials: Mapping[str, str] | None = None,
@@ -377,7 +370,6 @@ def expand_options(function: _F) -> _F:
             voters=voters,
             announce=announce,
             socket=socket,
-            boot=boot,
             backups=backups,
             restore=restore,
             credentials=credentials,
@@ -563,8 +555,8 @@ class BackupOptions(TypedDict, total=False):
     """Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
     copies."""
     compress: bool
-    """Compresses with gzip. ``Node.load``, ``boot`` and ``Node.execute_script_file`` accept
-    compressed files."""
+    """Compresses with gzip. ``Node.load``, ``import_file`` and ``Node.execute_script_file``
+    accept compressed files."""
     after: int
     """Waits until this log index is applied, for example that of a write made on another
     node."""
@@ -577,8 +569,8 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
             error.
         vacuum: Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
             copies.
-        compress: Compresses with gzip. ``Node.load``, ``boot`` and ``Node.execute_script_file``
-            accept compressed files.
+        compress: Compresses with gzip. ``Node.load``, ``import_file`` and
+            ``Node.execute_script_file`` accept compressed files.
         after: Waits until this log index is applied, for example that of a write made on
             another node.
 """

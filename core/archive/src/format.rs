@@ -64,7 +64,7 @@ impl Header<'_> {
             let message = format!(
                 "{key} was written by Quorumlite 0.2, whose archives this version cannot read. Restore it \
                  with 0.2, write a plain backup there (`quorumlite backup`), and load that file or \
-                 pass it as boot"
+                 pass it as import_file"
             );
             return Err(Error::new(ErrorCode::FormatTooOld, message));
         }

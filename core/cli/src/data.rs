@@ -198,7 +198,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         && args.database.name.is_none();
     if is_new && stream.is_none() {
         // If this fails, the directory stays empty.
-        args.node.flags.boot = Some(args.file.clone());
+        args.node.flags.import_file = Some(args.file.clone());
         let opened = async |node: &Node| {
             print_load_warnings(node.load_warnings().await, json);
             Ok(node.status()?.applied_index)

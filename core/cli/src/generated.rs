@@ -64,11 +64,6 @@ pub struct Flags {
     /// the first call decides.
     #[arg(long, hide_short_help = true)]
     pub no_socket: bool,
-    /// An SQLite file, such as a backup, that initializes an empty data directory, for a
-    /// standalone node or the first node of a new cluster. It is ignored if the directory
-    /// already has a database. The file is only read, and must not change meanwhile.
-    #[arg(long, value_name = "FILE", hide_short_help = true)]
-    pub boot: Option<PathBuf>,
     /// The PEM file of the certificate authorities to trust for webhooks, instead of the
     /// system's.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
@@ -135,10 +130,10 @@ pub struct Flags {
     /// applies. By default there is no limit.
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     pub max_database_bytes: Option<u64>,
-    /// The SQLite file that an application has used so far. The node that creates the cluster
-    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
-    /// the file may be missing or empty. If it holds other data than was imported, opening
-    /// fails with `CONFIG_LOAD`.
+    /// An SQLite file or dump from which a new cluster starts, such as a backup or the file
+    /// that an application has used so far. The node that creates the cluster imports it once
+    /// and leaves it unchanged. It may be set on every node, and the file may be missing or
+    /// empty. If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub import_file: Option<PathBuf>,
     /// Turns off `read_leases`: Lets this member take a read lease while it reads at
@@ -186,9 +181,6 @@ impl Flags {
         }
         if let Some(v) = self.no_socket.then_some(false) {
             out = out.socket(v);
-        }
-        if let Some(v) = &self.boot {
-            out = out.boot(v);
         }
         if let Some(v) = &self.webhook_ca {
             out = out.webhook_ca(v);

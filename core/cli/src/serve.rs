@@ -44,7 +44,7 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
             node = Node::open(config) => node?,
             () = &mut shutdown_signal => return Ok(()),
         };
-        if args.node.flags.boot.is_some() {
+        if args.node.flags.import_file.is_some() {
             print_load_warnings(node.load_warnings().await, json);
         }
         let served = tokio::select! {

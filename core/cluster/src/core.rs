@@ -21,8 +21,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::backup;
 use crate::backup::service::BackupService;
-use crate::bootstrap::boot::{accept_import, boot, import};
 use crate::bootstrap::context::Bootstrap;
+use crate::bootstrap::import::{accept_import, import};
+use crate::bootstrap::initialize::remove_unfinished;
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
@@ -123,11 +124,12 @@ impl ClusterCore {
         config.inspected = ImportFile::inspect(config.import_file.clone(), &config.dir).await?;
         let config = &config;
         // Time spent reading or loading a file does not count towards the deadline.
-        let is_filled = config.boot.is_some() || config.has_initial_data();
+        let is_filled = config.has_initial_data();
         let extended = || if is_filled { deadline + env::since(begun) } else { deadline };
         let archive = backup::service::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
-        let directory = blocking(move || boot(&directory, &given).map(|()| directory)).await?;
+        let directory =
+            blocking(move || remove_unfinished(&directory, &given).map(|()| directory)).await?;
         let directory = Arc::new(directory);
         let mut abandoned = std::pin::pin!(abandoned);
         if config.has_initial_data() && !config.peers.is_empty() {
@@ -145,10 +147,10 @@ impl ClusterCore {
             }
         }
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
-        if let Some(file) = config.inspected.clone() {
+        if config.import_file.is_some() {
             let directory = directory.clone();
             let config = config.clone();
-            blocking(move || import(&directory, &config, &file)).await?;
+            blocking(move || import(&directory, &config)).await?;
         }
         let deadline = extended();
         let mut config = config.clone();

@@ -373,7 +373,8 @@ pub(crate) fn load_identity(
         }
         (Some(stored), _) if stored.booting => {
             return Err(Error::invalid(format!(
-                "loading a file into {} was interrupted: open it with boot or restore again, or remove it",
+                "loading a file into {} was interrupted: open it with import_file or restore \
+                 again, or remove it",
                 directory.path().display()
             )));
         }

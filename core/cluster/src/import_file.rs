@@ -1,9 +1,9 @@
-//! [`ImportFile`]: checks that the SQLite file of the option `import_file` has no data that the
-//! cluster lacks.
+//! [`ImportFile`]: checks that the file of the option `import_file` has no data that the cluster
+//! lacks.
 //!
 //! The import stores the file's content hash in the database, so every replica has it. A file is
-//! accepted if it is empty or has that hash. Hashing reads every page, so each directory records the
-//! size and time of the file that it last accepted.
+//! accepted if it is empty or has that hash. Hashing reads every page, so each directory records
+//! the size and time of the file that it last accepted.
 //!
 //! A node with any other file does not open, and the leader checks this before it adds a member.
 
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
-use crate::plain_file::{content_hash, file_stamp};
+use crate::plain_file::{self, file_stamp};
 
 /// The file with the content hash and the [`file_stamp`] that were last accepted.
 pub(crate) const ACCEPTED: &str = "quorumlite.imported";
@@ -31,31 +31,29 @@ impl ImportFile {
     /// Returns `None` if the option is not set, or the file is missing or empty.
     ///
     /// # Errors
-    /// `CONFIG_LOAD` if the file cannot be read as a database.
+    /// `CONFIG_LOAD` if the file cannot be read.
     pub(crate) async fn inspect(path: Option<PathBuf>, dir: &Path) -> Result<Option<ImportFile>> {
         let Some(path) = path else { return Ok(None) };
         let record = dir.join(ACCEPTED);
-        let inspect = move || {
-            let unreadable = |reason: &str| {
-                let message = format!("{} cannot be imported: {reason}", path.display());
-                Error::new(ErrorCode::ConfigLoad, message)
-            };
-            let exists = path.try_exists().map_err(|e| unreadable(&e.to_string()))?;
-            let stamp = file_stamp(&path);
-            if !exists || stamp.is_empty() {
-                return Ok(None);
-            }
-            let record = std::fs::read(&record).unwrap_or_default();
-            let record = String::from_utf8_lossy(&record);
-            let (accepted, accepted_stamp) = record.split_once('\n').unwrap_or_default();
-            let hash = if stamp == accepted_stamp {
-                Some(accepted.to_owned())
-            } else {
-                content_hash(&path).map_err(|e| unreadable(e.message()).with_source(e))?
-            };
-            Ok(hash.map(|hash| ImportFile { is_accepted: hash == accepted, path, hash, stamp }))
+        blocking(move || ImportFile::read(path, &record)).await
+    }
+
+    fn read(path: PathBuf, record: &Path) -> Result<Option<ImportFile>> {
+        let exists = path.try_exists().map_err(|error| plain_file::unusable(&path, &error))?;
+        let stamp = file_stamp(&path);
+        if !exists || stamp.is_empty() {
+            return Ok(None);
+        }
+        let record = std::fs::read_to_string(record).unwrap_or_default();
+        let (accepted_hash, accepted_stamp) = record.split_once('\n').unwrap_or_default();
+        let hash = if stamp == accepted_stamp {
+            Some(accepted_hash.to_owned())
+        } else {
+            plain_file::import_hash(&path)?
         };
-        blocking(inspect).await
+        let Some(hash) = hash else { return Ok(None) };
+        let is_accepted = hash == accepted_hash;
+        Ok(Some(ImportFile { path, hash, stamp, is_accepted }))
     }
 
     /// The content of [`ACCEPTED`] once this file is accepted.
@@ -74,6 +72,11 @@ impl ImportFile {
         );
         Err(Error::new(ErrorCode::ConfigLoad, message))
     }
+}
+
+/// Whether the data directory `dir` has ever accepted an `import_file` that is not empty.
+pub fn has_accepted_import(dir: &Path) -> bool {
+    dir.join(ACCEPTED).exists()
 }
 
 pub(crate) fn differs(file: impl std::fmt::Display) -> Error {

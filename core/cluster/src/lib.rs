@@ -37,13 +37,14 @@ mod routing;
 pub mod webhook;
 mod writes;
 
-pub use bootstrap::boot::check_import_file;
+pub use bootstrap::import::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
 pub use databases::{Channel, Databases, load_receipt, transaction_receipt, write_all};
 pub use devices::Tokens;
 pub use directory::lock_file::LockFile;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use identity::wrong_node_id;
+pub use import_file::has_accepted_import;
 pub use peers::supervisors::Activity;
 pub use plain_file::file_stamp;
 pub use registry::{Registry, Slot};

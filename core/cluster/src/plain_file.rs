@@ -1,5 +1,5 @@
-//! Turns a plain SQLite file into the first database of a cluster, without opening it in SQLite or
-//! changing it. The functions block.
+//! Reads a user's SQLite file or dump without opening it in SQLite or changing it, to hash it or to
+//! make it the first database of a cluster. The functions block.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -25,30 +25,55 @@ const HEADERS: usize = 108;
 const VOLATILE: [std::ops::Range<usize>; 3] = [18..20, 24..32, 92..100];
 const JOURNALS: [&str; 2] = ["-wal", "-journal"];
 
-/// Creates a system database in the empty folder `dir`, with the content of `file` as [`MAIN`]. A file
+/// Creates a system database in the folder `dir`, with the content of `file` as [`MAIN`]. A file
 /// that is not a database is run as SQL text. `hash` becomes the imported hash.
 ///
 /// # Errors
 /// `CONFIG_LOAD`; disk errors.
-pub(crate) fn adopt(dir: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
+pub(crate) fn create_database(dir: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
     let copy = dir.join("copy");
-    let mut head = Vec::new();
-    let read = File::open(file).and_then(|it| it.take(MAGIC.len() as u64).read_to_end(&mut head));
-    read.map_err(|error| unusable(file, &error))?;
-    let refuse = |error: Error| unusable(file, &error.message());
-    let had_wal = if head == MAGIC || head.is_empty() {
-        recover_into(file, &copy, true)?
-    } else {
-        let filled = Connection::open_private(&copy)?.run_file(file, &Limits::none());
-        filled.map_err(|error| refuse(error.context("it is not a database, and fails as SQL")))?;
-        prepare_plain_file(&copy, false).map(|_| true)?
-    };
-    Connection::open_private(&copy)?.check_not_old_replica().map_err(refuse)?;
+    let had_wal = checked_copy(file, &copy)?;
     Database::create(dir, hash, |index| {
         let restoration = Restoration::new(dir, index)?;
         let state = restoration.adopt(MAIN, &copy, had_wal)?;
-        restoration.finish().map(|()| (MAIN.to_owned(), state))
+        restoration.finish()?;
+        Ok((MAIN.to_owned(), state))
     })
+}
+
+/// Makes `copy` a database in WAL mode from `file`. Returns false if that has another mode.
+fn checked_copy(file: &Path, copy: &Path) -> Result<bool> {
+    let refuse = |error: Error| unusable(file, &error.message());
+    let had_wal = if is_database(file)? {
+        recover_into(file, copy, true)?
+    } else {
+        let filled = Connection::open_private(copy)?.run_file(file, &Limits::none());
+        filled.map_err(|error| refuse(error.context("it is not a database, and fails as SQL")))?;
+        prepare_plain_file(copy, false)?;
+        true
+    };
+    Connection::open_private(copy)?.check_not_old_replica().map_err(refuse)?;
+    Ok(had_wal)
+}
+
+/// An empty file counts as a database, as it does for SQLite.
+fn is_database(file: &Path) -> Result<bool> {
+    let mut head = Vec::new();
+    let read =
+        File::open(file).and_then(|input| input.take(MAGIC.len() as u64).read_to_end(&mut head));
+    read.map_err(|error| unusable(file, &error))?;
+    Ok(head == MAGIC || head.is_empty())
+}
+
+/// The [`content_hash`] of a database, or a hash of the bytes of a dump or a compressed file.
+///
+/// # Errors
+/// `CONFIG_LOAD`.
+pub(crate) fn import_hash(file: &Path) -> Result<Option<String>> {
+    if is_database(file)? {
+        return content_hash(file);
+    }
+    File::open(file).and_then(hash_of).map(Some).map_err(|error| unusable(file, &error))
 }
 
 /// A hash of the pages of `file`, including those in its WAL, or `None` if its schema is empty.
@@ -56,39 +81,49 @@ pub(crate) fn adopt(dir: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
 /// # Errors
 /// `CONFIG_LOAD`.
 pub(crate) fn content_hash(file: &Path) -> Result<Option<String>> {
-    let has_journal =
-        JOURNALS.iter().any(|it| files::len(&beside(file, it)).is_ok_and(|len| len > 0));
-    let folder = has_journal.then(TemporaryFolder::new).transpose()?;
-    let copy = folder.as_ref().map(|folder| folder.path().join("copy"));
-    copy.iter().try_for_each(|copy| recover_into(file, copy, false).map(drop))?;
-    let hash = || {
-        let mut input = File::open(copy.as_deref().unwrap_or(file))?;
-        let mut buffer = vec![0; 1 << 16];
-        input.read_exact(&mut buffer[..HEADERS])?;
-        if !buffer.starts_with(MAGIC) {
-            return Err(io::Error::other("it is not an SQLite database"));
-        }
-        // The schema is a leaf without cells.
-        if buffer[100] == 13 && buffer[103..105] == [0, 0] {
-            return Ok(None);
-        }
-        for range in VOLATILE {
-            buffer[range].fill(0);
-        }
-        let mut hash = Sha256::new();
-        let mut filled = HEADERS;
-        while filled > 0 {
-            hash.update(&buffer[..filled]);
-            filled = input.read(&mut buffer)?;
-        }
-        let hash = hash.finalize();
-        Ok(Some(hex(&std::array::from_fn(|at| hash[at]))))
+    let has_content = |suffix| files::len(&beside(file, suffix)).is_ok_and(|bytes| bytes > 0);
+    let hash = if JOURNALS.into_iter().any(has_content) {
+        let folder = TemporaryFolder::new()?;
+        let copy = folder.path().join("copy");
+        recover_into(file, &copy, false)?;
+        hash_pages(&copy)
+    } else {
+        hash_pages(file)
     };
-    hash().map_err(|error| unusable(file, &error))
+    hash.map_err(|error| unusable(file, &error))
 }
 
-/// The sizes and modification times of an SQLite file and its WAL. It is empty if both are missing or
-/// empty, because merely opening a database can create them.
+/// As [`content_hash`], for a file without journals.
+fn hash_pages(file: &Path) -> io::Result<Option<String>> {
+    let mut input = File::open(file)?;
+    let mut headers = [0; HEADERS];
+    input.read_exact(&mut headers)?;
+    if !headers.starts_with(MAGIC) {
+        return Err(io::Error::other("it is not an SQLite database"));
+    }
+    // The schema is a leaf without cells.
+    if headers[100] == 13 && headers[103..105] == [0, 0] {
+        return Ok(None);
+    }
+    for range in VOLATILE {
+        headers[range].fill(0);
+    }
+    hash_of(headers.as_slice().chain(input)).map(Some)
+}
+
+/// The first half of the SHA-256 of `input`, in hexadecimal.
+fn hash_of(mut input: impl Read) -> io::Result<String> {
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; 1 << 16];
+    while let filled @ 1.. = input.read(&mut buffer)? {
+        hash.update(&buffer[..filled]);
+    }
+    let hash = hash.finalize();
+    Ok(hex(&std::array::from_fn(|at| hash[at])))
+}
+
+/// The sizes and modification times of an SQLite file and its WAL. It is empty if both are missing
+/// or empty, because merely opening a database can create them.
 pub fn file_stamp(file: &Path) -> String {
     let stamp = |suffix| {
         let found = fs::metadata(beside(file, suffix)).ok().filter(|found| found.len() > 0)?;
@@ -98,10 +133,11 @@ pub fn file_stamp(file: &Path) -> String {
     ["", "-wal"].into_iter().filter_map(stamp).collect()
 }
 
-/// Makes `copy` a file in WAL mode with all commits of `file`, and returns whether that is in WAL mode.
+/// Makes `copy` a file in WAL mode with all commits of `file`, and returns whether that is in WAL
+/// mode.
 fn recover_into(file: &Path, copy: &Path, checks: bool) -> Result<bool> {
     let stamp = file_stamp(file);
-    for suffix in JOURNALS.into_iter().filter(|it| beside(file, it).exists()).chain([""]) {
+    for suffix in JOURNALS.into_iter().filter(|suffix| beside(file, suffix).exists()).chain([""]) {
         let copied = File::open(beside(file, suffix))
             .and_then(|mut from| io::copy(&mut from, &mut files::create(&beside(copy, suffix))?));
         copied.map_err(|error| unusable(file, &error))?;
@@ -120,6 +156,6 @@ fn beside(file: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Error {
+pub(crate) fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Error {
     Error::new(ErrorCode::ConfigLoad, format!("{} cannot be loaded: {reason}", file.display()))
 }

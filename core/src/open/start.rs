@@ -6,7 +6,7 @@ use std::time::Instant;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, DataDirectory, Slot};
+use quorumlite_cluster::{ClusterCore, DataDirectory, Slot, has_accepted_import};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::backup::{Scratch, log_load_warnings};
@@ -31,12 +31,14 @@ pub(super) async fn start(
         None => None,
     };
     let url = http.as_ref().map(|http| http.url.clone());
+    let had_imported = has_accepted_import(config.dir());
     let core = ClusterCore::open(config, directory, url, deadline, abandoned.cancelled()).await?;
     let node = LocalNode::weak(core.clone(), slot, config);
     let dir = config.dir().to_owned();
     _ = env::blocking::run(move || Scratch::remove_abandoned(&dir)).await;
+    let has_just_imported = !had_imported && core.is_founder() && has_accepted_import(config.dir());
     // A restarted node may still be replaying its log, which the check would wait for.
-    if config.boot.is_some() && !core.replica.is_behind() {
+    if has_just_imported && !core.replica.is_behind() {
         log_load_warnings(&Backend::local(node.clone())).await;
     }
     let owner = describe(&core, &node, config, http.as_ref().map_or(0, |http| http.port));

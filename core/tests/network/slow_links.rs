@@ -48,7 +48,8 @@ async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
     let content = "CREATE TABLE t AS SELECT randomblob(700000) AS a";
     Connection::open(&file).unwrap().execute_batch(content).unwrap();
     let [first, listen] = [free_address(), free_address()];
-    let leader = Node::open(member(dir.path(), "n1", &first, &[]).boot(&file)).await.unwrap();
+    let leader =
+        Node::open(member(dir.path(), "n1", &first, &[]).import_file(&file)).await.unwrap();
     let events = leader.events().unwrap();
     let proxy = Proxy::slow(listen.clone(), 20_000).await;
     let far = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());

@@ -79,7 +79,8 @@ async fn our_own_dump_boots_a_node_and_runs_in_a_client() {
     let options = BackupOptions { format: BackupFormat::Sql, compress: true, ..Default::default() };
     node.backup(&file, options).await.unwrap();
 
-    let booted = Node::open(Config::new(dir.path().join("booted")).boot(&file)).await.unwrap();
+    let booted =
+        Node::open(Config::new(dir.path().join("booted")).import_file(&file)).await.unwrap();
     let config = Config::new(dir.path().join("client")).through_socket(true);
     let client = Node::open(config).await.unwrap();
     client.execute_script_file(&file, WriteOptions::default()).await.unwrap();

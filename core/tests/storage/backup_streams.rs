@@ -40,7 +40,8 @@ async fn compressed_backups_round_trip() {
     flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut plain).unwrap();
     assert!(plain.starts_with(b"SQLite format 3"));
 
-    let booted = Node::open(Config::new(dir.path().join("booted")).boot(&file)).await.unwrap();
+    let booted =
+        Node::open(Config::new(dir.path().join("booted")).import_file(&file)).await.unwrap();
     assert!(dump(&booted).await == wanted);
     booted.close().await.unwrap();
     let memory = Node::open(Config::new(":memory:")).await.unwrap();
@@ -159,7 +160,7 @@ async fn backups_made_while_64_write_have_the_content_of_their_index() {
         let file = rusqlite::Connection::open(&path).unwrap();
         let sound: String = file.query_row("PRAGMA integrity_check", [], |row| row.get(0)).unwrap();
         assert_eq!(sound, "ok");
-        let restored = Node::open(Config::new(":memory:").boot(&path)).await.unwrap();
+        let restored = Node::open(Config::new(":memory:").import_file(&path)).await.unwrap();
         assert_eq!(dump(&restored).await, dump(&replay).await, "at {index}");
         restored.close().await.unwrap();
     }

@@ -146,7 +146,7 @@ async fn a_directory_and_an_archive_of_statements_are_refused_unharmed_with_the_
     let restore = Restore { key: Some(KEY.into()), ..Restore::new(url(dir.path())) };
     for error in [
         Node::open(patient(&data)).await.unwrap_err(),
-        Node::open(patient(&data).boot(dir.path().join("backup.db"))).await.unwrap_err(),
+        Node::open(patient(&data).import_file(dir.path().join("backup.db"))).await.unwrap_err(),
         quorumlite::check(&data).unwrap_err(),
         quorumlite::recover_lost_quorum(&data).unwrap_err(),
         Node::open(patient(new.path()).restore(restore.clone())).await.unwrap_err(),

@@ -3,7 +3,6 @@
 mod backup;
 mod backup_streams;
 mod bit_flips;
-mod boot;
 mod check_and_recover;
 mod crash_recovery;
 mod disk_faults;
@@ -11,6 +10,7 @@ mod disk_use;
 mod fixtures;
 mod full_disk;
 mod full_sync;
+mod import_file;
 mod load;
 mod memory;
 mod random_kills;

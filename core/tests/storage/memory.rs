@@ -128,7 +128,8 @@ async fn do_everything(file: &Path) -> Result<()> {
     assert!(bytes.starts_with(b"SQLite format 3\0") && bytes.len() > 8_000_000);
 
     node.load(file, LoadOptions::default()).await?;
-    let booted = Node::open(Config::new(":memory:").boot(file).timeout(TEST_TIMEOUT)).await?;
+    let booted =
+        Node::open(Config::new(":memory:").import_file(file).timeout(TEST_TIMEOUT)).await?;
     for node in [node, booted] {
         run(&node, "INSERT INTO loaded VALUES (4)").await;
         assert_eq!(number(&node, "SELECT count(*) FROM loaded").await, 4);

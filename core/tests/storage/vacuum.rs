@@ -72,7 +72,7 @@ async fn vacuum_waits_for_transactions_and_reports_sqlite_errors() {
         assert_eq!(node.execute(sql, ()).await.unwrap_err().message(), message);
     }
     node.close().await.unwrap();
-    let copy = Node::open(Config::new(":memory:").boot(&path)).await.unwrap();
+    let copy = Node::open(Config::new(":memory:").import_file(&path)).await.unwrap();
     assert_eq!(number(&copy, "SELECT * FROM t").await, 7);
     copy.close().await.unwrap();
 }

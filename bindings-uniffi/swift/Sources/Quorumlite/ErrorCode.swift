@@ -173,10 +173,10 @@ public enum ErrorCode {
     /// A transaction or one of its streams was used after the commit or rollback.
     public static let `configTransactionOver` = "CONFIG_TRANSACTION_OVER"
     /// The store has no backup, none for that index or time, or backups of several clusters or
-    /// of a drill; or `restore` is combined with `boot`, `join` or the learner role.
+    /// of a drill; or `restore` is combined with `join` or the learner role.
     public static let `configRestore` = "CONFIG_RESTORE"
-    /// The SQLite file given to `load`, `boot` or `import_file` is unreadable or damaged, or
-    /// has changed since its import.
+    /// The SQLite file given to `load` or `import_file` is unreadable or damaged, or has
+    /// changed since its import.
     public static let `configLoad` = "CONFIG_LOAD"
     /// A `--database` of `run` is invalid or differs from the running node's, the extension is
     /// missing, the application's SQLite cannot use it or encrypts the file, its user is not

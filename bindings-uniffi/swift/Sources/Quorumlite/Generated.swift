@@ -200,10 +200,6 @@ public struct Config: Sendable, Hashable {
     /// Android and iOS have no such socket. If a process opens a directory twice, the first
     /// call decides.
     public var socket: Bool
-    /// An SQLite file, such as a backup, that initializes an empty data directory, for a
-    /// standalone node or the first node of a new cluster. It is ignored if the directory
-    /// already has a database. The file is only read, and must not change meanwhile.
-    public var boot: String?
     /// Backs up the cluster to an object store or a directory while this node leads, so set it
     /// on every voter. Writes never wait for a backup. Failures are retried, and reported by
     /// `Status.backupError` and as events.
@@ -268,10 +264,10 @@ public struct Config: Sendable, Hashable {
     /// with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
     /// applies. By default there is no limit.
     public var maxDatabaseBytes: UInt64?
-    /// The SQLite file that an application has used so far. The node that creates the cluster
-    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
-    /// the file may be missing or empty. If it holds other data than was imported, opening
-    /// fails with `CONFIG_LOAD`.
+    /// An SQLite file or dump from which a new cluster starts, such as a backup or the file
+    /// that an application has used so far. The node that creates the cluster imports it once
+    /// and leaves it unchanged. It may be set on every node, and the file may be missing or
+    /// empty. If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
     public var importFile: String?
     /// A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
     /// `join` and the learner role, and excludes `listen`.
@@ -306,7 +302,6 @@ public struct Config: Sendable, Hashable {
         voters: UInt32? = nil,
         announce: Bool = false,
         socket: Bool = true,
-        boot: String? = nil,
         backups: Backups? = nil,
         restore: Restore? = nil,
         credentials: [String: String] = [:],
@@ -353,7 +348,6 @@ public struct Config: Sendable, Hashable {
         self.voters = voters
         self.announce = announce
         self.socket = socket
-        self.boot = boot
         self.backups = backups
         self.restore = restore
         self.credentials = credentials
@@ -403,7 +397,6 @@ public struct Config: Sendable, Hashable {
             voters: voters,
             announce: announce,
             socket: socket,
-            boot: boot,
             backups: backups?.native,
             restore: restore?.native,
             credentials: credentials,

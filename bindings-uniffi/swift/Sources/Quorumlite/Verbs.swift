@@ -320,7 +320,7 @@ extension Node {
     ///   file is an error.
     /// - Parameter vacuum: Runs `VACUUM` on the copy to remove free pages. This needs disk
     ///   space for two copies.
-    /// - Parameter compress: Compresses with gzip. `Node.load`, `Config.boot` and
+    /// - Parameter compress: Compresses with gzip. `Node.load`, `Config.importFile` and
     ///   `Node.executeScriptFile` accept compressed files.
     /// - Parameter after: Waits until this log index is applied, for example that of a write
     ///   made on another node.
@@ -339,7 +339,7 @@ extension Node {
     /// - Parameter format: The file format; a SQLite file by default.
     /// - Parameter vacuum: Runs `VACUUM` on the copy to remove free pages. This needs disk
     ///   space for two copies.
-    /// - Parameter compress: Compresses with gzip. `Node.load`, `Config.boot` and
+    /// - Parameter compress: Compresses with gzip. `Node.load`, `Config.importFile` and
     ///   `Node.executeScriptFile` accept compressed files.
     /// - Parameter after: Waits until this log index is applied, for example that of a write
     ///   made on another node.

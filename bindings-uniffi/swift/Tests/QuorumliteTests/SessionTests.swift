@@ -140,7 +140,7 @@ final class SessionTests: NodeTestCase {
         let made = try await node.backup(path, vacuum: true)
         XCTAssertEqual(made.index, try node.status().appliedIndex)
         XCTAssertEqual(Int(made.bytes), try Data(contentsOf: URL(fileURLWithPath: path)).count)
-        let again = try await open(Config(directory: ":memory:", boot: path))
+        let again = try await open(Config(directory: ":memory:", importFile: path))
         let kept = try await values(again)
         XCTAssertEqual(kept.count, 1)
         try await again.shutdown()

@@ -45,8 +45,8 @@ fn export_and_import_round_trip() {
     let (status, _, err) = outcome(&run(on("backup", &first, &copy), ""));
     assert_eq!(status, Some(2), "{err}");
     assert_eq!(outcome(&run(on("backup --overwrite --vacuum", &first, &copy), "")).0, Some(0));
-    let boot = format!("--boot {copy} SELECT/**/count(*)FROM/**/t");
-    assert_eq!(outcome(&run(on("shell", &third, &boot), "")).1, "2\n");
+    let import = format!("--import-file {copy} SELECT/**/count(*)FROM/**/t");
+    assert_eq!(outcome(&run(on("shell", &third, &import), "")).1, "2\n");
 
     // Loading a database replaces everything, so it requires --replace.
     ask(&third, "DELETE FROM t");

@@ -56,7 +56,7 @@ fn new_files_get_the_owner_of_the_data_directory() {
     let first = service_directory(first).expect("root");
     let address = free_address();
     let store = home.path().join("store");
-    let options = format!("--listen {address} --boot {copy} --backups {}", store.display());
+    let options = format!("--listen {address} --import-file {copy} --backups {}", store.display());
     let mut leader = Served::start(&first, &options);
     leader.wait_for("ready");
     let options = format!("--role learner --listen {} --join {address}", free_address());

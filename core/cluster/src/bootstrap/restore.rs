@@ -1,6 +1,6 @@
 //! Initializes a new cluster or standalone database from a backup.
 //!
-//! The database is built in a subfolder and then installed like a `boot` file. An interruption
+//! The database is built in a subfolder and then installed like an import. An interruption
 //! leaves the directory either empty or marked as incomplete.
 //!
 //! With `peers`, every node first starts empty. The one that would create the cluster stops,
@@ -13,7 +13,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 
-use super::boot::{self, FOLDER};
+use super::initialize::{self, FOLDER};
 use crate::backup::timeline_file::TimelineFile;
 use crate::config::Config;
 use crate::directory::{DataDirectory, StoredIdentity, hex, unhex};
@@ -23,8 +23,8 @@ use quorumlite_archive::{Archive, Restored, Source, fetch};
 /// ended on return.
 ///
 /// # Errors
-/// Those of [`fetch`] and [`boot::adopt`], and `Closed` if `abandoned` completes first; these leave
-/// the directory empty. Disk errors.
+/// Those of [`fetch`] and [`initialize::prepare`], and `Closed` if `abandoned` completes
+/// first; these leave the directory empty. Disk errors.
 pub(crate) async fn restore(
     directory: &Arc<DataDirectory>,
     config: &Config,
@@ -47,7 +47,7 @@ async fn fill(
     cancel: &Cancel,
 ) -> Result<Option<Restored>> {
     let Some(restore) = &config.restore else { return Ok(None) };
-    let Some(stored) = boot::vacant(directory)? else {
+    let Some(stored) = initialize::vacant(directory)? else {
         tracing::info!("skipping the restore, because a database already exists");
         return Ok(None);
     };
@@ -62,17 +62,18 @@ async fn fill(
     let directory = directory.clone();
     let config = config.clone();
     let begun = blocking(move || {
-        let fetched = file.map_or(Ok(()), |file| boot::adopt(&made, &file)).and(fetched);
+        let fetched =
+            file.map_or(Ok(()), |file| initialize::prepare(&made, &file, None)).and(fetched);
         let (restored, origin) = match fetched {
             Ok(fetched) => fetched.unzip(),
-            Err(e) => return boot::remove(&made).and(Err(e)),
+            Err(e) => return initialize::remove(&made).and(Err(e)),
         };
         let cluster = origin.as_ref().and_then(|origin| unhex(&origin.timeline));
         if let Some(cluster) = &cluster {
             let file = TimelineFile { cluster: hex(cluster), writer: String::new(), origin };
             directory.save_file(TimelineFile::NAME, &file.to_string(), true)?;
         }
-        boot::begin(&directory, &config, stored, cluster)?;
+        initialize::begin(&directory, &config, stored, cluster)?;
         if let Some(Restored { cluster_id, index, .. }) = &restored {
             tracing::info!(cluster_id, index, "a backup was restored");
         }
@@ -86,8 +87,8 @@ pub(crate) async fn clear_interrupted(directory: &Arc<DataDirectory>) -> Result<
     in_directory(directory, |directory| {
         let unused = directory.identity()?.filter(|stored| stored.booting);
         let Some(StoredIdentity { node_id, directory_id, .. }) = unused else { return Ok(()) };
-        boot::remove(&directory.path().join("state"))?;
-        boot::remove(&directory.path().join("log"))?;
+        initialize::remove(&directory.path().join("state"))?;
+        initialize::remove(&directory.path().join("log"))?;
         directory.save_identity(&StoredIdentity { node_id, directory_id, ..Default::default() })
     })
     .await

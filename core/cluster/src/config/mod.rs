@@ -31,8 +31,6 @@ use quorumlite_archive::{Backups, Restore};
 pub struct Config {
     #[doc(hidden)]
     pub dir: PathBuf,
-    #[doc(hidden)]
-    pub boot: Option<PathBuf>,
     pub(crate) import_file: Option<PathBuf>,
     /// The state of `import_file` when the node started, unless it was empty.
     pub(crate) inspected: Option<ImportFile>,
@@ -247,14 +245,6 @@ impl Config {
         self
     }
 
-    /// An SQLite file, such as a backup, that initializes an empty data directory, for a standalone
-    /// node or the first node of a new cluster. It is ignored if the directory already has a
-    /// database. The file is only read, and must not change meanwhile.
-    pub fn boot(mut self, file: impl Into<PathBuf>) -> Self {
-        self.boot = Some(host::absolute(file.into()));
-        self
-    }
-
     /// Backs up the cluster to an object store or a directory while this node leads, so set it on
     /// every voter. Writes never wait for a backup. Failures are retried, and reported by
     /// [`Status::backup_error`](quorumlite_base::status::Status::backup_error) and as events.
@@ -404,10 +394,10 @@ impl Config {
         self
     }
 
-    /// The SQLite file that an application has used so far. The node that creates the cluster
-    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and the
-    /// file may be missing or empty. If it holds other data than was imported, opening fails with
-    /// `CONFIG_LOAD`.
+    /// An SQLite file or dump from which a new cluster starts, such as a backup or the file that an
+    /// application has used so far. The node that creates the cluster imports it once and leaves it
+    /// unchanged. It may be set on every node, and the file may be missing or empty. If it holds
+    /// other data than was imported, opening fails with `CONFIG_LOAD`.
     pub fn import_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.import_file = Some(host::absolute(file.into()));
         self
@@ -443,7 +433,6 @@ impl Config {
         let dir = dir.into();
         Config {
             dir: if TemporaryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
-            boot: None,
             import_file: None,
             inspected: None,
             backups: None,

@@ -31,13 +31,7 @@ impl Config {
     /// The options for a takeover, which never initializes the directory.
     #[doc(hidden)]
     pub fn for_takeover(&self, previous: Ports) -> Config {
-        Config {
-            boot: None,
-            import_file: None,
-            restore: None,
-            takeover: Some(previous),
-            ..self.clone()
-        }
+        Config { import_file: None, restore: None, takeover: Some(previous), ..self.clone() }
     }
 
     /// The address to bind for other nodes.

@@ -106,24 +106,16 @@ impl Config {
             }
             _ => {}
         }
-        if self.boot.is_some()
-            && (!self.join.is_empty() || !self.peers.is_empty() || self.role == Role::Learner)
-        {
-            return Err(Error::invalid(
-                "boot is for the first node of a new cluster only: leave out join, peers and \
-                 role, and let the others join it",
-            ));
-        }
         webhook::validate_options(&self.webhooks)?;
         self.http.validate()?;
         self.http.address.iter().try_for_each(|address| validate_address("http", address, true))?;
         self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
         self.restore.iter().try_for_each(Restore::validate)?;
         let is_first = self.join.is_empty() && self.role == Role::Voter;
-        if self.restore.is_some() && (self.boot.is_some() || !is_first) {
+        if self.restore.is_some() && !is_first {
             return Err(Error::new(
                 ErrorCode::ConfigRestore,
-                "restore creates a new cluster: leave out boot, join and role, and either use \
+                "restore creates a new cluster: leave out join and role, and either use \
                  peers or let the others join this node",
             ));
         }

@@ -126,7 +126,7 @@ impl DataDirectory {
         let message = format!(
             "{} was written by Quorumlite 0.2, whose directories this version cannot open; nothing was \
              changed. Write a plain backup with 0.2 (`quorumlite backup DIR FILE`), and load it into \
-             a new directory, or pass it as boot",
+             a new directory, or pass it as import_file",
             path.display()
         );
         Err(Error::new(ErrorCode::FormatTooOld, message))

@@ -42,7 +42,7 @@ pub struct BackupOptions {
     /// Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
     pub vacuum: bool,
     /// Compresses with gzip. [`Node::load`](crate::Node::load),
-    /// [`Config::boot`](crate::Config::boot) and
+    /// [`Config::import_file`](crate::Config::import_file) and
     /// [`Node::execute_script_file`](crate::Node::execute_script_file) accept compressed files.
     pub compress: bool,
     /// For [`BackupFormat::Sql`]: `LIKE` patterns that select tables and views, with their indexes

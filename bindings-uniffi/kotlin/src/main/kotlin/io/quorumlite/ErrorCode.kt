@@ -243,12 +243,12 @@ public object ErrorCode {
     public const val CONFIG_TRANSACTION_OVER: String = "CONFIG_TRANSACTION_OVER"
     /**
      * The store has no backup, none for that index or time, or backups of several clusters or
-     * of a drill; or `restore` is combined with `boot`, `join` or the learner role.
+     * of a drill; or `restore` is combined with `join` or the learner role.
      */
     public const val CONFIG_RESTORE: String = "CONFIG_RESTORE"
     /**
-     * The SQLite file given to `load`, `boot` or `import_file` is unreadable or damaged, or has
-     * changed since its import.
+     * The SQLite file given to `load` or `import_file` is unreadable or damaged, or has changed
+     * since its import.
      */
     public const val CONFIG_LOAD: String = "CONFIG_LOAD"
     /**

@@ -183,12 +183,6 @@ public data class Config(
      */
     val socket: Boolean = true,
     /**
-     * An SQLite file, such as a backup, that initializes an empty data directory, for a
-     * standalone node or the first node of a new cluster. It is ignored if the directory
-     * already has a database. The file is only read, and must not change meanwhile.
-     */
-    val boot: String? = null,
-    /**
      * Backs up the cluster to an object store or a directory while this node leads, so set it
      * on every voter. Writes never wait for a backup. Failures are retried, and reported by
      * `Status.backupError` and as events.
@@ -286,10 +280,10 @@ public data class Config(
      */
     val maxDatabaseBytes: Long? = null,
     /**
-     * The SQLite file that an application has used so far. The node that creates the cluster
-     * imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
-     * the file may be missing or empty. If it holds other data than was imported, opening fails
-     * with `CONFIG_LOAD`.
+     * An SQLite file or dump from which a new cluster starts, such as a backup or the file that
+     * an application has used so far. The node that creates the cluster imports it once and
+     * leaves it unchanged. It may be set on every node, and the file may be missing or empty.
+     * If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
      */
     val importFile: String? = null,
     /**
@@ -314,7 +308,7 @@ public data class Config(
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -338,7 +332,6 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     voters = voters?.let { count(it, "voters") },
     announce = announce,
     socket = socket,
-    boot = boot?.let { path(it, "boot") },
     backups = backups?.toNative(),
     restore = restore?.toNative(),
     credentials = credentials.let { texts(it, "credentials") },

@@ -275,7 +275,7 @@ public abstract class Verbs internal constructor() {
      * @param format The file format; a SQLite file by default.
      * @param overwrite Atomically replaces an existing file. Without this, an existing file is an error.
      * @param vacuum Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
-     * @param compress Compresses with gzip. `Node.load`, `Config.boot` and `Node.executeScriptFile` accept compressed files.
+     * @param compress Compresses with gzip. `Node.load`, `Config.importFile` and `Node.executeScriptFile` accept compressed files.
      * @param after Waits until this log index is applied, for example that of a write made on another node.
      * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
@@ -291,7 +291,7 @@ public abstract class Verbs internal constructor() {
      * verified in the data directory. The output is complete only if this call returns.
      * @param format The file format; a SQLite file by default.
      * @param vacuum Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
-     * @param compress Compresses with gzip. `Node.load`, `Config.boot` and `Node.executeScriptFile` accept compressed files.
+     * @param compress Compresses with gzip. `Node.load`, `Config.importFile` and `Node.executeScriptFile` accept compressed files.
      * @param after Waits until this log index is applied, for example that of a write made on another node.
      */
     public suspend fun backup(to: OutputStream, format: BackupFormat? = null, vacuum: Boolean = false, compress: Boolean = false, after: Long? = null, progress: (BackupProgress) -> Unit = {}): BackupSummary =

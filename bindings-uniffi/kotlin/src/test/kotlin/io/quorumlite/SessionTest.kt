@@ -150,7 +150,7 @@ internal class SessionTest {
         val path = dir.resolve("copy.db").toString()
         val made = node.backup(path, vacuum = true)
         assertEquals(BackupSummary(node.status().appliedIndex, File(path).length(), emptyList()), made)
-        val again = Quorumlite.open(Config(":memory:", boot = path))
+        val again = Quorumlite.open(Config(":memory:", importFile = path))
         assertEquals(1L, count(again))
         again.shutdown()
         assertEquals("CONFIG_EXISTS", thrown<QuorumliteException.Config> { node.backup(path) }.code)

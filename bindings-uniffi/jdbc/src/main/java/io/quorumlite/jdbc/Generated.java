@@ -26,7 +26,6 @@ final class Generated {
             "voters",
             "announce",
             "socket",
-            "boot",
             "webhook_ca",
             "webhook_cert",
             "webhook_key",

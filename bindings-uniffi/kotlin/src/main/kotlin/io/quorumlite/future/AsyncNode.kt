@@ -159,9 +159,9 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      * first built and verified in the data directory. The output is complete only if this call
      * returns. @param format The file format; a SQLite file by default. @param vacuum Runs
      * `VACUUM` on the copy to remove free pages. This needs disk space for two copies. @param
-     * compress Compresses with gzip. `Node.load`, `Config.boot` and `Node.executeScriptFile`
-     * accept compressed files. @param after Waits until this log index is applied, for example
-     * that of a write made on another node. See [Node.backup].
+     * compress Compresses with gzip. `Node.load`, `Config.importFile` and
+     * `Node.executeScriptFile` accept compressed files. @param after Waits until this log index
+     * is applied, for example that of a write made on another node. See [Node.backup].
      */
     @JvmOverloads
     public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =

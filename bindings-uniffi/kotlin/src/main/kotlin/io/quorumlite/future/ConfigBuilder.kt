@@ -144,14 +144,6 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(socket = value) }
 
     /**
-     * An SQLite file, such as a backup, that initializes an empty data directory, for a
-     * standalone node or the first node of a new cluster. It is ignored if the directory
-     * already has a database. The file is only read, and must not change meanwhile.
-     */
-    public fun boot(value: String): ConfigBuilder =
-        apply { config = config.copy(boot = value) }
-
-    /**
      * Backs up the cluster to an object store or a directory while this node leads, so set it
      * on every voter. Writes never wait for a backup. Failures are retried, and reported by
      * `Status.backupError` and as events.
@@ -292,10 +284,10 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(maxDatabaseBytes = value) }
 
     /**
-     * The SQLite file that an application has used so far. The node that creates the cluster
-     * imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
-     * the file may be missing or empty. If it holds other data than was imported, opening fails
-     * with `CONFIG_LOAD`.
+     * An SQLite file or dump from which a new cluster starts, such as a backup or the file that
+     * an application has used so far. The node that creates the cluster imports it once and
+     * leaves it unchanged. It may be set on every node, and the file may be missing or empty.
+     * If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
      */
     public fun importFile(value: String): ConfigBuilder =
         apply { config = config.copy(importFile = value) }

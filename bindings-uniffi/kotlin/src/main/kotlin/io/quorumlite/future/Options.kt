@@ -267,7 +267,7 @@ public class BackupOptions private constructor(
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 
     /**
-     * Sets `compress`: Compresses with gzip. `Node.load`, `Config.boot` and
+     * Sets `compress`: Compresses with gzip. `Node.load`, `Config.importFile` and
      * `Node.executeScriptFile` accept compressed files.
      */
     public fun compress(compress: Boolean): BackupOptions =

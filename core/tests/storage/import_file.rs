@@ -1,4 +1,4 @@
-//! Initializing a node from an SQLite file.
+//! The option `import_file`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ async fn count(node: &Node, sql: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_bootstraps_from_a_file() {
+async fn a_cluster_importstraps_from_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let other_pages =
         "PRAGMA page_size = 1024; PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL";
@@ -43,7 +43,7 @@ async fn a_cluster_bootstraps_from_a_file() {
         let join: &[&str] = if i == 0 { &[] } else { &[&addresses[0]] };
         member(dir.path(), &format!("n{i}"), &addresses[i], join)
     };
-    let first = Node::open(config(0).boot(&from)).await.unwrap();
+    let first = Node::open(config(0).import_file(&from)).await.unwrap();
     let others = [Node::open(config(1)).await.unwrap(), Node::open(config(2)).await.unwrap()];
     others[0].execute("INSERT INTO t(a) VALUES (3)", ()).await.unwrap();
     for node in [&first, &others[0], &others[1]] {
@@ -58,7 +58,7 @@ async fn a_cluster_bootstraps_from_a_file() {
     let before = equal_content(&[&first, &others[0], &others[1]]).await;
     // Reopen with the same options.
     first.close().await.unwrap();
-    let first = Node::open(config(0).boot(&from)).await.unwrap();
+    let first = Node::open(config(0).import_file(&from)).await.unwrap();
     assert_eq!(equal_content(&[&first, &others[0], &others[1]]).await.hash, before.hash);
     for node in [&first, &others[0], &others[1]] {
         node.close().await.unwrap();
@@ -67,15 +67,15 @@ async fn a_cluster_bootstraps_from_a_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_boots_from_a_backup() {
+async fn a_node_starts_from_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "old.db", "", CONTENT);
-    let node = Node::open(Config::new(":memory:").boot(&from)).await.unwrap();
+    let node = Node::open(Config::new(":memory:").import_file(&from)).await.unwrap();
     let before = dump(&node).await;
     let path = dir.path().join("backup.db");
     node.backup(&path, BackupOptions::default()).await.unwrap();
     node.close().await.unwrap();
-    let again = Node::open(Config::new(dir.path().join("node")).boot(&path)).await.unwrap();
+    let again = Node::open(Config::new(dir.path().join("node")).import_file(&path)).await.unwrap();
     assert_eq!(dump(&again).await, before);
     again.close().await.unwrap();
     // The load leaves no temporary files.
@@ -106,31 +106,29 @@ async fn an_unusable_file_is_refused_and_leaves_the_directory_empty() {
     fs::write(&damaged, bytes).unwrap();
     let of = |name: &str, before: &str, content: &str| file(dir.path(), name, before, content);
     let of_version_0_2 = of("ours.db", "", "CREATE TABLE _quorumlite_meta(a)");
-    for path in [dir.path().join("none.db"), no_database, damaged, of_version_0_2] {
-        let error = Node::open(Config::new(&data).boot(&path)).await.unwrap_err();
+    for path in [no_database, damaged, of_version_0_2] {
+        let error = Node::open(Config::new(&data).import_file(&path)).await.unwrap_err();
         assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{}: {error}", path.display());
         assert!(error.message().contains(path.to_str().unwrap()), "{error}");
     }
-    let joins = member(dir.path(), "n1", &free_address(), &["127.0.0.1:1"]).boot("old.db");
-    assert_eq!(Node::open(joins).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
     let good = of("good.db", "", CONTENT);
     fs::create_dir(data.join("log")).unwrap();
-    let error = Node::open(Config::new(&data).boot(&good)).await.unwrap_err();
+    let error = Node::open(Config::new(&data).import_file(&good)).await.unwrap_err();
     assert_eq!(error.code().as_str(), "CONFIG_INVALID", "{error}");
     fs::remove_dir(data.join("log")).unwrap();
     // The failed attempt had no effect.
-    let node = Node::open(Config::new(&data).boot(good)).await.unwrap();
+    let node = Node::open(Config::new(&data).import_file(good)).await.unwrap();
     assert_eq!(count(&node, "SELECT n FROM v").await, 2);
     node.close().await.unwrap();
 }
 
 /// Simulate a crash during initialization.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_boot_is_repeated() {
+async fn an_interrupted_import_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "old.db", "", CONTENT);
     let data = dir.path().join("node");
-    let node = Node::open(Config::new(&data).boot(&from)).await.unwrap();
+    let node = Node::open(Config::new(&data).import_file(&from)).await.unwrap();
     node.close().await.unwrap();
     let identity = fs::read_to_string(data.join("node")).unwrap();
     fs::write(data.join("node"), format!("{identity}booting\n")).unwrap();
@@ -141,12 +139,12 @@ async fn an_interrupted_boot_is_repeated() {
         assert!(!data.join("quorumlite.boot").exists());
         fs::remove_dir_all(data.join(part)).unwrap();
     }
-    let node = Node::open(Config::new(&data).boot(&from)).await.unwrap();
+    let node = Node::open(Config::new(&data).import_file(&from)).await.unwrap();
     assert_eq!(count(&node, "SELECT n FROM v").await, 2);
     node.close().await.unwrap();
 }
 
-/// It would bootstrap an empty cluster.
+/// It would importstrap an empty cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_never_joined_counts_as_empty() {
     let dir = tempfile::tempdir().unwrap();
@@ -155,26 +153,59 @@ async fn a_node_that_never_joined_counts_as_empty() {
     let data = joins.dir().to_path_buf();
     let joins = joins.timeout(std::time::Duration::from_millis(300));
     assert_eq!(Node::open(joins).await.unwrap_err().code().as_str(), "JOIN_FAILED");
-    let boots = || member(dir.path(), "n1", &free_address(), &[]).boot(&from);
-    let error = Node::open(boots()).await.unwrap_err();
+    let imports = || member(dir.path(), "n1", &free_address(), &[]).import_file(&from);
+    let error = Node::open(imports()).await.unwrap_err();
     assert_eq!(error.code().as_str(), "CONFIG_INVALID", "{error}");
     fs::remove_dir_all(&data).unwrap();
-    let node = Node::open(boots()).await.unwrap();
+    let node = Node::open(imports()).await.unwrap();
     assert_eq!(count(&node, "SELECT n FROM v").await, 2);
     node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_boots_from_a_dump_or_a_file_in_another_encoding() {
+async fn a_node_starts_from_a_dump_or_a_file_in_another_encoding() {
     let dir = tempfile::tempdir().unwrap();
     let sql = "CREATE TABLE t AS SELECT 'é' AS a;";
     let text = dir.path().join("dump.sql");
     // rqlite's dumps fill this table before any statement has created it.
     fs::write(&text, format!("DELETE FROM sqlite_sequence; {sql}")).unwrap();
     for from in [text, file(dir.path(), "utf16.db", "PRAGMA encoding = 'UTF-16'", sql)] {
-        let node = Node::open(Config::new(":memory:").boot(from)).await.unwrap();
+        let node = Node::open(Config::new(":memory:").import_file(from)).await.unwrap();
         node.execute("INSERT INTO t VALUES ('é')", ()).await.unwrap();
         assert_eq!(count(&node, "SELECT count(*) FROM t WHERE a = 'é'").await, 2);
         node.close().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_is_imported_once_and_its_change_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = dir.path().join("dump.sql");
+    let config = Config::new(dir.path().join("node")).import_file(&from);
+    for rows in [2, 3] {
+        // Only its time changes.
+        fs::write(&from, "CREATE TABLE t AS SELECT 1 AS a;").unwrap();
+        let node = Node::open(config.clone()).await.unwrap();
+        node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+        assert_eq!(count(&node, "SELECT count(*) FROM t").await, rows);
+        node.close().await.unwrap();
+    }
+    fs::write(&from, "CREATE TABLE other(a);").unwrap();
+    assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), "CONFIG_LOAD");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_appears_later_replaces_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path().join("node")).import_file(dir.path().join("late.db"));
+    let node = Node::open(config.clone()).await.unwrap();
+    node.execute("CREATE TABLE own AS SELECT 7 AS a", ()).await.unwrap();
+    node.close().await.unwrap();
+
+    let late = file(dir.path(), "late.db", "", CONTENT);
+    assert_eq!(Node::open(config.clone()).await.unwrap_err().code().as_str(), "CONFIG_LOAD");
+    fs::remove_file(late).unwrap();
+    let node = Node::open(config).await.unwrap();
+    assert_eq!(count(&node, "SELECT a FROM own").await, 7);
+    node.close().await.unwrap();
 }
