@@ -64,6 +64,9 @@ impl Connection {
             {
                 if has("-wal") {
                     Err(error.with_advice("copy it and its WAL to a writable folder"))
+                } else if has("-journal") {
+                    // An immutable file would be read with half of an interrupted transaction.
+                    Err(error.with_advice("open it once with SQLite, to roll back its journal"))
                 } else {
                     open("immutable=true")
                 }

@@ -100,6 +100,26 @@ async fn a_rejected_load_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn half_of_an_interrupted_transaction_is_never_loaded_or_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    let content =
+        "CREATE TABLE t AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 500)
+                   SELECT 2 AS version, zeroblob(1000) AS filler FROM n";
+    let writer = Connection::open(file(dir.path(), "app.db", content)).unwrap();
+    // The small cache makes SQLite write to the file before the commit.
+    writer.execute_batch("PRAGMA cache_size = 10; BEGIN; UPDATE t SET version = 3").unwrap();
+    let crashed = dir.path().join("crashed.db");
+    std::fs::copy(dir.path().join("app.db"), &crashed).unwrap();
+    std::fs::copy(dir.path().join("app.db-journal"), crashed.with_extension("db-journal")).unwrap();
+
+    let node = Node::open(Config::new(":memory:").import_file(&crashed)).await.unwrap();
+    let error = node.load(&crashed, LoadOptions::default()).await.unwrap_err();
+    assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{error}");
+    assert_eq!(count(&node, "SELECT max(version) FROM t").await, 2);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "new.db", LARGE);
