@@ -180,7 +180,7 @@ impl Consensus {
                 return Err(codec::malformed("a batch of entries"));
             }
             // A member would apply such a commit from its log after the repair.
-            while self.store().is_fetching(&commits.database) {
+            while self.store().replicas().is_fetching(&commits.database) {
                 env::sleep(REPAIR_INTERVAL).await;
             }
             let position = Position { term, index };

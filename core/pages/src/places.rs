@@ -19,6 +19,7 @@ use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::host::disk::Space;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::{absolute, system};
@@ -288,6 +289,13 @@ impl Places {
             let depth = if parts.contains(&"**") { usize::MAX } else { parts.len() - fixed };
             (self.join(&parts[..fixed].join("/")), depth)
         })
+    }
+
+    /// The folder of a place whose disk has no room for more pages. This does not block.
+    pub fn full_folder(&self) -> Option<PathBuf> {
+        let is_full = |space: Space| space.free < space.reserve();
+        let mut folders = self.folders().map(|(folder, _depth)| folder);
+        folders.find(|folder| Space::at(folder).is_some_and(is_full))
     }
 
     /// Identifies the innermost folder of a place that contains the database `name`, and the device of

@@ -62,10 +62,10 @@ impl Databases {
     fn has_fault(&self) -> bool {
         // Committing a deleted or replaced file needs the old pages only for feeds.
         let can_commit = |name: &str| {
-            self.store.is_undecided(name)
+            self.store.replicas().is_undecided(name)
                 && self.replica.consensus.database().feeds_of(name).is_empty()
         };
         self.store.problems().iter().any(|(name, _)| !can_commit(name))
-            || self.store.full_folder().is_some()
+            || self.store.places().full_folder().is_some()
     }
 }

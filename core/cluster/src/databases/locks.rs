@@ -548,7 +548,8 @@ mod tests {
     async fn a_request_ends_if_its_early_lock_is_revoked_before_it_wakes() {
         let dir = tempfile::tempdir().unwrap();
         let places = Places::load(dir.path()).unwrap();
-        let store = Store::open(places, Vec::new(), (0, 0, 0), Box::new(|_| Ok(Vec::new())));
+        let store =
+            Store::open(places, Vec::new(), Default::default(), Box::new(|_| Ok(Vec::new())));
         let locks = Locks::new(store.unwrap().into(), false);
         let minute = Duration::from_secs(60);
         let patience =

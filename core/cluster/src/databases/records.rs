@@ -115,7 +115,7 @@ impl Decider {
 
     /// Whether the current pages of `database` are gone, so that no other leader could read them either.
     fn is_beyond_repair(&self, database: &str) -> bool {
-        let is_changed = self.replica.consensus.store().is_undecided(database);
+        let is_changed = self.replica.consensus.store().replicas().is_undecided(database);
         is_changed && self.replica.has_only_copy() || self.replica.file_faults.is_refused(database)
     }
 

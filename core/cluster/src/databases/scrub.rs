@@ -64,7 +64,7 @@ impl Databases {
         let mut result = system.image().and_then(|image| image.scan(cancel, |_| Ok(())));
         for (name, _) in self.store.catalog() {
             let mut check = || {
-                cancel.reason().map_or_else(|| self.store.scrub(&name), Err)?;
+                cancel.reason().map_or_else(|| self.store.repair().scrub(&name), Err)?;
                 let options = Options { consistency: Consistency::None, ..Options::default() };
                 if let Some(found) =
                     quick_check(&mut Connection::open(&self.mount, &name, options)?, cancel)?

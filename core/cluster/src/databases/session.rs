@@ -297,10 +297,12 @@ impl Session {
             Some(Call::AdoptFiles(_)) => reply.adopted = databases.adopt_all().await?,
             Some(Call::Load(load)) => reply.index = databases.load(load, deadline).await?,
             Some(Call::PlainFile(file)) if file.is_written => {
-                databases.on_store(move |store| store.note_written(file.path.as_ref())).await?
+                databases.on_store(move |store| store.written().note(file.path.as_ref())).await?
             }
             Some(Call::PlainFile(file)) => {
-                databases.on_store(move |store| store.complete_if_moved(file.path.as_ref())).await?
+                databases
+                    .on_store(move |store| store.watcher().complete_if_moved(file.path.as_ref()))
+                    .await?
             }
             _ => return Err(codec::malformed("a request")),
         }
@@ -317,11 +319,11 @@ impl Session {
         let Open { database, is_damaged, .. } = open;
         check_name(&database)?;
         self.lock = None;
-        self.user = Some(databases.store.add_user(&database));
+        self.user = Some(databases.store.replicas().add_user(&database));
         if is_damaged {
             let name = database.clone();
             // Opening reports the result.
-            _ = databases.on_store(move |store| store.verify(&name)).await;
+            _ = databases.on_store(move |store| store.replicas().verify(&name)).await;
         }
         let opened = databases.open(&database, access, deadline).await;
         databases.activity.send_replace(());
@@ -488,7 +490,8 @@ impl Session {
                 "a reader delays the checkpoint",
             )
         };
-        let is_done = databases.on_store(move |store| store.checkpoint(&name, truncates)).await??;
+        let is_done =
+            databases.on_store(move |store| store.wals().checkpoint(&name, truncates)).await??;
         is_done.then_some(()).ok_or_else(busy)
     }
 
@@ -496,7 +499,7 @@ impl Session {
     async fn rewind_wal(&self, databases: &Databases) -> Result<bool> {
         let user = self.user.as_ref().ok_or_else(|| codec::malformed("a request"))?;
         let name = user.name().to_owned();
-        databases.on_store(move |store| store.rewind_or_pause(&name)).await?
+        databases.on_store(move |store| store.wals().rewind_or_pause(&name)).await?
     }
 
     async fn close(&mut self, databases: &Databases) {

@@ -55,7 +55,9 @@ impl Databases {
         };
         // The only node would pause, and then refuse even deletions.
         let is_low = self.replica.consensus.database().usage().is_low();
-        if self.replica.has_only_copy() && !self.store.has_space(once((u64::MAX, change)), is_low) {
+        if self.replica.has_only_copy()
+            && !self.store.wals().have_space(once((u64::MAX, change)), is_low)
+        {
             return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
         }
         let old = self.store.state(&change.database).shape().bytes();

@@ -105,8 +105,8 @@ impl Reporter {
             unreplicated_files: self.databases.unreplicated_files(),
             database_warning: self.databases.warning(),
             commit_error: self.databases.commit_error(),
-            wal_bytes: self.consensus.store().wal_bytes(),
-            wal_warning: self.consensus.store().wal_warning(),
+            wal_bytes: self.consensus.store().wals().bytes(),
+            wal_warning: self.consensus.store().wals().warning(),
             failover_warning: self.failover_warning(&tolerance),
             can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
             node_id: self.replica.node_id().to_owned(),
@@ -290,7 +290,7 @@ impl Reporter {
         }
         // Unless the application can move, it must stay, because it can still read and delete.
         let can_move = |it: &PeerHealth| it.application.is_some() && !it.impaired;
-        if let Some(folder) = self.consensus.store().full_folder()
+        if let Some(folder) = self.consensus.store().places().full_folder()
             && self.peers.health().values().flatten().any(can_move)
         {
             return Some(format!("the disk of {} is full: free some space", folder.display()));

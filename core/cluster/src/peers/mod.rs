@@ -229,7 +229,7 @@ impl Peers {
         self.replica.stopped().is_some()
             || database.health().get().is_full()
             || database.health().check_sound().is_err()
-            || self.consensus.store().full_folder().is_some()
+            || self.consensus.store().places().full_folder().is_some()
             || self.replica.file_faults.lack_of_space().is_some()
     }
 

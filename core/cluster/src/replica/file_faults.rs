@@ -58,7 +58,7 @@ impl FileFaults {
     pub(crate) fn is_refused(&self, name: &str) -> bool {
         let was_refused = self.findings.borrow().refused.contains_key(name);
         let has_problem = || self.store.problems().iter().any(|(other, _)| other == name);
-        was_refused && (has_problem() || self.store.is_reused(name))
+        was_refused && (has_problem() || self.store.undo().is_reused(name))
     }
 
     /// Describes a database whose commits wait for disk space, if there is one.

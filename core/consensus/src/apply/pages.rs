@@ -10,7 +10,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
 use quorumlite_pages::Places;
 use quorumlite_pages::proto::Change;
-use quorumlite_pages::store::{self, Store};
+use quorumlite_pages::store::{self, LogIndexes, Store};
 use quorumlite_system::proto::Commits;
 use quorumlite_system::{Catalog, Entry, EntryKind, Writer};
 use tokio::sync::oneshot;
@@ -58,18 +58,18 @@ impl PageApplier {
             codec::changes_of(&record.ok_or_else(|| codec::malformed("the log"))?.payload)
         };
         let places = Places::load(dir)?;
-        let indexes = (purged, writer.applied().index(), logged);
+        let indexes = LogIndexes { purged, applied: writer.applied().index(), logged };
         let store = Store::open(places, writer.catalog()?, indexes, Box::new(read_entry))?.into();
         let (waiting, listeners, index): (_, _, Arc<CommitIndex>) = Default::default();
-        index.reset(indexes.1);
+        index.reset(indexes.applied);
         Ok(PageApplier { store, commit_tasks: TaskGroup::new(), index, waiting, listeners })
     }
 
-    /// See [`Store::has_space`].
+    /// See [`store::Wals::have_space`].
     pub(crate) fn has_space(&self, entries: &[Entry], is_low: bool) -> bool {
         let changes = commits(entries)
             .flat_map(|(index, commits)| commits.changes.iter().map(move |change| (index, change)));
-        self.store.has_space(changes, is_low)
+        self.store.wals().have_space(changes, is_low)
     }
 
     /// Applies consecutive committed entries, and returns those that have pages.

@@ -218,7 +218,7 @@ impl ApplyLoop {
     fn limit_wals(&self, changed: &[quorumlite_pages::store::Entry]) {
         let names = changed.iter().filter_map(|(_, changes)| Some(&changes.first()?.database));
         for name in names.collect::<BTreeSet<_>>() {
-            self.pages.store.limit_wal(name);
+            self.pages.store.wals().limit(name);
         }
     }
 

@@ -112,9 +112,9 @@ pub async fn fetch_database(
         let resumes = source.is_distant();
         let fetch = move |ask: &dyn Fn(FetchRequest) -> Result<FetchResponse>| {
             if resumes {
-                store.fetch_resumably(&name, min_index, ask)
+                store.transfers().fetch_resumably(&name, min_index, ask)
             } else {
-                store.fetch(&name, min_index, ask)
+                store.transfers().fetch(&name, min_index, ask)
             }
         };
         match with_callback(fetch, answer).await {
@@ -140,7 +140,7 @@ impl SnapshotReceiver {
         if catalog.is_empty() {
             return Ok(());
         }
-        catalog.retain(|(name, state)| !store.has(name, state));
+        catalog.retain(|(name, state)| !store.replicas().has(name, state));
         self.add_progress(catalog.iter().map(|(_, state)| state.shape().bytes()).sum(), 0, 0);
         let progress = |present, received| self.add_progress(0, present, received);
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);

@@ -6,15 +6,15 @@ use std::{fs, io};
 
 use quorumlite_base::error::{Error, Result};
 
-use super::damaged;
+use super::errors::damaged;
 use crate::file::at;
 use crate::files::Paths;
 use crate::page::Pages;
 use crate::places::{FOLDER, MAIN, Places};
 use crate::writer::Writer;
 
-/// Reads all pages of the database `name`. `is_known` says whether the log has a state with a checksum.
-/// The content is not changed.
+/// Reads all pages of the database `name`. `is_known` says whether the log has a state with a
+/// checksum. The content is not changed.
 ///
 /// # Errors
 /// `CORRUPTION_PAGES`; disk errors.
@@ -39,7 +39,10 @@ pub fn check_file(places: &Places, name: &str, is_known: impl Fn(u64) -> bool) -
 
 /// The log index of the last commit in the file of the database `name`, if the file says that.
 pub fn file_index(places: &Places, name: &str) -> Option<u64> {
-    let paths = Some(current_paths(places, name)).filter(|paths| paths.database.exists())?;
+    let paths = current_paths(places, name);
+    if !paths.database.exists() {
+        return None;
+    }
     Some(Writer::open(&paths, None).ok()?.position()?.index)
 }
 
@@ -111,6 +114,7 @@ fn private_files(places: &Places) -> Result<Vec<Paths>> {
 /// After a restore, or with new places, the node has yet to move the file.
 fn current_paths(places: &Places, name: &str) -> Paths {
     let paths = places.paths(name);
-    let mut all = [places.private_path(name, "db"), places.unplaced_path(name)].into_iter();
-    Paths { database: all.find(|it| it.exists()).unwrap_or(paths.database), ..paths }
+    let earlier = [places.private_path(name, "db"), places.unplaced_path(name)];
+    let database = earlier.into_iter().find(|path| path.exists()).unwrap_or(paths.database);
+    Paths { database, ..paths }
 }

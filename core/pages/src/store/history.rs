@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::Error;
 
-use super::is_disk_fault;
+use super::errors::is_disk_fault;
 use crate::page::Position;
 use crate::proto::{Change, State};
 
@@ -15,14 +15,20 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk fault that lasts this long is taken for a bad sector.
 const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
 
-/// The index of a log entry, and the number of a change within it.
-pub(super) type Part = (u64, usize);
+/// Where the log has a change.
+#[derive(Clone, Copy)]
+pub(super) struct Part {
+    /// That of the entry.
+    pub(super) index: u64,
+    /// The number of the change within it.
+    pub(super) slot: usize,
+}
 
 #[derive(Default)]
 pub(super) struct History {
     pub(super) state: State,
-    /// The commits that the file may lack after a power cut, oldest first. They stay while it has a
-    /// problem, however many come: all members may have one, while a device goes on committing.
+    /// The commits that the file may lack after a power cut, oldest first. They stay while it has
+    /// a problem, however many come: all members may have one, while a device goes on committing.
     pub(super) unsynced: Vec<Commit>,
     upload: Option<Upload>,
     /// Why the file is not in `state`.
@@ -56,8 +62,10 @@ struct Upload {
     pages: u64,
     first_index: u64,
     extended: Instant,
-    /// The applied index at the last check, and its time.
-    checked: (u64, Instant),
+    /// When it was last checked for expiry.
+    checked: Instant,
+    /// The applied index then.
+    checked_index: u64,
     /// For how long other entries have come since the last chunk.
     idle: Duration,
 }
@@ -65,42 +73,45 @@ struct Upload {
 impl History {
     /// Adds the next change. Returns whether it replaces or drops an existing database.
     pub(super) fn record(&mut self, part: Part, change: &Change) -> bool {
-        let state = State { index: part.0, ..change.result() };
+        let state = State { index: part.index, ..change.result() };
+        // Any change of another commit ends an upload.
         let upload = self.upload.take().filter(|upload| upload.version == state.version);
-        let pages = upload.as_ref().map_or(0, |upload| upload.pages);
-        let (mut parts, first_index) =
-            upload.map_or((Vec::new(), part.0), |upload| (upload.parts, upload.first_index));
-        // A snapshot may have skipped the first chunks.
+        let earlier_pages = upload.as_ref().map_or(0, |upload| upload.pages);
+        let first_index = upload.as_ref().map_or(part.index, |upload| upload.first_index);
+        let mut parts = upload.map(|upload| upload.parts).unwrap_or_default();
         if parts.len() == change.chunks as usize {
-            parts.push(part)
+            parts.push(part);
         } else {
-            parts.clear()
+            // A snapshot has skipped the first chunks.
+            parts.clear();
         }
+
         if change.is_chunk {
-            let version = state.version;
-            let extended = env::now();
-            let idle = Duration::ZERO;
+            let now = env::now();
             self.upload = Some(Upload {
-                version,
+                version: state.version,
                 parts,
-                pages: pages + change.page_numbers().count() as u64,
+                pages: earlier_pages + change.page_numbers().count() as u64,
                 first_index,
-                extended,
-                checked: (part.0, extended),
-                idle,
+                extended: now,
+                checked: now,
+                checked_index: part.index,
+                idle: Duration::ZERO,
             });
             return false;
         }
-        let version = change.base_version;
-        let checksum = change.base_checksum;
-        let base = Position { index: part.0 - 1, version, checksum };
+        let base = Position {
+            index: part.index - 1,
+            version: change.base_version,
+            checksum: change.base_checksum,
+        };
         let discards_data = change.discards_data();
         self.push(Commit { base, state, parts, discards_data, first_index: Some(first_index) });
-        state.is_independent() && version != 0
+        state.is_independent() && base.version != 0
     }
 
-    /// Goes to `state` without its commits, and returns whether that is a change. The file is known to
-    /// be durable up to the log index `synced`.
+    /// Goes to `state` without its commits, and returns whether that is a change. The file is known
+    /// to be durable up to the log index `synced`.
     pub(super) fn skip_to(&mut self, state: State, synced: u64) -> bool {
         let before = self.state;
         if state == before {
@@ -110,11 +121,9 @@ impl History {
             self.state = state;
         } else {
             let index = if state.exists() { state.index } else { synced.max(before.index + 1) };
-            let base = before.position();
-            let state = State { index, ..state };
             self.push(Commit {
-                base,
-                state,
+                base: before.position(),
+                state: State { index, ..state },
                 parts: Vec::new(),
                 discards_data: false,
                 first_index: None,
@@ -128,6 +137,18 @@ impl History {
         self.unsynced.push(commit);
     }
 
+    /// The commits that a file at `position` lacks. Without a position, that may be all.
+    pub(super) fn commits_after(&self, position: Option<Position>) -> &[Commit] {
+        let Some(position) = position else { return &self.unsynced };
+        let present = self.unsynced.partition_point(|commit| commit.state.index <= position.index);
+        &self.unsynced[present..]
+    }
+
+    /// Says that the file no longer needs the commits up to the log index `index`.
+    pub(super) fn set_synced(&mut self, index: u64) {
+        self.unsynced.retain(|commit| commit.state.index > index);
+    }
+
     /// Records the outcome of an attempt to use the file. Returns whether it had a problem before.
     pub(super) fn set_problem(&mut self, problem: Option<Error>) -> bool {
         self.disk_fault_since = match &problem {
@@ -137,7 +158,7 @@ impl History {
         std::mem::replace(&mut self.problem, problem).is_some()
     }
 
-    /// See `Store::has_bad_sector`.
+    /// See `Replicas::has_bad_sector`.
     pub(super) fn has_bad_sector(&self) -> bool {
         let is_lasting = |since| env::since(since) >= BAD_SECTOR_TIME;
         self.state.exists() && self.disk_fault_since.is_some_and(is_lasting)
@@ -145,8 +166,10 @@ impl History {
 
     /// See `Store::chunks`.
     pub(super) fn chunks(&self, version: u64, max_age: Duration) -> u32 {
-        let is_wanted = |it: &&Upload| it.version == version && env::since(it.extended) < max_age;
-        self.upload.as_ref().filter(is_wanted).map_or(0, |upload| upload.parts.len() as u32)
+        match self.upload_of(version) {
+            Some(upload) if env::since(upload.extended) < max_age => upload.parts.len() as u32,
+            _ => 0,
+        }
     }
 
     /// The number of pages in the chunks of the commit that has not come yet.
@@ -156,23 +179,26 @@ impl History {
 
     /// Where the log has the chunks of the commit `version`.
     pub(super) fn chunk_parts(&self, version: u64) -> Vec<Part> {
-        self.upload
-            .iter()
-            .filter(|it| it.version == version)
-            .flat_map(|it| it.parts.clone())
-            .collect()
+        self.upload_of(version).map(|upload| upload.parts.clone()).unwrap_or_default()
     }
 
-    /// Forgets the chunks of a commit that has made no progress while the log, now at `applied`, has. A
-    /// node that was cut off keeps them, since it may be the only one that has them when the commit comes.
+    fn upload_of(&self, version: u64) -> Option<&Upload> {
+        self.upload.as_ref().filter(|upload| upload.version == version)
+    }
+
+    /// Forgets the chunks of a commit that has made no progress while the log, now at `applied`,
+    /// has. A node that was cut off keeps them, since it may be the only one that has them when the
+    /// commit comes.
     pub(super) fn expire_upload(&mut self, applied: u64) {
-        self.upload.take_if(|upload| {
-            let (index, at) = std::mem::replace(&mut upload.checked, (applied, env::now()));
-            if index < applied {
-                upload.idle += env::since(at).min(MAX_CHECK_INTERVAL);
-            }
-            upload.idle >= UPLOAD_TIME
-        });
+        let Some(upload) = &mut self.upload else { return };
+        if upload.checked_index < applied {
+            upload.idle += env::since(upload.checked).min(MAX_CHECK_INTERVAL);
+        }
+        upload.checked = env::now();
+        upload.checked_index = applied;
+        if upload.idle >= UPLOAD_TIME {
+            self.upload = None;
+        }
     }
 
     /// The first log index that the file may still need.
@@ -183,7 +209,8 @@ impl History {
 
     /// Whether the last commit can be applied without a repair.
     pub(super) fn may_be_updated(&self) -> bool {
-        self.problem.is_none() || self.unsynced.last().is_some_and(|it| it.state.is_independent())
+        self.problem.is_none()
+            || self.unsynced.last().is_some_and(|last| last.state.is_independent())
     }
 
     /// Whether forgetting this history loses nothing.
@@ -212,7 +239,7 @@ mod tests {
                 ..State::default()
             };
             let change = Change { state: Some(state), base_version: index, ..Change::default() };
-            history.record((index, 0), &change);
+            history.record(Part { index, slot: 0 }, &change);
         }
         assert_eq!(history.first_needed(), Some(1));
         assert_eq!(history.unsynced.len(), 100);
@@ -224,9 +251,12 @@ mod tests {
             Some(State { id: 1, version: 2, page_size: 4096, page_count: 9, ..State::default() });
         let last = Change { state, base_version: 1, chunks: 4, ..Change::default() };
         let mut history = History::default();
-        history.record((7, 0), &Change { is_chunk: true, chunks: 3, ..last.clone() });
+        history.record(
+            Part { index: 7, slot: 0 },
+            &Change { is_chunk: true, chunks: 3, ..last.clone() },
+        );
         assert_eq!(history.first_needed(), Some(7));
-        history.record((8, 0), &last);
+        history.record(Part { index: 8, slot: 0 }, &last);
         assert_eq!(history.first_needed(), Some(7));
     }
 }

@@ -8,7 +8,8 @@ use std::path::Path;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::host::system::FileExt;
 
-use super::{Store, unavailable};
+use super::Store;
+use super::errors::unavailable;
 use crate::delta::Delta;
 use crate::error::Error;
 use crate::file::at;
@@ -45,8 +46,9 @@ struct Version<'a> {
 }
 
 impl Store {
-    /// Calls `each` for each of `changes`, with the pages before and after it and the numbers of those
-    /// that it writes. The changes must continue the applied state, and the log must have their chunks.
+    /// Calls `each` for each of `changes`, with the pages before and after it and the numbers of
+    /// those that it writes. The changes must continue the applied state, and the log must have
+    /// their chunks.
     ///
     /// # Errors
     /// `Unavailable` for a fault of this node, even if `each` has seen it first. Otherwise the inner
@@ -55,7 +57,7 @@ impl Store {
         &self,
         name: &str,
         changes: &[Change],
-        mut each: impl FnMut(&mut dyn Pages, &mut dyn Pages, &BTreeSet<u32>) -> Result<()>,
+        each: impl FnMut(&mut dyn Pages, &mut dyn Pages, &BTreeSet<u32>) -> Result<()>,
     ) -> Result<Result<()>> {
         let local = |error: quorumlite_base::error::Error| {
             unavailable(&format!("the leader cannot read the database: {}", error.message()))
@@ -65,73 +67,89 @@ impl Store {
         if changes.first().is_some_and(|first| first.base_version != state.version) {
             return Err(unavailable("the leader's file of the database is behind: retry later"));
         }
-        let memory = Vec::new();
-        let dir = self.places.dir();
-        let sources =
-            RefCell::new(Sources { file, memory, spilled: None, len: 0, dir, fault: None });
-        let mut run = || {
-            let mut old = Version::of(&sources, state, state.exists())?;
-            for change in changes {
-                let (mut new, mut written) = self.advance(&old, change)?;
-                let kept = if change.result().is_independent() { 0 } else { new.shape.page_count };
-                written.extend(kept + 1..=old.shape.page_count);
-                if let Err(error) = each(&mut old, &mut new, &written) {
-                    return Ok(Err(error));
-                }
-                old = new;
-            }
-            Ok(Ok(()))
-        };
-        let result = run();
-        let fault = sources.borrow_mut().fault.take();
-        if fault.as_ref().is_some_and(|fault| fault.code() == ErrorCode::CorruptionPages) {
+        let sources = RefCell::new(Sources {
+            file,
+            memory: Vec::new(),
+            spilled: None,
+            len: 0,
+            dir: self.places.dir(),
+            fault: None,
+        });
+        let result = Version::of(&sources, state, state.exists())
+            .and_then(|first| self.visit_versions(first, changes, each));
+        let Some(fault) = sources.borrow_mut().fault.take() else { return result.map_err(local) };
+        if fault.code() == ErrorCode::CorruptionPages {
+            // The snapshot would keep the verification from emptying the WAL.
             sources.borrow_mut().file = None;
-            _ = self.verify(name);
+            _ = self.replicas.verify(name);
         }
-        fault.map_or(result, Err).map_err(local)
+        Err(local(fault))
     }
 
-    /// The version after `change`, and the pages that it writes.
+    /// The inner result is that of `each`.
+    fn visit_versions(
+        &self,
+        mut old: Version<'_>,
+        changes: &[Change],
+        mut each: impl FnMut(&mut dyn Pages, &mut dyn Pages, &BTreeSet<u32>) -> Result<()>,
+    ) -> Result<Result<()>> {
+        for change in changes {
+            let mut written = BTreeSet::new();
+            let mut new = self.advance(&old, change, &mut written)?;
+            // The pages that a commit discards count as written.
+            let kept = if change.result().is_independent() { 0 } else { new.shape.page_count };
+            written.extend(kept + 1..=old.shape.page_count);
+            if let Err(error) = each(&mut old, &mut new, &written) {
+                return Ok(Err(error));
+            }
+            old = new;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Returns the version after `change`, and adds the pages that it writes to `written`.
     fn advance<'a>(
         &self,
         old: &Version<'a>,
         change: &Change,
-    ) -> Result<(Version<'a>, BTreeSet<u32>)> {
+        written: &mut BTreeSet<u32>,
+    ) -> Result<Version<'a>> {
         let state = change.result();
-        let mut written = BTreeSet::new();
         let mut new = if state.is_independent() {
             Version::of(old.sources, state, false)?
         } else {
             Version { shape: state.shape(), checksum: state.checksum, ..old.clone() }
         };
         if !state.exists() {
-            return Ok((new, written));
+            return Ok(new);
         }
         new.pages_in_file = new.pages_in_file.min(state.page_count);
         new.changed.split_off(&(state.page_count + 1));
-        let parts = self.database(&change.database).history.lock().chunk_parts(state.version);
+        let database = self.catalog.database(&change.database);
+        let parts = database.history.lock().chunk_parts(state.version);
         if parts.len() != change.chunks as usize {
             return Err(unavailable("the chunks of the commit have expired"));
         }
-        for (index, slot) in parts {
-            let changes = (self.read_entry)(index)?;
-            new.apply(changes.get(slot).ok_or(Error::Malformed)?, &mut written)?;
+        for part in parts {
+            let changes = self.entries.read(part.index)?;
+            new.apply(changes.get(part.slot).ok_or(Error::Malformed)?, written)?;
         }
-        new.apply(change, &mut written).map(|()| (new, written))
+        new.apply(change, written)?;
+        Ok(new)
     }
 }
 
 impl<'a> Version<'a> {
-    /// The file if it `has_pages`, and otherwise an empty database that has grown to the size in `state`.
+    /// The file if it `has_pages`, and otherwise an empty database that has grown to the size in
+    /// `state`.
     fn of(sources: &'a RefCell<Sources<'a>>, state: State, has_pages: bool) -> Result<Version<'a>> {
         let shape = if state.exists() { state.shape() } else { ABSENT };
-        let checksum = state.checksum;
-        let pages_in_file = shape.page_count * u32::from(has_pages);
+        let pages_in_file = if has_pages { shape.page_count } else { 0 };
         let mut changed = BTreeMap::new();
         if !has_pages {
             changed.insert(1, sources.borrow_mut().add(&empty_database(shape.page_size))?);
         }
-        Ok(Version { sources, shape, checksum, pages_in_file, changed })
+        Ok(Version { sources, shape, checksum: state.checksum, pages_in_file, changed })
     }
 
     fn apply(&mut self, change: &Change, written: &mut BTreeSet<u32>) -> Result<()> {
@@ -196,9 +214,11 @@ impl Sources<'_> {
     }
 
     fn read(&self, offset: u64, page: &mut [u8]) -> crate::Result<()> {
-        match self.spilled.as_ref().filter(|_| offset >= self.memory.len() as u64) {
-            Some(file) => file.read_exact_at(page, offset).map_err(at(self.dir))?,
-            None => page.copy_from_slice(&self.memory[offset as usize..][..page.len()]),
+        match &self.spilled {
+            Some(file) if offset >= self.memory.len() as u64 => {
+                file.read_exact_at(page, offset).map_err(at(self.dir))?
+            }
+            _ => page.copy_from_slice(&self.memory[offset as usize..][..page.len()]),
         }
         Ok(())
     }

@@ -152,11 +152,10 @@ impl Writer {
         self.has_failed_sync
     }
 
-    /// Whether the database file, and whether its WAL and index, are still those that were opened.
-    pub(crate) fn is_in_place(&self) -> (bool, bool) {
-        let is_in_place = |file: &TrackedPath| file.check().is_ok();
-        let (database, others) = self.tracked.split_at(1);
-        (database.iter().all(is_in_place), others.iter().all(is_in_place))
+    /// Whether the database file, its checksums, its WAL and its index are still those that were
+    /// opened.
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.check_paths().is_ok()
     }
 
     /// The database file as this writer has left it, unless a checkpoint has failed.

@@ -1,7 +1,7 @@
 //! A file that has missed commits catches up in little space, and is not taken for a current one.
 
 use quorumlite_pages::proto::{Change, State};
-use quorumlite_pages::store::{Difference, Entry, Store};
+use quorumlite_pages::store::{Difference, Entry, LogIndexes, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Pages, Writer};
 
 use crate::history::Image;
@@ -49,14 +49,14 @@ fn after_a_restart_a_file_that_lacks_commits_is_never_taken_for_the_applications
     // The log has one more commit, which cannot be applied to the file.
     let index = base.index + 1;
     let missed = State { version: 7, checksum: 7, index, ..base };
-    let indexes = (base.index, index, index);
+    let indexes = LogIndexes { purged: base.index, applied: index, logged: index };
     let catalog = vec![(MAIN.to_owned(), missed)];
     let store = Store::open(places, catalog, indexes, Box::new(|_| Ok(Vec::new()))).unwrap();
-    store.find_suspects(std::time::Duration::ZERO, true);
+    store.watcher().find_suspects(std::time::Duration::ZERO, true);
 
     // The checkpoint of an interrupted replay changes the time, too.
     let file = std::fs::File::options().write(true).open(store.places().paths(MAIN).database);
     file.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     store.inspect(MAIN).unwrap_err();
-    assert_eq!(store.examine(MAIN).unwrap().difference, Difference::Damaged);
+    assert_eq!(store.watcher().examine(MAIN).unwrap().difference, Difference::Damaged);
 }

@@ -1,7 +1,7 @@
 //! What a power cut has left of a dropped database is not taken for a new one.
 
 use quorumlite_pages::proto::State;
-use quorumlite_pages::store::{Found, Store};
+use quorumlite_pages::store::{Found, LogIndexes, Store};
 use quorumlite_pages::{ChangeEncoder, FOLDER, Places, Shape, Writer};
 use tempfile::TempDir;
 
@@ -13,14 +13,15 @@ fn open_after_power_cut() -> (Store, TempDir) {
     let places = Places::load(dir.path()).unwrap();
     std::fs::create_dir(dir.path().join(FOLDER)).unwrap();
     Writer::create(&places.paths(NAME), 4096).unwrap();
-    let store = Store::open(places, Vec::new(), (0, 0, 0), Box::new(|_| Ok(Vec::new())));
+    let store =
+        Store::open(places, Vec::new(), LogIndexes::default(), Box::new(|_| Ok(Vec::new())));
     (store.unwrap(), dir)
 }
 
 fn assert_absent(store: &Store) {
     let found = store.inspect(NAME).unwrap();
     assert!(matches!(&found, Found::Ready(opened) if opened.id == 0), "{found:?}");
-    assert_eq!(store.kept_files(), []);
+    assert_eq!(store.kept().list(), []);
 }
 
 fn apply_creation_and_drop(store: &Store) {
@@ -49,7 +50,7 @@ fn a_replayed_drop_leaves_the_file_that_the_application_has_put_there_since() {
 
     apply_creation_and_drop(&store);
     assert!(matches!(store.inspect(NAME), Ok(Found::New)));
-    assert_eq!(store.kept_files(), []);
+    assert_eq!(store.kept().list(), []);
 }
 
 #[test]
@@ -57,6 +58,6 @@ fn a_snapshot_skips_the_creation_and_the_drop() {
     let (store, _dir) = open_after_power_cut();
     store.reset(Vec::new(), 2);
     assert!(matches!(store.inspect(NAME), Ok(Found::New)));
-    store.drop_leftover(NAME).unwrap();
+    store.repair().drop_leftover(NAME).unwrap();
     assert_absent(&store);
 }

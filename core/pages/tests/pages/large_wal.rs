@@ -11,22 +11,22 @@ fn a_pause_ends_as_soon_as_the_readers_have() {
     let (store, _dir) = open();
     let reader = store.snapshot(MAIN).unwrap();
     write(&store, 17);
-    assert!(store.rewind_or_pause(MAIN).unwrap());
+    assert!(store.wals().rewind_or_pause(MAIN).unwrap());
     drop(reader);
-    assert!(!store.rewind_or_pause(MAIN).unwrap());
+    assert!(!store.wals().rewind_or_pause(MAIN).unwrap());
     store.sync();
-    assert_eq!(store.wal_bytes(), 0);
+    assert_eq!(store.wals().bytes(), 0);
 }
 
 #[test]
 fn a_reader_that_never_ends_causes_ever_fewer_pauses() {
     let (store, _dir) = open();
-    assert!(store.checkpoint(MAIN, true).unwrap());
+    assert!(store.wals().checkpoint(MAIN, true).unwrap());
     let _reader = store.snapshot(MAIN).unwrap();
     let mut paused_at = Vec::new();
     for mebibytes in 1..=35 {
         fill(&store, 3..259, mebibytes);
-        while store.rewind_or_pause(MAIN).unwrap() {
+        while store.wals().rewind_or_pause(MAIN).unwrap() {
             paused_at.push(mebibytes);
             std::thread::sleep(Duration::from_millis(20));
         }

@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::{Arc, Mutex};
 
 use quorumlite_pages::proto::{Change, State};
-use quorumlite_pages::store::{Difference, Entry, Store};
+use quorumlite_pages::store::{Difference, Entry, LogIndexes, Store};
 use quorumlite_pages::{ChangeEncoder, Pages, Paths, Places, Writer};
 use tempfile::TempDir;
 
@@ -62,7 +62,7 @@ impl Log {
         fs::create_dir_all(places.dir()).unwrap();
         let entries = self.entries.clone();
         let read = move |index| Ok(entries.lock().unwrap()[index as usize - 1].1.clone());
-        let indexes = (0, state.index, state.index);
+        let indexes = LogIndexes { purged: 0, applied: state.index, logged: state.index };
         Store::open(places, vec![(NAME.to_owned(), state)], indexes, Box::new(read)).unwrap()
     }
 
@@ -77,14 +77,14 @@ fn the_log_completes_a_partly_checkpointed_file_that_has_lost_its_wal() {
     let mut log = Log::new();
     let store = log.open(State::default());
     log.apply(&store);
-    assert!(store.checkpoint(NAME, true).unwrap());
+    assert!(store.wals().checkpoint(NAME, true).unwrap());
     log.commit(&[2, 3]);
     log.apply(&store);
     let snapshot = store.snapshot(NAME).unwrap();
     log.commit(&[3]);
     log.apply(&store);
     // The file gets page 2 of the first commit, but not page 3.
-    assert!(!store.checkpoint(NAME, false).unwrap());
+    assert!(!store.wals().checkpoint(NAME, false).unwrap());
     assert_eq!(store.sync(), log.state.index);
     drop((snapshot, store));
     check_restored_without_wal(&log);
@@ -107,11 +107,11 @@ fn check_restored_without_wal(log: &Log) {
 
     let store = log.open(log.state);
     store.inspect(NAME).unwrap_err();
-    let finding = store.examine(NAME).unwrap();
+    let finding = store.watcher().examine(NAME).unwrap();
     assert_eq!(finding.difference, Difference::Damaged);
-    assert!(store.restore(NAME, finding.file).unwrap());
+    assert!(store.repair().restore(NAME, finding.file).unwrap());
     assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == log.image);
-    assert_eq!(store.kept_files(), []);
+    assert_eq!(store.kept().list(), []);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_copy_has_the_commits_that_are_applied_together_with_the_drop_or_the_load() 
         let store = log.open(State::default());
         log.apply(&store);
 
-        let database = store.last_copy_of(NAME).unwrap();
+        let database = store.undo().last_copy_of(NAME).unwrap();
         let paths = Paths { database, checksums: log.dir.path().join("sums"), obstacle: None };
         assert!(Image::of(&mut Writer::open(&paths, None).unwrap()).unwrap() == last_version);
         assert_eq!(log.dir.path().join(NAME).exists(), !is_drop);
@@ -148,11 +148,13 @@ fn a_decision_about_one_file_does_not_affect_the_next() {
     };
     replace("first");
     store.inspect(NAME).unwrap_err();
-    let examined = store.examine(NAME).unwrap().file;
+    let examined = store.watcher().examine(NAME).unwrap().file;
     replace("second");
 
-    assert!(store.restore(NAME, examined).unwrap_err().retryable());
-    assert!(store.adopt(NAME, examined, |_| panic!(), |_| panic!()).unwrap_err().retryable());
+    assert!(store.repair().restore(NAME, examined).unwrap_err().retryable());
+    assert!(
+        store.adoption().adopt(NAME, examined, |_| panic!(), |_| panic!()).unwrap_err().retryable()
+    );
     assert_eq!(fs::read_to_string(&path).unwrap(), "second");
 }
 
@@ -165,6 +167,6 @@ fn a_file_that_was_overwritten_just_before_another_machine_drops_it_is_set_aside
     log.append(ChangeEncoder::drop(NAME, log.state).unwrap());
     log.apply(&store);
 
-    let (kept, _) = store.kept_files().pop().unwrap();
+    let (kept, _) = store.kept().list().pop().unwrap();
     assert_eq!(fs::read_to_string(kept).unwrap(), "other");
 }

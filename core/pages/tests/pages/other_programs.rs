@@ -280,7 +280,7 @@ fn closing_a_store_keeps_the_synced_commits_of_a_wal_that_was_removed() {
 fn a_file_whose_wal_was_removed_is_completed_and_an_older_snapshot_rejects_its_new_pages() {
     let (store, _dir) = crate::transfers::open();
     let path = store.places().paths(MAIN).database;
-    assert!(store.checkpoint(MAIN, true).unwrap());
+    assert!(store.wals().checkpoint(MAIN, true).unwrap());
     crate::transfers::write(&store, 1);
     let (mut snapshot, state) = store.snapshot(MAIN).unwrap().unwrap();
     crate::transfers::fill(&store, 300..301, 9);

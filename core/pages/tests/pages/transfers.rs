@@ -1,7 +1,7 @@
 //! The snapshots that a store keeps for other stores.
 
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
-use quorumlite_pages::store::{Examined, Store};
+use quorumlite_pages::store::{Examined, LogIndexes, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Places};
 use tempfile::TempDir;
 
@@ -11,8 +11,11 @@ pub fn open() -> (Store, TempDir) {
     let places = Places::load(dir.path()).unwrap();
     let sql = "PRAGMA journal_mode = WAL; CREATE TABLE t AS SELECT zeroblob(4 << 20)";
     rusqlite::Connection::open(places.paths(MAIN).database).unwrap().execute_batch(sql).unwrap();
-    let store = Store::open(places, Vec::new(), (0, 0, 0), Box::new(|_| Ok(Vec::new()))).unwrap();
+    let store =
+        Store::open(places, Vec::new(), LogIndexes::default(), Box::new(|_| Ok(Vec::new())))
+            .unwrap();
     store
+        .adoption()
         .adopt(
             MAIN,
             Examined::at(&store.places().paths(MAIN).database),
@@ -45,11 +48,14 @@ pub fn fill(store: &Store, pages: std::ops::Range<u32>, byte: u8) {
     let change = encoder.encode(Some(&mut reader), pages, read, |_| unreachable!("it is small"));
     drop(reader);
     store.apply(&[(base.index + 1, vec![change.unwrap()])], base.index + 1);
-    store.limit_wal(MAIN);
+    store.wals().limit(MAIN);
 }
 
 fn begin(store: &Store, device: Option<u64>) -> FetchResponse {
-    store.serve(&FetchRequest { database: MAIN.to_owned(), ..Default::default() }, device).unwrap()
+    store
+        .transfers()
+        .serve(&FetchRequest { database: MAIN.to_owned(), ..Default::default() }, device)
+        .unwrap()
 }
 
 fn continues(store: &Store, last: &FetchResponse, device: Option<u64>) -> bool {
@@ -59,7 +65,7 @@ fn continues(store: &Store, last: &FetchResponse, device: Option<u64>) -> bool {
         first_page: last.next_page,
         ..Default::default()
     };
-    store.serve(&request, device).is_ok()
+    store.transfers().serve(&request, device).is_ok()
 }
 
 #[test]
@@ -82,5 +88,5 @@ fn a_device_holds_back_the_wal_only_up_to_a_limit() {
     assert!(continues(&store, &early, Some(1)));
     write(&store, 120);
     assert!(!continues(&store, &late, Some(1)));
-    assert!(store.checkpoint(MAIN, true).unwrap());
+    assert!(store.wals().checkpoint(MAIN, true).unwrap());
 }

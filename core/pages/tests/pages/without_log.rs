@@ -1,7 +1,7 @@
 //! The store of a device with a token, which cannot read an entry again after it has applied it.
 
 use quorumlite_base::error::{Error, ErrorCode};
-use quorumlite_pages::store::{Entry, Store};
+use quorumlite_pages::store::{Entry, LogIndexes, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Places};
 use tempfile::TempDir;
 
@@ -14,8 +14,10 @@ fn no_log() -> Error {
 fn copy_of(member: &Store) -> (Store, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let places = Places::load(dir.path()).unwrap();
-    let device = Store::open(places, Vec::new(), (0, 0, 0), Box::new(|_| Err(no_log()))).unwrap();
-    device.fetch(MAIN, 0, |request| member.serve(&request, None)).unwrap();
+    let device =
+        Store::open(places, Vec::new(), LogIndexes::default(), Box::new(|_| Err(no_log())))
+            .unwrap();
+    device.transfers().fetch(MAIN, 0, |request| member.transfers().serve(&request, None)).unwrap();
     device.reset(member.catalog(), member.applied());
     (device, dir)
 }
@@ -52,16 +54,17 @@ fn another_thread_can_use_the_file_while_entries_are_applied() {
 fn a_commit_that_came_during_a_transfer_is_fetched_without_the_other_pages() {
     let (member, _dir) = transfers::open();
     let (device, _dir) = copy_of(&member);
-    let interrupted = device.fetch(MAIN, 0, |_| {
+    let interrupted = device.transfers().fetch(MAIN, 0, |_| {
         let entry = commit(&member);
         device.apply(std::slice::from_ref(&entry), entry.0);
         Err(Error::closed())
     });
     assert!(interrupted.is_err() && !device.problems().is_empty());
     let mut fetched = Vec::new();
-    let call =
-        |request| member.serve(&request, None).inspect(|it| fetched.extend(it.numbers.clone()));
-    device.fetch(MAIN, 0, call).unwrap();
-    assert_eq!((fetched.len(), device.kept_files().len()), (1, 0));
+    let call = |request| {
+        member.transfers().serve(&request, None).inspect(|it| fetched.extend(it.numbers.clone()))
+    };
+    device.transfers().fetch(MAIN, 0, call).unwrap();
+    assert_eq!((fetched.len(), device.kept().list().len()), (1, 0));
     assert_eq!(device.snapshot(MAIN).unwrap().unwrap().1, member.state(MAIN));
 }

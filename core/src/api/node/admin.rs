@@ -83,7 +83,7 @@ async fn answer(
                 consensus.database().flush()?;
                 store.sync();
                 for (name, _) in &store.catalog() {
-                    store.checkpoint(name, false)?;
+                    store.wals().checkpoint(name, false)?;
                 }
                 Ok(None)
             })

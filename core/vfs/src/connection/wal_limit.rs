@@ -1,4 +1,5 @@
-//! How a writer lets the node rewind the real WAL. The node's part is in `pages/store/large_wal.rs`.
+//! How a writer lets the node rewind the real WAL. The node's part is in
+//! `pages/store/wals/readers.rs`.
 //!
 //! A writer never waits here with this database's write lock, which other machines may want, nor with a
 //! snapshot that is itself in the way. A failure only leaves the WAL larger, so the transaction continues.

@@ -38,11 +38,11 @@ impl Databases {
         if current.is_some() {
             // A commit that another task has begun needs the fence until it ends.
             drop(self.files.committing.write().await);
-            self.on_store(|store| store.report_written(Duration::ZERO)).await?;
+            self.on_store(|store| store.written().report(Duration::ZERO)).await?;
         }
         let next = Some(request).filter(|request| request.runner() != Runner::None);
         if next.is_some() && self.runners.borrow().is_empty() {
-            self.on_store(Store::forget_recent_changes).await?;
+            self.on_store(|store| store.watcher().forget_recent_changes()).await?;
         }
         // `run` watches this folder.
         self.on_store(Store::note_use).await?;
@@ -83,11 +83,11 @@ impl Databases {
         if !self.replica.has_only_copy() && !self.replica.is_dial_out() {
             self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
             let set_aside = |store: &Store| {
-                let mut leftovers = store.find_new(store.places());
-                for (name, _) in store.disputes() {
+                let mut leftovers = store.watcher().find_new(store.places());
+                for (name, _) in store.undo().disputes() {
                     leftovers.remove(&name);
                 }
-                leftovers.iter().try_for_each(|name| store.set_aside_foreign(name))
+                leftovers.iter().try_for_each(|name| store.repair().set_aside_foreign(name))
             };
             self.on_store(set_aside).await??;
         }
@@ -100,8 +100,9 @@ impl Databases {
         settle_time: Duration,
         includes_idle: bool,
     ) -> Result<()> {
-        let names =
-            self.on_store(move |store| store.find_suspects(settle_time, includes_idle)).await?;
+        let names = self
+            .on_store(move |store| store.watcher().find_suspects(settle_time, includes_idle))
+            .await?;
         let patience = if self.runners.borrow().is_empty() { CHECK_INTERVAL } else { self.timeout };
         for name in names {
             // The failure stays the database's problem.
@@ -112,18 +113,19 @@ impl Databases {
 
     /// Runs until it is dropped.
     pub(in crate::databases) async fn keep_checking(self: &Arc<Self>) {
-        _ = self.on_store(Store::find_kept_files).await;
+        _ = self.on_store(|store| store.kept().find_earlier()).await;
         let has_places = !self.store.places().is_empty();
         let mut next_scan = env::now();
         for round in 0_usize.. {
             self.pause(CHECK_INTERVAL).await;
-            let includes_idle = round.is_multiple_of(1 + self.store.len() / IDLE_PER_CHECK);
+            let includes_idle =
+                round.is_multiple_of(1 + self.store.known_databases() / IDLE_PER_CHECK);
             _ = self.check_files(SETTLE_TIME, includes_idle).await;
             if has_places && env::now() >= next_scan {
                 let begun = env::now();
                 let scan = |store: &Store| {
-                    store.report_written(TEMPORARY_TIME);
-                    store.find_new(store.places())
+                    store.written().report(TEMPORARY_TIME);
+                    store.watcher().find_new(store.places())
                 };
                 let names = self.on_store(scan).await.unwrap_or_default();
                 *self.files.unreplicated.lock() = names;

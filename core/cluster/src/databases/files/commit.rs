@@ -32,8 +32,8 @@ impl Databases {
         fence: Option<Fence>,
     ) -> Result<()> {
         self.commit_changes(ticket, fence, |store, name, send| {
-            store.save_previous(name);
-            store.accept_change(name);
+            store.adoption().save_previous(name);
+            store.adoption().accept_change(name);
             send(ChangeEncoder::drop(name, store.state(name))?)
         })
         .await
@@ -47,9 +47,9 @@ impl Databases {
         fence: Option<Fence>,
     ) -> Result<()> {
         self.commit_changes(ticket, fence, move |store, name, send| {
-            let checks = store.state(name).exists() || store.is_reused(name);
-            store.save_previous(name);
-            store.adopt(name, file, |path| prepare_plain_file(path, checks), send)
+            let checks = store.state(name).exists() || store.undo().is_reused(name);
+            store.adoption().save_previous(name);
+            store.adoption().adopt(name, file, |path| prepare_plain_file(path, checks), send)
         })
         .await
     }
@@ -70,14 +70,14 @@ impl Databases {
         let old_name = old.name.clone();
         self.commit_changes(new, fence, move |store, name, send| {
             // If two files were swapped, the one that loses its database now is adopted next.
-            if let Some(swapped) = store.new_name_of(name) {
-                store.complete_renamed(name, &swapped)?;
-                store.note_written(&store.places().paths(&swapped).database);
+            if let Some(swapped) = store.watcher().new_name_of(name) {
+                store.adoption().complete_renamed(name, &swapped)?;
+                store.written().note(&store.places().paths(&swapped).database);
             }
-            store.complete_renamed(&old_name, name)?;
-            store.accept_change(&old_name);
-            store.save_previous(name);
-            store.adopt(
+            store.adoption().complete_renamed(&old_name, name)?;
+            store.adoption().accept_change(&old_name);
+            store.adoption().save_previous(name);
+            store.adoption().adopt(
                 name,
                 file,
                 |_| Ok(true),
@@ -122,7 +122,7 @@ impl Databases {
         let ticket = self.lock_settled(&load.database, deadline).await?;
         let file = self.store.places().dir().join(load.path);
         self.commit_changes(&ticket, load.fence, move |store, name, send| {
-            store.load(name, &file, |path| prepare_plain_file(path, false), send)
+            store.adoption().load(name, &file, |path| prepare_plain_file(path, false), send)
         })
         .await?;
         Ok(self.locks.change(&ticket.name, |lock| lock.index))

@@ -1,4 +1,4 @@
-//! Makes all members refuse a name that one of them has found [reused](quorumlite_pages::store::Store::is_reused).
+//! Makes all members refuse a name that one of them has found [reused](quorumlite_pages::store::Undo::is_reused).
 //!
 //! A deployment can delete a database, put an old file in its place, and then stop the machine. The next
 //! machine has neither, so its application would start on an empty database. Each member therefore tells
@@ -30,7 +30,7 @@ impl Databases {
 
     /// Does nothing unless this member knows of a dispute.
     pub(super) async fn exchange_disputes(&self) -> Result<()> {
-        if self.store.disputes().is_empty() {
+        if self.store.undo().disputes().is_empty() {
             return Ok(());
         }
         let own = self.update_disputes(None).await?;
@@ -69,12 +69,12 @@ impl Databases {
     pub(crate) async fn update_disputes(&self, theirs: Option<Disputes>) -> Result<Disputes> {
         let node_id = self.replica.node_id().to_owned();
         let update = move |store: &Store| {
-            store.change_disputes(|all| {
+            store.undo().change_disputes(|all| {
                 if let Some(theirs) = theirs {
                     all.retain(|(_, member)| theirs.is_relayed || *member != theirs.node_id);
                     all.extend(theirs.names.into_iter().map(|name| (name, theirs.node_id.clone())));
                 }
-                all.retain(|(name, member)| *member != node_id || store.is_reused(name));
+                all.retain(|(name, member)| *member != node_id || store.undo().is_reused(name));
             })?;
             Ok(disputes_of(store, node_id))
         };
@@ -84,17 +84,18 @@ impl Databases {
     /// Begins a dispute about `name`, whose file is on this machine.
     pub(super) async fn dispute(&self, name: &str) -> Result<()> {
         let dispute = (name.to_owned(), self.replica.node_id().to_owned());
-        if self.store.disputes().contains(&dispute) {
+        if self.store.undo().disputes().contains(&dispute) {
             return Ok(());
         }
-        self.on_store(|store| store.change_disputes(|all| _ = all.insert(dispute))).await??;
+        self.on_store(|store| store.undo().change_disputes(|all| _ = all.insert(dispute)))
+            .await??;
         self.exchange_disputes().await
     }
 
     /// What the user must know if a member disputes `name`.
     pub(super) fn describe_dispute(&self, name: &str) -> Option<String> {
         let (_, member) =
-            self.store.disputes().into_iter().find(|(disputed, _)| disputed == name)?;
+            self.store.undo().disputes().into_iter().find(|(disputed, _)| disputed == name)?;
         Some(format!(
             "the database {name:?} was dropped, and another program's file then took its name \
              on {member}, so both are kept until you choose. To use that file, run `quorumlite adopt` \
@@ -105,7 +106,7 @@ impl Databases {
 
     /// How to undo the last drop of `name`.
     pub(super) fn way_back(&self, name: &str) -> String {
-        match self.store.last_copy_of(name) {
+        match self.store.undo().last_copy_of(name) {
             Some(copy) => format!("run: {}", self.store.places().load_command(&copy, name)),
             None => "follow the line about it in the logs of the machines".to_owned(),
         }
@@ -113,6 +114,6 @@ impl Databases {
 }
 
 fn disputes_of(store: &Store, node_id: String) -> Disputes {
-    let theirs = store.disputes().into_iter().filter(|(_, member)| *member == node_id);
+    let theirs = store.undo().disputes().into_iter().filter(|(_, member)| *member == node_id);
     Disputes { names: theirs.map(|(name, _)| name).collect(), node_id, is_relayed: false }
 }

@@ -86,10 +86,11 @@ impl Databases {
             let owned = name.to_owned();
             // A dial-out replica may be offline, and so cannot wait until it has caught up.
             let is_dial_out = self.replica.is_dial_out();
-            let open_as_applied = move |store: &Store| match store.open_during_fetch(&owned) {
-                None if is_dial_out => store.open_before_creation(&owned),
-                opened => opened,
-            };
+            let open_as_applied =
+                move |store: &Store| match store.replicas().open_during_fetch(&owned) {
+                    None if is_dial_out => store.replicas().open_before_creation(&owned),
+                    opened => opened,
+                };
             if let Some(opened) = self.on_store(open_as_applied).await? {
                 return Ok(Some(opened));
             }
@@ -98,7 +99,7 @@ impl Databases {
                 Ok(true) => return Err(quorumlite_pages::Error::Locked.into()),
                 Ok(false) if access == Access::Read => {
                     if !self.replica.has_only_copy() {
-                        self.store.report_read(name);
+                        self.store.written().report_read(name);
                     }
                     return Ok(None);
                 }

@@ -71,7 +71,7 @@ impl Databases {
         self.files.new_places.obstacle.lock().clone_from(&obstacle);
         if obstacle.is_none() {
             // This locks the files before the next regular check would.
-            self.on_store(|store| store.find_suspects(Duration::ZERO, true)).await?;
+            self.on_store(|store| store.watcher().find_suspects(Duration::ZERO, true)).await?;
         }
         Ok(obstacle.map(|obstacle| obstacle.reason))
     }
@@ -81,7 +81,7 @@ impl Databases {
         self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
         // A file that was just renamed is not new.
         self.check_files(Duration::ZERO, true).await?;
-        let names = self.on_store(|store| store.find_new(store.places())).await?;
+        let names = self.on_store(|store| store.watcher().find_new(store.places())).await?;
         self.announce_adoption(names.iter()).await?;
         for name in &names {
             self.adopt_new(name).await?;
@@ -296,7 +296,7 @@ impl NewPlaces {
         for OfferedFile { name, hash } in &request.adopted {
             let known = self.known_hash(name, &own.paths(name).database);
             if known.is_some_and(|known| known.is_empty() || Some(known) == *hash) {
-                store.note_duplicate(name);
+                store.kept().note_duplicate(name);
             }
         }
         let asked = own.with_keys(&request.places);
@@ -305,7 +305,7 @@ impl NewPlaces {
             let hash = request.hashed.binary_search(&name).ok().map(|_| self.hash(&name, &path));
             OfferedFile { name, hash }
         };
-        let files = store.find_new(&asked).into_iter().map(offer).collect();
+        let files = store.watcher().find_new(&asked).into_iter().map(offer).collect();
         let instance = runners.iter().find(|runner| runner.is_instance);
         let standing = if !markers::ran_last(own.dir()) {
             Standing::None

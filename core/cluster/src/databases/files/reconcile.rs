@@ -148,7 +148,7 @@ impl Databases {
     fn plan_blocking(&self, opened: &str, access: Option<Access>) -> Result<Option<Step>> {
         let mut found = self.store.inspect(opened);
         if let Ok(Found::New) = found {
-            self.store.drop_leftover(opened)?;
+            self.store.repair().drop_leftover(opened)?;
             found = self.store.inspect(opened);
         }
         if let Ok(Found::Ready(_)) = found {
@@ -161,15 +161,17 @@ impl Databases {
         let finding = match &found {
             Ok(Found::Ready(_)) => return Err(in_progress()),
             // Whatever is at the old path does not matter then.
-            Err(_) if self.store.new_name_of(&name).is_some() => self.store.examine(&name)?,
+            Err(_) if self.store.watcher().new_name_of(&name).is_some() => {
+                self.store.watcher().examine(&name)?
+            }
             Err(error) if error.kind() != ErrorKind::Corruption => {
-                if !self.store.has_bad_sector(&name) || self.replica.has_only_copy() {
+                if !self.store.replicas().has_bad_sector(&name) || self.replica.has_only_copy() {
                     return Err(error.clone());
                 }
                 let file = Examined::at(&self.store.places().paths(&name).database);
                 Finding { difference: Difference::Damaged, is_recent: false, file }
             }
-            _ => self.store.examine(&name)?,
+            _ => self.store.watcher().examine(&name)?,
         };
         // Someone who removes or moves the data directory too does not mean to change the database.
         self.replica.consensus.database().check_files()?;
@@ -190,12 +192,13 @@ impl Databases {
     /// If that was renamed onto a database that was itself renamed, as in a rotation, it is the last one.
     fn first_to_rename(&self, name: &str) -> String {
         let path = self.store.places().paths(name).database;
-        let mut current = self.store.old_name_of(&path).unwrap_or_else(|| name.to_owned());
+        let mut current =
+            self.store.watcher().old_name_of(&path).unwrap_or_else(|| name.to_owned());
         let mut visited = BTreeSet::from([current.clone()]);
-        while let Some(next) = self.store.new_name_of(&current)
+        while let Some(next) = self.store.watcher().new_name_of(&current)
             && visited.insert(next.clone())
             && self.store.inspect(&next).is_err()
-            && self.store.new_name_of(&next).is_some()
+            && self.store.watcher().new_name_of(&next).is_some()
         {
             current = next;
         }

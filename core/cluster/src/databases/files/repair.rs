@@ -27,7 +27,7 @@ impl Databases {
     ) -> Result<()> {
         let owned = name.to_owned();
         let Some(problem) = problem else {
-            return self.on_store(move |store| store.set_aside_foreign(&owned)).await?;
+            return self.on_store(move |store| store.repair().set_aside_foreign(&owned)).await?;
         };
         let findings = &self.replica.file_faults.findings;
         findings.send_if_modified(|findings| findings.damaged.insert(name.to_owned()));
@@ -37,13 +37,13 @@ impl Databases {
         let restore = move |store: &Store| {
             if let Some(new_name) = new_name {
                 // If this fails, the other nodes have the commits.
-                _ = store.complete_renamed(&owned, &new_name);
-                store.set_aside_foreign(&new_name)?;
+                _ = store.adoption().complete_renamed(&owned, &new_name);
+                store.repair().set_aside_foreign(&new_name)?;
             }
             if is_renamed {
                 examined = Examined::at(&store.places().paths(&owned).database);
             }
-            store.restore(&owned, examined)
+            store.repair().restore(&owned, examined)
         };
         if !self.on_store(restore).await?? {
             self.fetch(name, problem.clone()).await?;
@@ -122,7 +122,8 @@ impl Databases {
     pub(crate) async fn serve_pages(&self, body: Bytes, device: Option<u64>) -> Result<Bytes> {
         let request: FetchRequest = codec::decode(body, "a request for pages")?;
         self.replica.wait_applied(request.min_index, env::now() + CATCH_UP_TIMEOUT).await?;
-        let response = self.on_store(move |store| store.serve(&request, device)).await??;
+        let response =
+            self.on_store(move |store| store.transfers().serve(&request, device)).await??;
         Ok(codec::encode(&response))
     }
 }

@@ -29,7 +29,7 @@ impl Databases {
 
     /// See `Status::kept_files`.
     pub(crate) fn kept_files(&self) -> Vec<String> {
-        let kept = self.store.kept_files().into_iter();
+        let kept = self.store.kept().list().into_iter();
         kept.map(|(path, _)| path.display().to_string()).collect()
     }
 
@@ -41,22 +41,24 @@ impl Databases {
     }
 
     fn refusal(&self) -> Option<String> {
-        let dispute =
-            || self.store.disputes().iter().find_map(|(name, _)| self.describe_dispute(name));
+        let dispute = || {
+            self.store.undo().disputes().iter().find_map(|(name, _)| self.describe_dispute(name))
+        };
         self.replica.file_faults.refusal().or_else(dispute)
     }
 
     fn describe_problem(&self) -> Option<String> {
         let problems = self.store.problems();
         let (_, error) = problems.first()?;
-        let full = self.store.full_folder().map_or("", |_| " Its disk is full: free some space.");
+        let full =
+            self.store.places().full_folder().map_or("", |_| " Its disk is full: free some space.");
         let others = if problems.len() > 1 { " Other databases have problems too" } else { "" };
         Some(format!("{}.{full}{others}", error.message()))
     }
 
     fn describe_kept(&self) -> Option<String> {
-        let (path, name) = self.store.kept_files().pop()?;
-        Some(self.store.describe_kept(&path, &name))
+        let (path, name) = self.store.kept().list().pop()?;
+        Some(self.store.kept().describe(&path, &name))
     }
 
     fn describe_unplaced(&self) -> Option<String> {

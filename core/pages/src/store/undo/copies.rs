@@ -20,18 +20,18 @@ use quorumlite_base::host::disk::Space;
 use quorumlite_base::host::{files, system};
 use quorumlite_base::sync::Mutex;
 
-use super::FILES_TARGET;
-use super::replay::{create_folder, stamp_at};
 use crate::file::at;
 use crate::files::{Paths, remove, sync_folder};
 use crate::places::FOLDER;
+use crate::store::FILES_TARGET;
+use crate::store::disk::{create_folder, stamp_at};
 
 /// How long a copy is kept if there is space.
 const RETENTION: Duration = Duration::from_secs(3600);
 const NAME_FILE: &str = "name.quorumlite";
 const PARTIAL_FILE: &str = "partial.quorumlite";
 
-pub(super) struct Copies {
+pub(in crate::store) struct Copies {
     folder: PathBuf,
     /// Oldest first.
     records: Mutex<Vec<Record>>,
@@ -54,7 +54,7 @@ pub fn copies_folder(dir: &Path) -> PathBuf {
 }
 
 impl Copies {
-    pub(super) fn open(dir: &Path) -> Copies {
+    pub(in crate::store) fn open(dir: &Path) -> Copies {
         let folder = copies_folder(dir);
         let paths = files::list(&folder).unwrap_or_default();
         let mut records: Vec<_> = paths.into_iter().filter_map(Record::read).collect();
@@ -68,8 +68,8 @@ impl Copies {
 
     /// The version at which `name` was last dropped or replaced, unless it was renamed afterwards.
     pub(super) fn last_version_of(&self, name: &str) -> Option<u64> {
-        Some(self.records.lock().iter().rfind(|record| record.name == name)?.version)
-            .filter(|version| *version != 0)
+        let version = self.records.lock().iter().rfind(|record| record.name == name)?.version;
+        (version != 0).then_some(version)
     }
 
     /// The copy of a database at `version`.
@@ -98,8 +98,8 @@ impl Copies {
         let file = record.path.join(NAME_FILE);
         files::create(&file)
             .and_then(|mut new| new.write_all(name.as_bytes()))
-            .and_then(|()| files::sync(&file))
             .map_err(at(&file))?;
+        files::sync(&file).map_err(at(&file))?;
         Ok(record.copy())
     }
 
@@ -112,7 +112,8 @@ impl Copies {
         Ok(sync_folder(&folder)?)
     }
 
-    /// Lets `write` create and sync the copy of `name` at `version`, if there is room for its `bytes`.
+    /// Lets `write` create and sync the copy of `name` at `version`, if there is room for its
+    /// `bytes`.
     pub(super) fn write(
         &self,
         name: &str,
@@ -131,12 +132,18 @@ impl Copies {
 
     /// Removes files that cannot undo anything by themselves, and keeps them here if that is cheap.
     /// Returns where the last one is.
-    pub(super) fn retire(&self, paths: &Paths, suffixes: &[&str]) -> Result<Option<PathBuf>> {
+    pub(in crate::store) fn retire(
+        &self,
+        paths: &Paths,
+        suffixes: &[&str],
+    ) -> Result<Option<PathBuf>> {
         let mut last = None;
         let folder = self.add_record("", 0).map(|record| record.path);
         for suffix in suffixes {
             let path = paths.beside(suffix);
-            if let (Ok(folder), Some(_)) = (&folder, stamp_at(&path)) {
+            if let Ok(folder) = &folder
+                && stamp_at(&path).is_some()
+            {
                 let target = folder.join(format!("outdated{suffix}"));
                 // A WAL on another volume is small enough to be copied.
                 let copy = || !suffix.is_empty() && files::copy(&path, &target).is_ok();
@@ -148,8 +155,8 @@ impl Copies {
         Ok(last)
     }
 
-    /// Deletes the copies that are too old, and the oldest large ones if space is short. One stays if its
-    /// name and version are `needed`.
+    /// Deletes the copies that are too old, and the oldest large ones if space is short. One stays
+    /// if its name and version are `needed`.
     pub(super) fn expire(&self, needed: impl Fn(&str, u64) -> bool) {
         let _expiring = self.expiring.lock();
         let records = self.records.lock().clone();
@@ -164,9 +171,10 @@ impl Copies {
             let is_old = unix_time().abs_diff(record.time) >= RETENTION;
             let is_last = Some(&record.path) == newest.as_ref();
             let is_short =
-                |space: Space| space.free < min_free(space) || !is_last && total > space.free / 2;
+                |space: Space| space.free < min_free(space) || (!is_last && total > space.free / 2);
             let lacks_space = record.bytes > small && space.is_some_and(is_short);
-            if !is_old && !lacks_space || needed(&record.name, record.version) {
+            let has_expired = is_old || lacks_space;
+            if !has_expired || needed(&record.name, record.version) {
                 continue;
             }
             self.delete(&record, is_old);
@@ -247,10 +255,10 @@ fn size_of_data(record: &Path) -> u64 {
 }
 
 /// The bytes that the copies leave free in any case.
-pub(super) fn min_free(space: Space) -> u64 {
+pub(in crate::store) fn min_free(space: Space) -> u64 {
     4 * space.ballast()
 }
 
-pub(super) fn unix_time() -> Duration {
+pub(in crate::store) fn unix_time() -> Duration {
     env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
