@@ -126,17 +126,7 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
     }
     let mut head = [0; HEADER_LEN as usize];
     file.read_at(&mut head, 0).map_err(failed)?;
-    let header = Header::decode(&head).map_err(|error| match error {
-        HeaderError::Damaged => corruption(&path, 0, "its header is not valid"),
-        HeaderError::Version(version) => Error::new(
-            ErrorCode::FormatTooNew,
-            format!(
-                "the log file {path} has format {version}, but this version reads {}: open it \
-                 with the version of Quorumlite that wrote it, or a newer one",
-                format::VERSION
-            ),
-        ),
-    })?;
+    let header = Header::decode(&head).map_err(|error| describe_header_error(&path, error))?;
     if header.sequence != sequence {
         return Err(corruption(&path, 0, "its sequence number does not match its name"));
     }
@@ -145,15 +135,32 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
         return Err(corruption(&path, file_len.min(len), "the file is too short"));
     }
     let segment = Arc::new(Segment { header, file, path });
-    let mut bytes = vec![0; usize::try_from(len).map_err(|error| failed(io::Error::other(error)))?];
+    let len = usize::try_from(len).map_err(|error| failed(io::Error::other(error)))?;
+    let mut bytes = vec![0; len];
     segment.file.read_at(&mut bytes, 0).map_err(failed)?;
 
     let mut scan = Scan { segment, found: Vec::new(), first_needed: header.first_needed, end: 0 };
-    let synced = scan.read_frames(&bytes, end.is_some())?;
-    if end.is_none() {
+    // A segment was synced before the next one was created.
+    let all_synced = end.is_some();
+    let synced = scan.read_frames(&bytes, all_synced)?;
+    if !all_synced {
         scan.make_durable(&bytes, synced).map_err(failed)?;
     }
     Ok(scan)
+}
+
+fn describe_header_error(path: &str, error: HeaderError) -> Error {
+    match error {
+        HeaderError::Damaged => corruption(path, 0, "its header is not valid"),
+        HeaderError::Version(version) => Error::new(
+            ErrorCode::FormatTooNew,
+            format!(
+                "the log file {path} has format {version}, but this version reads {}: open it \
+                 with the version of Quorumlite that wrote it, or a newer one",
+                format::VERSION
+            ),
+        ),
+    }
 }
 
 impl Scan {
@@ -180,13 +187,15 @@ impl Scan {
             offset += head.frame_len();
         }
         self.end = offset;
-        if all_synced && offset != len || offset < synced {
+        let has_lost_synced_frame = offset < synced || (all_synced && offset != len);
+        if has_lost_synced_frame {
             return Err(corruption(
                 &self.segment.path,
                 offset,
                 "a frame that was synced is not valid",
             ));
         }
+        // The invalid frame is a torn write, unless one after it shows that it had been synced.
         if !all_synced
             && !InjectedBug::TruncateDamagedLog.is_active()
             && let Some(proof) = format::proof_of_sync(binding, bytes, offset + 8, offset)
@@ -199,8 +208,9 @@ impl Scan {
 
     /// Zeroes everything after the newest segment's last frame and syncs the segment.
     ///
-    /// If the process was killed before a sync, the data may exist only in the page cache. After a failed
-    /// sync those pages may even be marked clean, so frames not known to be synced are rewritten.
+    /// If the process was killed before a sync, the data may exist only in the page cache. After a
+    /// failed sync those pages may even be marked clean, so frames not known to be synced are
+    /// rewritten.
     ///
     /// Those frames may have been acknowledged, so this assumes that a power cut cannot corrupt a
     /// sector that is rewritten with identical bytes. Appends assume the same for the sector in
@@ -294,8 +304,10 @@ fn replay(scans: Vec<Scan>) -> Result<Recovered, Error> {
     let Some((active, end, closed_cleanly)) = newest else {
         return Err(corruption("", 0, "no segment is left"));
     };
-    let expected = state.purged.map(|purged| purged.index.saturating_add(1));
-    if index.first().is_some() && expected.is_some_and(|expected| index.first() != Some(expected)) {
+    if let Some(purged) = state.purged
+        && let Some(first) = index.first()
+        && first != purged.index.saturating_add(1)
+    {
         return Err(corruption(&active.path, 0, "records before its first one are missing"));
     }
     Ok(Recovered { index, state, segments, active, end, closed_cleanly, last_indexes })

@@ -74,6 +74,15 @@ pub(super) struct Batch {
     pub damaged: Option<u64>,
 }
 
+/// Where the writer has put a record.
+pub(super) struct Placement {
+    pub index: u64,
+    /// Tells the record from a later one with its index, after a truncation.
+    pub ticket: u64,
+    pub segment: u64,
+    pub offset: u32,
+}
+
 /// The callers' view of the log, which includes unwritten changes.
 pub(super) struct Core {
     pub index: Index,
@@ -154,7 +163,9 @@ impl Core {
                 purged.index
             )));
         }
-        if self.index.last().map(|last| last.index) <= index {
+        let has_later_records =
+            self.index.last().is_some_and(|last| index.is_none_or(|index| last.index > index));
+        if !has_later_records {
             return Ok(Work::Nothing);
         }
         self.index.truncate_after(index);
@@ -196,12 +207,16 @@ impl Shared {
             closing: false,
             next_ticket: 0,
         };
-        let syncs = Histogram::default();
-        let (has_failed, last_sync) = Default::default();
-        let core = Mutex::new(core);
-        let wake = Condvar::new();
-        let stall = Mutex::new(StallMeter::new(env::now()));
-        Shared { core, has_failed, wake, options, dir, syncs, last_sync, stall }
+        Shared {
+            core: Mutex::new(core),
+            has_failed: AtomicBool::new(false),
+            wake: Condvar::new(),
+            options,
+            dir,
+            syncs: Histogram::default(),
+            last_sync: AtomicU64::new(0),
+            stall: Mutex::new(StallMeter::new(env::now())),
+        }
     }
 
     /// Records the duration of a sync.
@@ -215,7 +230,10 @@ impl Shared {
     }
 
     pub(super) fn error(&self) -> Option<Error> {
-        self.has_failed.load(Ordering::Acquire).then(|| self.core.lock().error.clone())?
+        if !self.has_failed.load(Ordering::Acquire) {
+            return None;
+        }
+        self.core.lock().error.clone()
     }
 
     /// Atomically makes a change visible and queues it for the writer.
@@ -224,7 +242,9 @@ impl Shared {
         done: Done,
         change: impl FnOnce(&mut Core) -> io::Result<Work>,
     ) -> io::Result<()> {
-        self.queue(done, change).map(|()| self.wake_writer())
+        self.queue(done, change)?;
+        self.wake_writer();
+        Ok(())
     }
 
     pub(super) fn wake_writer(&self) {
@@ -258,7 +278,8 @@ impl Shared {
         core.committed = Some(committed);
         if core.committed_since.is_none() {
             core.committed_since = Some(env::now());
-            // Do not wake a writer that is in a timed wait: that costs as much as a sync on a fast disk.
+            // Do not wake a writer that is in a timed wait: that costs as much as a sync on a fast
+            // disk.
             if core.asleep {
                 drop(core);
                 self.wake.notify_one();
@@ -326,7 +347,7 @@ impl Shared {
                 && error.kind() == io::ErrorKind::InvalidData
             {
                 let mut core = self.core.lock();
-                if core.damaged < Some(segment.header.sequence) {
+                if core.damaged.is_none_or(|known| known < segment.header.sequence) {
                     core.damaged = Some(segment.header.sequence);
                     tracing::error!(%error, "the log must be purged past a damaged segment");
                 }
@@ -368,7 +389,8 @@ impl Shared {
     /// Takes all pending work.
     pub(super) fn take_batch(&self) -> Batch {
         let mut core = self.core.lock();
-        let committed = core.committed_since.take().and_then(|_| core.committed.clone());
+        let has_new_committed = core.committed_since.take().is_some();
+        let committed = if has_new_committed { core.committed.clone() } else { None };
         Batch {
             operations: std::mem::take(&mut core.queue),
             committed,
@@ -378,10 +400,10 @@ impl Shared {
         }
     }
 
-    /// Records the locations of written records: index, ticket, segment, offset.
-    pub(super) fn set_location(&self, placed: &mut Vec<(u64, u64, u64, u32)>) {
+    /// Records the locations of written records, and empties `placed`.
+    pub(super) fn set_locations(&self, placed: &mut Vec<Placement>) {
         let mut core = self.core.lock();
-        for (index, ticket, segment, offset) in placed.drain(..) {
+        for Placement { index, ticket, segment, offset } in placed.drain(..) {
             core.index.set_location(index, ticket, segment, offset);
         }
         self.evict(&mut core);

@@ -19,7 +19,7 @@ use crate::format::{FRAME_HEAD_LEN, Kind, encode_frame, frame_len};
 use crate::preallocation::{Preallocation, temp_name};
 use crate::recovery::Recovered;
 use crate::segment::{FIRST_SEGMENT_BYTES, Segment, file_name};
-use crate::shared::{Batch, Shared, Work, copy};
+use crate::shared::{Batch, Operation, Placement, Shared, Work, copy};
 use crate::state::{HardState, pair, purge_body, truncate_body};
 use crate::storage::Storage;
 use crate::{Done, LogOptions, LogPosition, Record};
@@ -31,13 +31,14 @@ const SMALL_SEGMENT_BYTES: u64 = 64 << 10;
 /// The buffer is written out at this size, even in the middle of a batch.
 const BUFFER_BYTES: usize = 4 << 20;
 
-/// How often to check that the segment was not replaced. Checking on every sync would add 10% to a fast one.
+/// How often to check that the segment was not replaced. Checking on every sync would add 10% to a
+/// fast one.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a new segment waits for a free descriptor.
 const DESCRIPTOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many of the last written bytes that check reads back.
-const TAIL: usize = 64;
+const TAIL_BYTES: usize = 64;
 
 /// The one [`Writer`] of a log, for one thread at a time.
 pub(super) struct SharedWriter(Mutex<Option<Box<Writer>>>);
@@ -81,9 +82,10 @@ pub(super) struct Writer {
     synced: u64,
     /// When the active segment was last checked for replacement.
     last_check: Instant,
-    /// The offset and content of the last bytes written: now, and at the last check.
-    tail: (u64, Vec<u8>),
-    seen: (u64, Vec<u8>),
+    /// The last bytes that were written.
+    tail: Tail,
+    /// What those were at the last check.
+    checked_tail: Tail,
     /// The frames that end at `end` and are not written yet.
     buffer: Vec<u8>,
     /// Whether the last frame is a close frame.
@@ -95,12 +97,34 @@ pub(super) struct Writer {
     /// For each segment the index of the last record written to it: no live one in it has a higher
     /// index. (After a truncation it may be too high; the file is then removed a little later.)
     last_indexes: BTreeMap<u64, Option<u64>>,
-    /// Record locations not yet published to the index: index, ticket, segment, offset.
-    placed: Vec<(u64, u64, u64, u32)>,
-    /// Pending callbacks in order, each with whether segments must be removed first.
-    waiting: VecDeque<(Done, bool)>,
-    /// How many of them only await the sync.
-    complete: usize,
+    /// The locations of records that the index does not have yet.
+    placed: Vec<Placement>,
+    /// The operations that have not been answered, in order.
+    waiting: VecDeque<Waiting>,
+    /// How many of them are encoded, and only await the sync.
+    encoded: usize,
+}
+
+/// Some bytes of the active segment.
+#[derive(Default)]
+struct Tail {
+    offset: u64,
+    bytes: Vec<u8>,
+}
+
+struct Waiting {
+    done: Done,
+    /// It is a purge, which is answered only after its segments are removed.
+    removes_segments: bool,
+}
+
+/// When a flush checks that the segment was not replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    /// After a sync, if the last check is [`CHECK_INTERVAL`] old.
+    IfDue,
+    /// For the last flush of a segment, after which no check would follow.
+    Always,
 }
 
 impl Writer {
@@ -119,8 +143,8 @@ impl Writer {
             end: recovered.end,
             synced: recovered.end,
             last_check: env::now(),
-            tail: Default::default(),
-            seen: Default::default(),
+            tail: Tail::default(),
+            checked_tail: Tail::default(),
             buffer: Vec::new(),
             closed_cleanly: recovered.closed_cleanly,
             needs_seal: false,
@@ -128,7 +152,7 @@ impl Writer {
             last_indexes: recovered.last_indexes,
             placed: Vec::new(),
             waiting: VecDeque::new(),
-            complete: 0,
+            encoded: 0,
         }
     }
 
@@ -150,39 +174,46 @@ impl Writer {
     }
 
     fn process(&mut self, batch: Batch) -> io::Result<()> {
+        // All callbacks are kept first, so that a failure answers each of them.
         let mut works = Vec::with_capacity(batch.operations.len());
-        for operation in batch.operations {
-            let removes_files = matches!(operation.work, Work::Purge(_));
-            self.waiting.push_back((operation.done, removes_files));
-            works.push(operation.work);
+        for Operation { work, done } in batch.operations {
+            let removes_segments = matches!(work, Work::Purge(_));
+            self.waiting.push_back(Waiting { done, removes_segments });
+            works.push(work);
         }
-        let committed_only = works.is_empty() && !batch.last;
-        let needs_seal = std::mem::replace(&mut self.needs_seal, !committed_only);
+        // Nobody waits for a committed position or a seal.
+        let needs_sync = !works.is_empty() || batch.last;
+        let was_unsealed = self.needs_seal;
+        self.needs_seal = needs_sync;
+
         // A purge cannot delete the active segment.
         if batch.damaged == Some(self.active.header.sequence) {
             self.start_segment(0)?;
         }
         for work in works {
             self.encode(work)?;
-            self.complete += 1;
+            self.encoded += 1;
         }
         if let Some(committed) = batch.committed {
             self.put(Kind::Committed, &[&committed])?;
             self.state.committed = Some(committed);
-        } else if committed_only && needs_seal {
+        } else if was_unsealed && !needs_sync {
             self.seal()?;
         }
-        if committed_only {
+        if !needs_sync {
             return self.write_buffer();
         }
-        self.flush(batch.last)?;
-        if !batch.last {
+
+        if batch.last {
+            self.flush(Check::Always)?;
+        } else {
+            self.flush(Check::IfDue)?;
             self.prepare_segment();
         }
-        if batch.closes && !self.closed_cleanly && self.end + FRAME_HEAD_LEN <= self.capacity() {
+        if batch.closes && !self.closed_cleanly && self.has_room_for_last_frame() {
             self.put_here(Kind::Close, &[]);
             self.closed_cleanly = true;
-            self.flush(false)?;
+            self.flush(Check::IfDue)?;
         }
         Ok(())
     }
@@ -198,7 +229,7 @@ impl Writer {
                 self.put(Kind::Vote, &[&vote])?;
                 self.state.vote = Some(vote);
                 // A damaged vote must never pass for a torn write, or the node could vote twice.
-                self.flush(false)?;
+                self.flush(Check::IfDue)?;
                 self.seal()?;
             }
             Work::Owner(owner) => {
@@ -230,13 +261,14 @@ impl Writer {
             self.put(Kind::Record, &[&pair(record.term, record.index), &record.payload])?;
         let sequence = self.active.header.sequence;
         self.last_indexes.insert(sequence, Some(record.index));
-        self.placed.push((record.index, ticket, sequence, offset));
+        self.placed.push(Placement { index: record.index, ticket, segment: sequence, offset });
         Ok(())
     }
 
     fn put_purge(&mut self, upto: LogPosition) -> io::Result<()> {
         // Recovery learns from this frame which files may be missing, so it is synced first.
-        let first_live = self.last_indexes.iter().find(|(_, last)| **last > Some(upto.index));
+        let is_live = |last: Option<u64>| last.is_some_and(|last| last > upto.index);
+        let first_live = self.last_indexes.iter().find(|(_, last)| is_live(**last));
         let first_needed =
             first_live.map_or(self.active.header.sequence, |(sequence, _)| *sequence);
         self.put(Kind::Purge, &[&purge_body(upto, first_needed)])?;
@@ -273,6 +305,11 @@ impl Writer {
         self.active.header.capacity
     }
 
+    /// Whether the space that is reserved for an empty last frame is still free.
+    fn has_room_for_last_frame(&self) -> bool {
+        self.end + FRAME_HEAD_LEN <= self.capacity()
+    }
+
     fn next_capacity(&self) -> u64 {
         (self.capacity() * 2).max(FIRST_SEGMENT_BYTES).min(self.options.segment_bytes)
     }
@@ -291,40 +328,14 @@ impl Writer {
     /// Syncs this segment and starts a new one with space for a frame of `frame_len` bytes.
     fn start_segment(&mut self, frame_len: u64) -> io::Result<()> {
         // Check this segment now: the next one depends on it, and no check follows until a purge.
-        self.flush(true)?;
+        self.flush(Check::Always)?;
         let sequence = self.active.header.sequence + 1;
-        let mut capacity = self.next_capacity();
-        let begun = env::now();
-        let segment = loop {
-            let storage = &*self.storage;
-            let end = self.end;
-            let preallocation = self.preallocation.take();
-            match Segment::create(
-                storage,
-                sequence,
-                end,
-                capacity,
-                frame_len,
-                &self.state,
-                preallocation,
-            ) {
-                // Descriptors may be exhausted only briefly, and nothing depends on this file yet.
-                Err(e)
-                    if e.raw_os_error().is_some_and(is_too_many_files)
-                        && env::since(begun) < DESCRIPTOR_TIMEOUT =>
-                {
-                    env::block_for(CHECK_INTERVAL);
-                }
-                Err(e) if Cause::of(&e) == Cause::Full && self.make_room(sequence, capacity) => {
-                    capacity = capacity.min(SMALL_SEGMENT_BYTES);
-                }
-                made => break Arc::new(made?),
-            }
-        };
+        let segment = Arc::new(self.create_segment(sequence, frame_len)?);
         self.shared.core.lock().segments.insert(sequence, segment.clone());
         self.last_indexes.insert(sequence, None);
-        // Uses the space reserved for a close frame, if it is free. Losing this frame loses no data.
-        if self.end + FRAME_HEAD_LEN <= self.capacity() {
+        // Uses the space reserved for a close frame, if it is free. Losing this frame loses no
+        // data.
+        if self.has_room_for_last_frame() {
             let mut frame = Vec::new();
             let binding = self.active.binding();
             encode_frame(&mut frame, binding, self.end, self.synced, Kind::Continues, &[]);
@@ -333,9 +344,36 @@ impl Writer {
         self.end = segment.header.state_end;
         self.synced = self.end;
         self.active = segment;
-        self.tail = Default::default();
-        self.seen = Default::default();
+        self.tail = Tail::default();
+        self.checked_tail = Tail::default();
         Ok(())
+    }
+
+    /// Creates the file of the next segment, and outlasts a brief lack of descriptors or of space.
+    fn create_segment(&mut self, sequence: u64, frame_len: u64) -> io::Result<Segment> {
+        let mut capacity = self.next_capacity();
+        let begun = env::now();
+        loop {
+            let created = Segment::create(
+                &*self.storage,
+                sequence,
+                self.end,
+                capacity,
+                frame_len,
+                &self.state,
+                self.preallocation.take(),
+            );
+            let Err(error) = created else { return created };
+            let lacks_descriptors = error.raw_os_error().is_some_and(is_too_many_files);
+            if lacks_descriptors && env::since(begun) < DESCRIPTOR_TIMEOUT {
+                // Nothing depends on this file yet.
+                env::block_for(CHECK_INTERVAL);
+            } else if Cause::of(&error) == Cause::Full && self.make_room(sequence, capacity) {
+                capacity = capacity.min(SMALL_SEGMENT_BYTES);
+            } else {
+                return Err(error);
+            }
+        }
     }
 
     /// Frees or waits for space after segment `sequence` did not fit. Returns false to give up.
@@ -351,48 +389,63 @@ impl Writer {
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {
-        if !self.buffer.is_empty() {
-            self.active.file.write_at(&self.buffer, self.end - self.buffer.len() as u64)?;
-            let tail = &self.buffer[self.buffer.len().saturating_sub(TAIL)..];
-            self.tail.0 = self.end - tail.len() as u64;
-            self.tail.1.clear();
-            self.tail.1.extend_from_slice(tail);
-            self.buffer.clear();
-            self.buffer.shrink_to(BUFFER_BYTES);
+        if self.buffer.is_empty() {
+            return Ok(());
         }
+        self.active.file.write_at(&self.buffer, self.end - self.buffer.len() as u64)?;
+        let tail = &self.buffer[self.buffer.len().saturating_sub(TAIL_BYTES)..];
+        self.tail.offset = self.end - tail.len() as u64;
+        tail.clone_into(&mut self.tail.bytes);
+        self.buffer.clear();
+        self.buffer.shrink_to(BUFFER_BYTES);
         Ok(())
     }
 
-    /// Syncs all encoded frames and runs their callbacks. The `last` flush of a segment always checks the file.
-    fn flush(&mut self, last: bool) -> io::Result<()> {
+    /// Syncs all encoded frames, and only then runs their callbacks.
+    fn flush(&mut self, check: Check) -> io::Result<()> {
         self.write_buffer()?;
-        if self.synced < self.end {
-            let begun = env::now();
-            if !InjectedBug::SkipLogSync.is_active() {
-                self.active.file.sync().or_else(|e| {
-                    InjectedBug::IgnoreFailedSync.is_active().then_some(()).ok_or(e)
-                })?;
-            }
-            self.shared.synced(env::since(begun));
+        let has_new_frames = self.synced < self.end;
+        if has_new_frames {
+            self.sync()?;
         }
-        if last || self.synced < self.end && env::since(self.last_check) >= CHECK_INTERVAL {
+        if check == Check::Always
+            || (has_new_frames && env::since(self.last_check) >= CHECK_INTERVAL)
+        {
             self.check_name(&self.active)?;
             self.check_content()?;
             self.last_check = env::now();
         }
         self.synced = self.end;
         if !self.placed.is_empty() {
-            self.shared.set_location(&mut self.placed);
+            self.shared.set_locations(&mut self.placed);
         }
-        while self.complete > 0
-            && let Some((_, removes_files)) = self.waiting.front()
+        self.answer_encoded()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let begun = env::now();
+        if !InjectedBug::SkipLogSync.is_active()
+            && let Err(error) = self.active.file.sync()
+            && !InjectedBug::IgnoreFailedSync.is_active()
         {
-            if *removes_files {
+            return Err(error);
+        }
+        self.shared.synced(env::since(begun));
+        Ok(())
+    }
+
+    /// Runs the callbacks of the operations that have just been synced.
+    fn answer_encoded(&mut self) -> io::Result<()> {
+        while self.encoded > 0
+            && let Some(next) = self.waiting.front()
+        {
+            // The operation stays in the queue meanwhile, so that a failure answers it.
+            if next.removes_segments {
                 self.remove_segments()?;
             }
-            self.complete -= 1;
-            if let Some((done, _)) = self.waiting.pop_front() {
-                call(done, Ok(()));
+            self.encoded -= 1;
+            if let Some(answered) = self.waiting.pop_front() {
+                call(answered.done, Ok(()));
             }
         }
         Ok(())
@@ -401,21 +454,22 @@ impl Writer {
     /// Verifies that the bytes seen at the last check are unchanged. Copying another log over this
     /// one keeps the inode, and later appends would follow the wrong records.
     fn check_content(&mut self) -> io::Result<()> {
-        let mut found = vec![0; self.seen.1.len()];
-        let (offset, expected) = &self.seen;
-        match self.active.file.read_at(&mut found, *offset) {
-            Ok(()) if found == *expected => {}
-            // That is damage, and not another log.
-            Ok(())
-                if found.iter().zip(expected).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>()
-                    == 1 =>
-            {
-                self.shared.core.lock().damaged = Some(self.active.header.sequence);
-            }
-            Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => return Err(e),
-            _ => return Err(io::Error::other(replaced(Path::new(&self.active.path)))),
+        let expected = &self.checked_tail;
+        let mut found = vec![0; expected.bytes.len()];
+        let other_log = || io::Error::other(replaced(Path::new(&self.active.path)));
+        match self.active.file.read_at(&mut found, expected.offset) {
+            Ok(()) => {}
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(other_log()),
+            Err(error) => return Err(error),
         }
-        self.seen.clone_from(&self.tail);
+        match differing_bits(&found, &expected.bytes) {
+            0 => {}
+            // That is damage, and not another log.
+            1 => self.shared.core.lock().damaged = Some(self.active.header.sequence),
+            _ => return Err(other_log()),
+        }
+        self.checked_tail.offset = self.tail.offset;
+        self.checked_tail.bytes.clone_from(&self.tail.bytes);
         Ok(())
     }
 
@@ -425,7 +479,10 @@ impl Writer {
 
     fn check_names(&self) -> io::Result<()> {
         let segments: Vec<_> = self.shared.core.lock().segments.values().cloned().collect();
-        segments.iter().try_for_each(|segment| self.check_name(segment))
+        for segment in segments {
+            self.check_name(&segment)?;
+        }
+        Ok(())
     }
 
     /// Removes segments with no live records, after checking that the others were not replaced.
@@ -443,14 +500,15 @@ impl Writer {
         for sequence in unneeded.into_keys() {
             match self.storage.remove(&file_name(sequence)) {
                 // Already deleted, perhaps by a job that cleans up *.log files.
-                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed?,
             }
         }
         self.storage.sync()
     }
 
-    /// Fails the log permanently: the failed write may or may not be on disk, so nothing may follow it.
+    /// Fails the log permanently: the failed write may or may not be on disk, so nothing may follow
+    /// it.
     fn fail(self, error: &io::Error) {
         let queued = self.shared.fail(error);
         let reported = match self.shared.core.lock().check_error() {
@@ -458,13 +516,17 @@ impl Writer {
             Ok(()) => copy(error),
         };
         tracing::error!("{reported}");
-        for (done, _) in self.waiting {
-            call(done, Err(copy(&reported)));
+        for waiting in self.waiting {
+            call(waiting.done, Err(copy(&reported)));
         }
         for operation in queued {
             call(operation.done, Err(copy(&reported)));
         }
     }
+}
+
+fn differing_bits(one: &[u8], other: &[u8]) -> u32 {
+    one.iter().zip(other).map(|(one, other)| (one ^ other).count_ones()).sum()
 }
 
 /// Runs a callback. A panic in it does not stop the log.

@@ -5,8 +5,8 @@
 //! range = page number: u32, offset: u16, length - 1: u16, bytes
 //! ```
 //!
-//! Numbers are little-endian. Pages beyond the page count are dropped, and new pages start as zeros.
-//! A large transaction is a sequence of deltas with the same page count.
+//! Numbers are little-endian. Pages beyond the page count are dropped, and new pages start as
+//! zeros. A large transaction is a sequence of deltas with the same page count.
 
 use std::ops::Range;
 
@@ -14,7 +14,6 @@ use crate::error::{Error, Result};
 use crate::page::{FIXED_BYTES, Pages, Shape, page_checksum};
 
 const HEADER: usize = 8;
-const RANGE_HEADER: usize = 8;
 /// Pages are compared in words of this size. A smaller gap would not pay for another range header.
 const WORD: usize = 8;
 
@@ -41,7 +40,7 @@ impl<'a> Delta<'a> {
             let (number, offset, bytes) = next_range(&mut rest).ok_or(Error::Malformed)?;
             if !(1..=page_count).contains(&number)
                 || number == shape.lock_page()
-                || number == 1 && offset < FIXED_BYTES
+                || (number == 1 && offset < FIXED_BYTES)
                 || offset + bytes.len() > page_size as usize
             {
                 return Err(Error::Malformed);
@@ -71,10 +70,12 @@ fn ranges(mut rest: &[u8]) -> impl Iterator<Item = (u32, usize, &[u8])> {
 }
 
 fn next_range<'a>(rest: &mut &'a [u8]) -> Option<(u32, usize, &'a [u8])> {
-    let (&[a, b, c, d, e, f, g, h], after) = rest.split_first_chunk::<RANGE_HEADER>()?;
-    let (bytes, after) = after.split_at_checked(usize::from(u16::from_le_bytes([g, h])) + 1)?;
+    let (number, after) = rest.split_first_chunk()?;
+    let (offset, after) = after.split_first_chunk()?;
+    let (length, after) = after.split_first_chunk()?;
+    let (bytes, after) = after.split_at_checked(usize::from(u16::from_le_bytes(*length)) + 1)?;
     *rest = after;
-    Some((u32::from_le_bytes([a, b, c, d]), u16::from_le_bytes([e, f]).into(), bytes))
+    Some((u32::from_le_bytes(*number), u16::from_le_bytes(*offset).into(), bytes))
 }
 
 /// Compares a transaction's pages with the state on which it ran.
@@ -111,10 +112,11 @@ impl<'a, P: Pages + ?Sized> DeltaEncoder<'a, P> {
     /// because SQLite may write one before it shrinks the database.
     ///
     /// # Errors
-    /// `Malformed` for a wrong number or size, or another page size or journal mode in the first page.
-    /// Also those of [`Pages::read`].
+    /// `Malformed` for a wrong number or size, or another page size or journal mode in the first
+    /// page. Also those of [`Pages::read`].
     pub fn add(&mut self, number: u32, page: &[u8]) -> Result<()> {
-        if number <= std::mem::replace(&mut self.last_page, number) {
+        let previous = std::mem::replace(&mut self.last_page, number);
+        if number <= previous {
             return Err(Error::Malformed);
         }
         if number > self.shape.page_count || number == self.shape.lock_page() {
@@ -122,9 +124,9 @@ impl<'a, P: Pages + ?Sized> DeltaEncoder<'a, P> {
         }
         self.shape.check_page(number, page)?;
         if number <= self.base.shape().page_count {
-            self.base.read(number, &mut self.old)?
+            self.base.read(number, &mut self.old)?;
         } else {
-            self.old.fill(0)
+            self.old.fill(0);
         }
         if number == 1 && page[..FIXED_BYTES] != self.old[..FIXED_BYTES] {
             return Err(Error::Malformed);
@@ -162,9 +164,12 @@ fn changed_ranges<'a>(old: &'a [u8], new: &'a [u8]) -> impl Iterator<Item = Rang
     let differences = pairs.map(|(old, new)| u64::from_le_bytes(*old) ^ u64::from_le_bytes(*new));
     let mut words = differences.enumerate();
     std::iter::from_fn(move || {
-        let first = words.find(|(_, bits)| *bits != 0)?;
-        let last = words.by_ref().take_while(|(_, bits)| *bits != 0).last().unwrap_or(first);
-        let start = first.0 * WORD + first.1.trailing_zeros() as usize / 8;
-        Some(start..(last.0 + 1) * WORD - last.1.leading_zeros() as usize / 8)
+        let differs = |(_, bits): &(usize, u64)| *bits != 0;
+        let (first_word, first_bits) = words.find(differs)?;
+        let rest_of_run = words.by_ref().take_while(differs);
+        let (last_word, last_bits) = rest_of_run.last().unwrap_or((first_word, first_bits));
+        let start = first_word * WORD + first_bits.trailing_zeros() as usize / 8;
+        let end = (last_word + 1) * WORD - last_bits.leading_zeros() as usize / 8;
+        Some(start..end)
     })
 }

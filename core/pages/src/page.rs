@@ -99,6 +99,10 @@ pub(crate) fn is_page_size(bytes: u32) -> bool {
     bytes.is_power_of_two() && (512..=65_536).contains(&bytes)
 }
 
+pub(crate) fn sum_of_checksums(checksums: &[u64]) -> u64 {
+    checksums.iter().fold(0, |sum, checksum| sum.wrapping_add(*checksum))
+}
+
 /// SQLite stores a page size in 16 bits, with 1 for 65,536.
 pub(crate) fn pack_page_size(page_size: u32) -> u16 {
     (page_size & 0xff00 | page_size >> 16) as u16
@@ -108,8 +112,8 @@ pub(crate) fn unpack_page_size(packed: u16) -> u32 {
     if packed == 1 { 65_536 } else { packed.into() }
 }
 
-/// The only page of a database in WAL mode that has no tables. Every replica starts from these bytes,
-/// so they must never change.
+/// The only page of a database in WAL mode that has no tables. Every replica starts from these
+/// bytes, so they must never change.
 pub(crate) fn empty_database(page_size: u32) -> Vec<u8> {
     let mut page = vec![0; page_size as usize];
     page[..16].copy_from_slice(MAGIC);
@@ -124,10 +128,12 @@ pub(crate) fn empty_database(page_size: u32) -> Vec<u8> {
     page
 }
 
-/// Whether the application has chosen WAL mode for the database whose first page begins with `header`.
+/// Whether the application has chosen WAL mode for the database whose first page begins with
+/// `header`.
 ///
 /// The file itself is always in WAL mode, in which SQLite ignores the change counter. The counter's
-/// highest bit therefore records a rollback journal, and the choice travels with every copy of the pages.
+/// highest bit therefore records a rollback journal, and the choice travels with every copy of the
+/// pages.
 pub fn shows_wal(header: &[u8]) -> bool {
     header[CHANGE_COUNTERS[0]] & ROLLBACK_BIT == 0
 }

@@ -4,8 +4,8 @@
 //! and otherwise the folder that contains it. Machines can therefore keep the root anywhere. A name
 //! that belongs to no place is never used as a path: that database is kept in the data directory.
 //!
-//! The database [`MAIN`] is the first place if that is a single file, and otherwise `main.db` in the
-//! data directory.
+//! The database [`MAIN`] is the first place if that is a single file, and otherwise `main.db` in
+//! the data directory.
 
 mod conflicts;
 #[cfg(unix)]
@@ -35,8 +35,8 @@ const NOT_MAIN: &str = "./main";
 /// The [key](Places::keys) of the file of [`MAIN`]. No pattern begins with a slash.
 const MAIN_KEY: &str = "/main";
 const MAIN_FILE: &str = "main.db";
-/// Has the root, relative to the data directory; the file of [`MAIN`] in the root, or an empty line; and
-/// then one pattern on each line.
+/// Has the root, relative to the data directory; the file of [`MAIN`] in the root, or an empty
+/// line; and then one pattern on each line.
 const FILE: &str = "quorumlite.places";
 /// The folder of the data directory with the checksums, and the databases that have no place.
 pub const FOLDER: &str = "databases";
@@ -66,8 +66,8 @@ pub struct Places {
 }
 
 impl Places {
-    /// Interprets the user's arguments. One with `*` or `?` is a pattern, in which `**` stands for any
-    /// folders. One that is a folder or ends with a slash stands for all files below it.
+    /// Interprets the user's arguments. One with `*` or `?` is a pattern, in which `**` stands for
+    /// any folders. One that is a folder or ends with a slash stands for all files below it.
     ///
     /// # Errors
     /// `Config` (`CONFIG_DATABASES`).
@@ -130,7 +130,8 @@ impl Places {
         Ok(Places { dir: dir.to_owned(), root, main, patterns })
     }
 
-    /// Stores the places in the data directory, which must exist. They apply from the node's next start.
+    /// Stores the places in the data directory, which must exist. They apply from the node's next
+    /// start.
     pub fn save(&self) -> Result<()> {
         let root = relative(&self.dir, &self.root).unwrap_or(self.root.display().to_string());
         let lines = [&root, self.main.as_deref().unwrap_or_default()]
@@ -150,7 +151,8 @@ impl Places {
         self.patterns.is_empty()
     }
 
-    /// Identifies each place in the same way on all machines, whatever they call the file of [`MAIN`].
+    /// Identifies each place in the same way on all machines, whatever they call the file of
+    /// [`MAIN`].
     pub fn keys(&self) -> Vec<String> {
         self.patterns.iter().map(|pattern| self.key_of(pattern).to_owned()).collect()
     }
@@ -213,8 +215,8 @@ impl Places {
         self.list().any(|name| !other.has_place(&name) && self.is_in_use(&name))
     }
 
-    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place, is
-    /// behind a [followed link](Places::follow_link), or is [`MAIN`].
+    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place,
+    /// is behind a [followed link](Places::follow_link), or is [`MAIN`].
     pub fn name_of(&self, path: &Path) -> Option<String> {
         self.direct_name_of(path).or_else(|| self.recorded_name_of(path).ok()?)
     }
@@ -298,9 +300,9 @@ impl Places {
         folders.find(|folder| Space::at(folder).is_some_and(is_full))
     }
 
-    /// Identifies the innermost folder of a place that contains the database `name`, and the device of
-    /// the nearest folder above the database. Both change if its volume is unmounted. Behind a link,
-    /// the linked folder counts as the place. Returns `None` if the place cannot be reached.
+    /// Identifies the innermost folder of a place that contains the database `name`, and the device
+    /// of the nearest folder above the database. Both change if its volume is unmounted. Behind a
+    /// link, the linked folder counts as the place. Returns `None` if the place cannot be reached.
     pub(crate) fn volume_of(&self, name: &str) -> Option<(FileId, u64)> {
         let location = self.locate(name, self.file_of(name)?).ok()?;
         let path = location.file;
@@ -330,7 +332,8 @@ impl Places {
         }
     }
 
-    /// The data directory of a node that would have the database at `path` as [`MAIN`], if one exists.
+    /// The data directory of a node that would have the database at `path` as [`MAIN`], if one
+    /// exists.
     pub fn directory_of_main(path: &Path) -> Option<PathBuf> {
         let is_inside = || {
             path.ends_with(MAIN_FILE) && path.with_file_name(crate::shared_memory::FILE).exists()
@@ -420,7 +423,8 @@ pub fn resolve(path: &Path) -> PathBuf {
     follow(&absolute(path.to_owned()), &mut 0)
 }
 
-/// As [`resolve`], but a file that was moved and replaced by a link keeps the node beside that link.
+/// As [`resolve`], but a file that was moved and replaced by a link keeps the node beside that
+/// link.
 fn resolve_place(path: &Path) -> PathBuf {
     let target = resolve(path);
     let dir = resolve(&with_suffix(path, RESERVED_SUFFIX));

@@ -21,8 +21,8 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// The largest message on the socket.
 pub const MAX_FRAME_BYTES: usize = 4 * CHUNK_BYTES;
 
-/// The bytes of the first page that ordinary commits change: the size, the free list and the version of
-/// SQLite (<https://www.sqlite.org/fileformat2.html#the_database_header>).
+/// The bytes of the first page that ordinary commits change: the size, the free list and the
+/// version of SQLite (<https://www.sqlite.org/fileformat2.html#the_database_header>).
 const BOOKKEEPING: [Range<usize>; 2] = [28..40, 96..100];
 
 impl State {
@@ -66,7 +66,8 @@ impl Change {
         std::iter::once(self).chain(self.renamed_from.as_deref())
     }
 
-    /// The ranges of [`Delta::ranges`]. They may lie outside the database unless the change [fits](Change::fits).
+    /// The ranges of [`Delta::ranges`]. They may lie outside the database unless the change
+    /// [fits](Change::fits).
     pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &[u8])> {
         unchecked_ranges(&self.delta)
     }
@@ -74,12 +75,15 @@ impl Change {
     /// The number of each changed page, once.
     pub(crate) fn page_numbers(&self) -> impl Iterator<Item = u32> {
         let mut last = 0;
-        self.ranges()
-            .map(|range| range.0)
-            .filter(move |it| std::mem::replace(&mut last, *it) != *it)
+        self.ranges().filter_map(move |(number, ..)| {
+            let is_new = number != last;
+            last = number;
+            is_new.then_some(number)
+        })
     }
 
-    /// Whether it changes the schema or a setting. Every transaction reads those from the first page.
+    /// Whether it changes the schema or a setting. Every transaction reads those from the first
+    /// page.
     pub fn changes_header(&self) -> bool {
         let is_bookkeeping = |start: usize, length: usize| {
             BOOKKEEPING.iter().any(|range| range.start <= start && start + length <= range.end)

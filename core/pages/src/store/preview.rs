@@ -51,8 +51,8 @@ impl Store {
     /// their chunks.
     ///
     /// # Errors
-    /// `Unavailable` for a fault of this node, even if `each` has seen it first. Otherwise the inner
-    /// result is that of `each`.
+    /// `Unavailable` for a fault of this node, even if `each` has seen it first. Otherwise the
+    /// inner result is that of `each`.
     pub fn preview(
         &self,
         name: &str,

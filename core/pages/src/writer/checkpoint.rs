@@ -1,12 +1,12 @@
 //! Makes commits durable, and moves them from the WAL into the database file.
 
-use super::Writer;
+use super::{Writer, free_mark};
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::Lock;
 use crate::page::Position;
 use crate::wal::WalState;
-use crate::wal_index::{MARKS, UNUSED_MARK};
+use crate::wal_index::MARKS;
 
 /// A WAL file up to this size is overwritten instead of truncated, which makes its syncs faster.
 const MAX_KEPT_WAL_BYTES: u64 = 16 << 20;
@@ -16,13 +16,15 @@ impl Writer {
     /// discard its log up to there.
     ///
     /// # Errors
-    /// `DamagedPage` or `DamagedWal`; `Io`, also if a file has been deleted or replaced. After a failed
-    /// sync, open the database again.
+    /// `DamagedPage` or `DamagedWal`; `Io`, also if a file has been deleted or replaced. After a
+    /// failed sync, open the database again.
     pub fn sync(&mut self) -> Result<()> {
         self.sync_wal()?;
         if self.has_damaged_wal {
             // Its first frames must not return after a power cut.
-            self.truncate_wal()?.then_some(()).ok_or(Error::DamagedWal)?;
+            if !self.truncate_wal()? {
+                return Err(Error::DamagedWal);
+            }
             self.sync_wal()?;
         }
         Ok(())
@@ -37,12 +39,12 @@ impl Writer {
             self.sync_wal()?;
         }
         self.files.checksums.set_intent(self.position, next)?;
-        self.guard_sync(|writer| writer.files.checksums.0.sync())
+        self.sync_checksums()
     }
 
-    /// Copies frames into the database file, as far as the snapshots of readers allow. Returns whether
-    /// that file now holds the whole database, so that the WAL can start again. It does nothing while
-    /// the position is unknown.
+    /// Copies frames into the database file, as far as the snapshots of readers allow. Returns
+    /// whether that file now holds the whole database, so that the WAL can start again. It does
+    /// nothing while the position is unknown.
     ///
     /// # Errors
     /// `DamagedPage`, and those of [`Writer::sync`]. After a lack of space, it can be repeated.
@@ -53,32 +55,42 @@ impl Writer {
     /// Does nothing unless the snapshots allow copying this many frames.
     fn checkpoint_at_least(&mut self, min_frames: u32) -> Result<bool> {
         self.check_not_failed()?;
-        let index = &self.files.index;
-        let frames = self.state.frames;
-        let backfilled = index.backfilled();
-        let mut limit = frames;
-        if self.position.is_none() || backfilled == frames {
-            return Ok(self.position.is_some());
+        if self.position.is_none() {
+            return Ok(false);
         }
-        for mark in 1..MARKS {
-            let frame = index.mark(mark);
-            let free = if mark == 1 { limit } else { UNUSED_MARK };
-            if frame < limit && !index.try_set_mark(mark, free)? {
-                limit = frame;
-            }
+        let backfilled = self.files.index.backfilled();
+        if backfilled == self.state.frames {
+            return Ok(true);
         }
-        if limit <= backfilled
-            || limit < min_frames
-            || !index.try_lock_marks(0..1, Lock::Exclusive)?
-        {
+        let limit = self.last_frame_of_all_snapshots()?;
+        if limit <= backfilled || limit < min_frames {
+            return Ok(false);
+        }
+        // The readers of mark 0 use the database file alone, so it must not change under them.
+        if !self.files.index.try_lock_marks(0..1, Lock::Exclusive)? {
             return Ok(false);
         }
         let copied = self.backfill(backfilled, limit);
         self.files.index.unlock_marks(0..1)?;
-        copied.map(|()| limit == frames)
+        copied?;
+        Ok(limit == self.state.frames)
     }
 
-    /// Checkpoints, and starts the WAL from its beginning. Returns false if a snapshot prevents that.
+    /// The last frame that every snapshot includes. Earlier read marks that nobody holds are reset.
+    fn last_frame_of_all_snapshots(&self) -> Result<u32> {
+        let index = &self.files.index;
+        let mut limit = self.state.frames;
+        for mark in 1..MARKS {
+            let frame = index.mark(mark);
+            if frame < limit && !index.try_set_mark(mark, free_mark(mark, limit))? {
+                limit = frame;
+            }
+        }
+        Ok(limit)
+    }
+
+    /// Checkpoints, and starts the WAL from its beginning. Returns false if a snapshot prevents
+    /// that.
     pub fn rewind_wal(&mut self) -> Result<bool> {
         Ok(self.checkpoint()? && self.restart_wal(false)?)
     }
@@ -93,13 +105,15 @@ impl Writer {
         Ok(self.checkpoint()? && self.restart_wal(true)?)
     }
 
-    /// Syncs the database and releases it. Returns whether it is **sealed**: the database file alone
-    /// holds all commits, so that it can be copied, and any later change is another program's.
+    /// Syncs the database and releases it. Returns whether it is **sealed**: the database file
+    /// alone holds all commits, so that it can be copied, and any later change is another
+    /// program's.
     pub fn close(mut self) -> Result<bool> {
         if !self.seal()? {
             return Ok(false);
         }
-        self.files.remove_wal_if_unused(&self.paths).map(|()| true)
+        self.files.remove_wal_if_unused(&self.paths)?;
+        Ok(true)
     }
 
     /// As [`Writer::close`], but keeps the files open and locked.
@@ -109,7 +123,9 @@ impl Writer {
             return Ok(false);
         }
         if !self.is_sealed() {
-            self.position.map_or(Ok(()), |position| self.files.checksums.set_seal(position))?;
+            if let Some(position) = self.position {
+                self.files.checksums.set_seal(position)?;
+            }
             self.guard_sync(|writer| writer.files.wal.sync().and(writer.files.checksums.0.sync()))?;
             self.sealed = self.position;
         }
@@ -119,7 +135,8 @@ impl Writer {
     fn sync_wal(&mut self) -> Result<()> {
         self.check_not_failed()?;
         if self.is_sealed() {
-            return self.check_paths().and_then(|()| self.check_not_overwritten());
+            self.check_paths()?;
+            return self.check_not_overwritten();
         }
         if let Some(frames) = self.inherited_frames {
             self.rewrite_wal(frames)?;
@@ -141,32 +158,41 @@ impl Writer {
     /// Verifies all pages if another program has touched the database file, as `cp` does.
     pub(super) fn check_not_overwritten(&mut self) -> Result<()> {
         let stamp = Stamp::of(&self.files.database)?;
-        let mut page = self.state.shape.zeros();
         if self.stamp.is_some_and(|expected| expected != stamp) {
-            (1..=self.state.shape.page_count)
-                .try_for_each(|it| self.read_verified(it, &mut page))?;
+            let mut page = self.state.shape.zeros();
+            for number in 1..=self.state.shape.page_count {
+                self.read_verified(number, &mut page)?;
+            }
             self.stamp = Some(stamp);
         }
         Ok(())
     }
 
-    /// Writes the first `frames` again, because an earlier writer's sync may have failed. The system
-    /// then still shows the data, but never stores it.
+    /// Writes the first `frames` again, because an earlier writer's sync may have failed. The
+    /// system then still shows the data, but never stores it.
     fn rewrite_wal(&self, frames: u32) -> Result<()> {
+        if frames == 0 {
+            return Ok(());
+        }
         let mut buffer = Vec::new();
         let mut start = 0;
-        for end in (0..=frames).filter(|_| frames > 0).map(|frame| self.state.end_of(frame)) {
+        // Frame 0 stands for the header.
+        for frame in 0..=frames {
+            let end = self.state.end_of(frame);
             buffer.resize((end - start) as usize, 0);
             self.files.wal.read(start, &mut buffer)?;
-            self.files.wal.write(std::mem::replace(&mut start, end), &buffer)?;
+            self.files.wal.write(start, &buffer)?;
+            start = end;
         }
         Ok(())
     }
 
-    /// Copies the pages whose last frame is after `backfilled` and up to `limit`. A page with a later
-    /// frame can wait: each snapshot that lacks that frame began earlier, and finds the page in the WAL.
+    /// Copies the pages whose last frame is after `backfilled` and up to `limit`. A page with a
+    /// later frame can wait: each snapshot that lacks that frame began earlier, and finds the page
+    /// in the WAL.
     fn backfill(&mut self, backfilled: u32, limit: u32) -> Result<()> {
         self.files.index.set_backfill_attempted(limit);
+        // After a power cut, the WAL must be able to repeat whatever reaches the database file.
         self.sync_wal()?;
         self.stamp = None;
         let shape = self.state.shape;
@@ -185,10 +211,13 @@ impl Writer {
             files.database.set_len(shape.bytes())?;
             files.checksums.truncate(shape.page_count)?;
         }
-        files.checksums.set_stamp(*self.stamp.insert(Stamp::renew(&files.database)?))?;
+        let stamp = Stamp::renew(&files.database)?;
+        self.stamp = Some(stamp);
+        files.checksums.set_stamp(stamp)?;
+        // Only a complete checkpoint lets the WAL start again, so only that needs to be durable.
         if is_complete {
             self.guard_sync(|writer| writer.files.database.sync())?;
-            self.guard_sync(|writer| writer.files.checksums.0.sync())?;
+            self.sync_checksums()?;
         }
         self.files.index.set_backfilled(limit);
         Ok(())
@@ -214,11 +243,12 @@ impl Writer {
             self.files.index.unlock_marks(1..MARKS)?;
             restarted?;
         }
-        if truncates || !self.has_wal_header && self.files.wal.len()? > MAX_KEPT_WAL_BYTES {
+        if truncates || (!self.has_wal_header && self.files.wal.len()? > MAX_KEPT_WAL_BYTES) {
             self.has_wal_header = false;
             self.files.wal.set_len(0)?;
         } else if !self.has_wal_header {
-            // With the old header, a recovery would apply the old frames to a file copied over this one.
+            // With the old header, a recovery would apply the old frames to a file copied over this
+            // one.
             self.files.wal.write(0, &self.state.header())?;
         }
         Ok(true)
@@ -232,7 +262,7 @@ impl Writer {
         index.publish(&header);
         index.set_backfill_attempted(0);
         for mark in 1..MARKS {
-            index.set_mark(mark, if mark == 1 { 0 } else { UNUSED_MARK });
+            index.set_mark(mark, free_mark(mark, 0));
         }
         self.state = state;
         self.change = header.change();

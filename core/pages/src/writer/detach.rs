@@ -14,11 +14,11 @@ use crate::lock_file::{LockFile, OWN_SHARED_BYTE};
 use crate::page::page_checksum;
 
 impl Writer {
-    /// Ends the use of files of which another program has moved or deleted some. Returns the database
-    /// file, which then has every commit, wherever it is.
+    /// Ends the use of files of which another program has moved or deleted some. Returns the
+    /// database file, which then has every commit, wherever it is.
     ///
-    /// This does not wait for snapshots. Those of a [`Reader`](crate::Reader) keep the old checksums, and so
-    /// reject the new pages. After a failure, the WAL stays where it is.
+    /// This does not wait for snapshots. Those of a [`Reader`](crate::Reader) keep the old
+    /// checksums, and so reject the new pages. After a failure, the WAL stays where it is.
     pub(crate) fn detach(mut self) -> Result<Arc<LockFile>> {
         self.check_not_failed()?;
         self.check_not_overwritten()?;

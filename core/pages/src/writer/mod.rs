@@ -18,10 +18,10 @@ use crate::files::{Files, Paths};
 use crate::origin::Origin;
 use crate::page::{Pages, Position, Shape, page_checksum};
 use crate::wal::{self, WalState};
-use crate::wal_index::{Header, MARKS};
+use crate::wal_index::{Header, MARKS, UNUSED_MARK};
 
-/// Applies commits to a database, and checkpoints it. It holds SQLite's write lock for as long as it
-/// lives, and 8 bytes of memory for each page.
+/// Applies commits to a database, and checkpoints it. It holds SQLite's write lock for as long as
+/// it lives, and 8 bytes of memory for each page.
 ///
 /// No call waits for a reader. Dropping a writer leaves the files as a crash would, which is safe.
 pub struct Writer {
@@ -40,8 +40,8 @@ pub struct Writer {
     checksums: Vec<u64>,
     sum: u64,
     position: Option<Position>,
-    /// The checksum file does not describe the database file. It is rewritten only once the position
-    /// is known, or readers would accept damaged pages.
+    /// The checksum file does not describe the database file. It is rewritten only once the
+    /// position is known, or readers would accept damaged pages.
     has_stale_checksums: bool,
     /// The WAL file has the header of `state`, and that is synced.
     has_wal_header: bool,
@@ -84,7 +84,8 @@ impl Writer {
         self.files.index.oldest_lock(first_mark..MARKS)
     }
 
-    /// How many bytes of frames the WAL file can take without growing, if no reader delays its restart.
+    /// How many bytes of frames the WAL file can take without growing, if no reader delays its
+    /// restart.
     pub(crate) fn spare_wal_bytes(&self) -> u64 {
         let frames = if self.has_unmerged_frames() { self.state.frames } else { 0 };
         self.files.wal.len().map_or(0, |bytes| bytes.saturating_sub(self.state.end_of(frames)))
@@ -111,23 +112,32 @@ impl Writer {
     pub fn find_damage(&mut self) -> Result<Vec<u32>> {
         self.check_wal()?;
         let actual = self.scan()?;
-        // The damage may be in a copy that a checkpoint has made, so the next one makes them all again.
+        // The damage may be in a copy that a checkpoint has made, so the next one makes them all
+        // again.
         self.files.index.set_backfilled(0);
         // Or it may be in the checksum file.
         self.has_stale_checksums = true;
         self.publish(self.position)?;
-        let pages = (1..).zip(actual.iter().zip(&self.checksums));
-        Ok(pages.filter(|(_, (actual, expected))| actual != expected).map(|(n, _)| n).collect())
+        let mut damaged = Vec::new();
+        for (number, (actual, expected)) in (1..).zip(actual.iter().zip(&self.checksums)) {
+            if actual != expected {
+                damaged.push(number);
+            }
+        }
+        Ok(damaged)
     }
 
-    /// Tells the readers the position again if its record is damaged, since they cannot begin without it.
+    /// Tells the readers the position again if its record is damaged, since they cannot begin
+    /// without it.
     pub(crate) fn repair_position(&mut self) -> Result<()> {
-        let stored = self.files.index.header().map(|it| self.files.checksums.position(&it));
-        if stored.transpose()?.flatten() == self.position {
-            Ok(())
-        } else {
-            self.publish(self.position)
+        let stored = match self.files.index.header() {
+            Some(header) => self.files.checksums.position(&header)?,
+            None => None,
+        };
+        if stored != self.position {
+            self.publish(self.position)?;
         }
+        Ok(())
     }
 
     /// Checks that none of the files has been deleted or replaced.
@@ -135,7 +145,10 @@ impl Writer {
     /// # Errors
     /// `Io`, with the error of `quorumlite_base::host::folder::replaced`.
     pub fn check_paths(&self) -> Result<()> {
-        self.tracked.iter().try_for_each(|file| file.check().map_err(at(file.path())))
+        for file in &self.tracked {
+            file.check().map_err(at(file.path()))?;
+        }
+        Ok(())
     }
 
     /// Whether the WAL has frames that the database file lacks.
@@ -143,7 +156,8 @@ impl Writer {
         self.files.index.backfilled() < self.state.frames
     }
 
-    /// Whether the files are as [`Writer::close`] has left them, so that closing them again needs no sync.
+    /// Whether the files are as [`Writer::close`] has left them, so that closing them again needs
+    /// no sync.
     pub(crate) fn is_sealed(&self) -> bool {
         self.sealed.is_some() && self.sealed == self.position
     }
@@ -184,9 +198,12 @@ impl Writer {
         Ok(())
     }
 
+    /// Finds out whether a recovery would find all frames.
     fn check_wal(&mut self) -> Result<()> {
-        let found = wal::recover(&self.files.wal)?.map(|recovered| recovered.state);
-        let frames = found.filter(|it| it.salt == self.state.salt).map_or(0, |it| it.frames);
+        let frames = match wal::recover(&self.files.wal)? {
+            Some(found) if found.state.salt == self.state.salt => found.state.frames,
+            _ => 0,
+        };
         self.has_damaged_wal = frames < self.state.frames;
         Ok(())
     }
@@ -221,7 +238,9 @@ impl Writer {
     /// Returns the next index header, after recording its position for the readers.
     fn prepare_header(&self, state: &WalState, position: Option<Position>) -> Result<Header> {
         let header = Header::new(state, self.change.wrapping_add(1));
-        position.map_or(Ok(()), |position| self.files.checksums.set_position(&header, position))?;
+        if let Some(position) = position {
+            self.files.checksums.set_position(&header, position)?;
+        }
         Ok(header)
     }
 
@@ -232,6 +251,10 @@ impl Writer {
         sync(self).inspect_err(|_| self.has_failed_sync = true)
     }
 
+    fn sync_checksums(&mut self) -> Result<()> {
+        self.guard_sync(|writer| writer.files.checksums.0.sync())
+    }
+
     fn check_not_failed(&self) -> Result<()> {
         if self.has_failed_sync {
             Err(at(&self.paths.database)(io::Error::other("an earlier sync has failed")))
@@ -239,6 +262,12 @@ impl Writer {
             Ok(())
         }
     }
+}
+
+/// The value for a read mark that nobody holds, when snapshots may include `frames`. The first mark
+/// always has one, for readers that may not write to the index.
+fn free_mark(mark: usize, frames: u32) -> u32 {
+    if mark == 1 { frames } else { UNUSED_MARK }
 }
 
 impl Pages for Writer {

@@ -7,25 +7,26 @@ use quorumlite_base::host::folder::{FileId, TrackedPath};
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
-use super::Writer;
+use super::{Writer, free_mark};
 use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
 use crate::files::{Files, Paths, remove, remove_journals, sync_folder};
 use crate::lock_file::{LockFile, PLAIN_SHARED_BYTES};
 use crate::page::{
-    MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, unpack_page_size,
+    MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, sum_of_checksums,
+    unpack_page_size,
 };
 use crate::wal::{self, Recovered, WalState};
-use crate::wal_index::{MARKS, UNUSED_MARK};
+use crate::wal_index::MARKS;
 
 impl Writer {
-    /// Creates a database without tables, whose pages are the same on every machine. Its position is
-    /// not set yet: see [`Writer::identify`]. After a crash during this call, call it again.
+    /// Creates a database without tables, whose pages are the same on every machine. Its position
+    /// is not set yet: see [`Writer::identify`]. After a crash during this call, call it again.
     ///
     /// # Errors
-    /// `Malformed` for an invalid page size; `Locked`; `Io`, which is `AlreadyExists` unless the file
-    /// is missing or empty.
+    /// `Malformed` for an invalid page size; `Locked`; `Io`, which is `AlreadyExists` unless the
+    /// file is missing or empty.
     pub fn create(paths: &Paths, page_size: u32) -> Result<Writer> {
         let shape = Shape { page_size, page_count: 1 }.check()?;
         // The file is filled in place, because a plain SQLite may already have it open.
@@ -58,8 +59,9 @@ impl Writer {
         Writer::open(paths, None)
     }
 
-    /// Creates a sealed database with the `content` of `position`, where there is no file. This needs far
-    /// fewer syncs than a transaction on an empty database. After a crash the file is missing or complete.
+    /// Creates a sealed database with the `content` of `position`, where there is no file. This
+    /// needs far fewer syncs than a transaction on an empty database. After a crash the file is
+    /// missing or complete.
     ///
     /// # Errors
     /// `ChecksumMismatch`; `Io`, which is `AlreadyExists` if another program has created the file.
@@ -71,9 +73,7 @@ impl Writer {
     ) -> Result<()> {
         let pages = (1..).zip(content.chunks(shape.check()?.page_size as usize));
         let sums: Vec<_> = pages.map(|(number, page)| page_checksum(number, page)).collect();
-        if sums.iter().fold(shape.checksum(), |all, sum| all.wrapping_add(*sum))
-            != position.checksum
-        {
+        if sum_of_checksums(&sums).wrapping_add(shape.checksum()) != position.checksum {
             return Err(Error::ChecksumMismatch);
         }
         let partial = paths.partial();
@@ -86,31 +86,55 @@ impl Writer {
             checksums.set_checksums(1, &sums)?;
             checksums.set_intent(None, position)?;
             checksums.set_stamp(Stamp::renew(&database)?)?;
-            database.sync().and_then(|()| checksums.0.sync())?;
+            database.sync()?;
+            checksums.0.sync()?;
             drop(database);
             // A database without a checksum file would count as the application's.
-            paths.checksums.parent().map_or(Ok(()), sync_folder)?;
+            sync_folder_of(&paths.checksums)?;
             if file_size(&paths.database)?.is_some() {
                 return Err(at(&paths.database)(io::ErrorKind::AlreadyExists.into()));
             }
             remove_journals(paths)?;
             system::rename(&partial, &paths.database).map_err(at(&paths.database))?;
-            paths.database.parent().map_or(Ok(()), sync_folder)?;
+            sync_folder_of(&paths.database)?;
             checksums.set_seal(position)
         };
         create().inspect_err(|_| _ = remove(&partial))
     }
 
-    /// Opens an existing database. `synced` is its position at the last [`Writer::sync`], if the caller
-    /// has recorded one. Readers that outlived the previous writer continue undisturbed.
+    /// Opens an existing database. `synced` is its position at the last [`Writer::sync`], if the
+    /// caller has recorded one. Readers that outlived the previous writer continue undisturbed.
     ///
-    /// This reads the whole database only if its position is otherwise unclear, as after a power cut
-    /// or when another program has written to the file. The position then stays `None` unless the
-    /// content is that of `synced` or of one of the last commits.
+    /// This reads the whole database only if its position is otherwise unclear, as after a power
+    /// cut or when another program has written to the file. The position then stays `None` unless
+    /// the content is that of `synced` or of one of the last commits.
     ///
     /// # Errors
     /// `Locked`, `NotADatabase`, `NotWal` or `Io`. The database and its WAL are unchanged then.
     pub fn open(paths: &Paths, synced: Option<Position>) -> Result<Writer> {
+        let mut writer = Writer::recover_wal(paths)?;
+        let frames = writer.state.frames;
+        // The next checkpoint copies all frames, because the previous one may not have reached the
+        // disk.
+        writer.files.index.set_backfilled(0);
+        writer.files.index.set_backfill_attempted(frames);
+        if writer.files.index.header().is_none() {
+            // SQLite's readers would give up during a long scan.
+            writer.publish(None)?;
+        }
+        let position = writer.find_position(synced)?;
+        if !writer.has_stale_checksums && writer.files.wal.len()? == 0 {
+            writer.sealed = writer.files.checksums.seal()?;
+        }
+        writer.publish(position)?;
+        for mark in 1..MARKS {
+            writer.files.index.try_set_mark(mark, free_mark(mark, frames))?;
+        }
+        Ok(writer)
+    }
+
+    /// Locks the files, and finds the commits in the WAL. The result knows no checksum yet.
+    fn recover_wal(paths: &Paths) -> Result<Writer> {
         let database = Files::open_database(paths, true)?;
         // With a WAL, the first page may be torn by a checkpoint that the WAL can repeat.
         if !has_content(paths, "-wal")? || database.len()? == 0 {
@@ -134,13 +158,16 @@ impl Writer {
             return Err(Error::NotADatabase);
         }
         files.index.rebuild(&state, &pages)?;
-        let [wal, index] = ["-wal", "-shm"].map(|suffix| paths.beside(suffix));
-        let tracked = [&paths.database, &paths.checksums, &wal, &index].into_iter();
-        let mut writer = Writer {
+
+        let mut tracked = Vec::new();
+        for path in
+            [&paths.database, &paths.checksums, &paths.beside("-wal"), &paths.beside("-shm")]
+        {
+            tracked.push(TrackedPath::of(path).map_err(at(path))?);
+        }
+        let writer = Writer {
             paths: paths.clone(),
-            tracked: tracked
-                .map(|it| TrackedPath::of(it).map_err(at(it)))
-                .collect::<Result<_>>()?,
+            tracked,
             stamp: Some(Stamp::of(&files.database)?),
             change: files.index.header().map_or(0, |header| header.change()),
             files,
@@ -161,48 +188,39 @@ impl Writer {
             // Another file has taken the path since this one was opened.
             return Err(Error::Locked);
         }
-        // The next checkpoint copies all frames, because the previous one may not have reached the disk.
-        writer.files.index.set_backfilled(0);
-        writer.files.index.set_backfill_attempted(state.frames);
-        if writer.files.index.header().is_none() {
-            // SQLite's readers would give up during a long scan.
-            writer.publish(None)?;
-        }
-        let position = writer.find_position(synced)?;
-        if !writer.has_stale_checksums && writer.files.wal.len()? == 0 {
-            writer.sealed = writer.files.checksums.seal()?;
-        }
-        writer.publish(position)?;
-        for mark in 1..MARKS {
-            // A reader that may not write to the index needs a mark that is already set.
-            let frame = if mark == 1 { state.frames } else { UNUSED_MARK };
-            writer.files.index.try_set_mark(mark, frame)?;
-        }
         Ok(writer)
     }
 
     /// Sets the checksums of the pages, and returns the latest known position that they match.
     fn find_position(&mut self, synced: Option<Position>) -> Result<Option<Position>> {
         let mut known = self.files.checksums.positions()?;
-        known.retain(|position| synced.is_none_or(|synced| position.index > synced.index));
-        known.extend(synced);
-        let latest = |writer: &Writer| {
-            let matching = known.iter().filter(|position| position.checksum == writer.checksum());
-            matching.max_by_key(|position| position.index).copied()
-        };
-        let is_trusted = match self.files.checksums.stamp()? {
+        if let Some(synced) = synced {
+            // A power cut cannot take the files back beyond a sync.
+            known.retain(|position| position.index > synced.index);
+            known.push(synced);
+        }
+        let can_trust_stored = match self.files.checksums.stamp()? {
+            // This WAL has every page that the interrupted checkpoint may have written.
             Some(Stamp::Checkpoint { salt, .. }) => salt == self.state.salt,
             stamp => stamp == self.stamp,
         };
-        if is_trusted {
+        if can_trust_stored {
             self.set_checksums(self.stored_checksums()?);
+            if let Some(position) = self.latest_match(&known) {
+                return Ok(Some(position));
+            }
         }
-        if !is_trusted || latest(self).is_none() {
-            self.stamp = Some(Stamp::renew(&self.files.database)?);
-            self.set_checksums(self.scan()?);
-            self.has_stale_checksums = true;
-        }
-        Ok(latest(self))
+        // Before the scan, so that a write during it changes the stamp.
+        self.stamp = Some(Stamp::renew(&self.files.database)?);
+        self.set_checksums(self.scan()?);
+        self.has_stale_checksums = true;
+        Ok(self.latest_match(&known))
+    }
+
+    /// The latest of `positions` that has the checksum of the files.
+    fn latest_match(&self, positions: &[Position]) -> Option<Position> {
+        let matching = positions.iter().filter(|position| position.checksum == self.checksum());
+        matching.max_by_key(|position| position.index).copied()
     }
 
     /// The checksums of the pages, without reading the database file.
@@ -218,12 +236,12 @@ impl Writer {
     }
 
     fn set_checksums(&mut self, checksums: Vec<u64>) {
-        self.sum = checksums.iter().fold(0, |sum, checksum| sum.wrapping_add(*checksum));
+        self.sum = sum_of_checksums(&checksums);
         self.checksums = checksums;
     }
 
-    /// Rewrites a stale checksum file, for the first `count` pages except those that a commit replaces.
-    /// The content of these pages must be known to be right.
+    /// Rewrites a stale checksum file, for the first `count` pages except those that a commit
+    /// replaces. The content of these pages must be known to be right.
     pub(super) fn refresh_checksums(
         &mut self,
         count: u32,
@@ -232,8 +250,10 @@ impl Writer {
         if !self.has_stale_checksums {
             return Ok(());
         }
-        // For a page in the WAL, the file must keep describing the old page, which snapshots may read.
-        let skipped = (1..=count).filter(|it| self.frames.contains_key(it) || is_replaced(*it));
+        // For a page in the WAL, the file must keep describing the old page, which snapshots may
+        // read.
+        let skipped =
+            (1..=count).filter(|number| self.frames.contains_key(number) || is_replaced(*number));
         let mut first = 1;
         for end in skipped.chain([count + 1]) {
             let checksums = &self.checksums[first as usize - 1..end as usize - 1];
@@ -243,21 +263,30 @@ impl Writer {
         // The file may be a copy that nobody has synced.
         self.sealed = None;
         self.files.checksums.remove_seal()?;
-        self.guard_sync(|writer| writer.files.checksums.0.sync())?;
-        self.stamp.map_or(Ok(()), |stamp| self.files.checksums.set_stamp(stamp))
+        self.sync_checksums()?;
+        // Last, because the stamp says that the checksums can be trusted.
+        if let Some(stamp) = self.stamp {
+            self.files.checksums.set_stamp(stamp)?;
+        }
+        Ok(())
     }
+}
+
+fn sync_folder_of(file: &Path) -> Result<()> {
+    file.parent().map_or(Ok(()), sync_folder)
 }
 
 /// `None` if the file does not exist.
 fn file_size(path: &Path) -> Result<Option<u64>> {
     match fs::metadata(path) {
+        Ok(found) => Ok(Some(found.len())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        found => found.map(|found| Some(found.len())).map_err(at(path)),
+        Err(error) => Err(at(path)(error)),
     }
 }
 
 fn has_content(paths: &Paths, suffix: &str) -> Result<bool> {
-    Ok(file_size(&paths.beside(suffix))? > Some(0))
+    Ok(file_size(&paths.beside(suffix))?.is_some_and(|bytes| bytes > 0))
 }
 
 /// The shape of a database file whose WAL is empty.

@@ -7,14 +7,14 @@ use super::Writer;
 use crate::delta::Delta;
 use crate::error::{Error, Result};
 use crate::file::at;
-use crate::page::{FIXED_BYTES, Position, Shape, empty_database, page_checksum};
+use crate::page::{FIXED_BYTES, Position, Shape, empty_database, page_checksum, sum_of_checksums};
 use crate::wal::WalState;
 
 /// Beyond this many bytes, changed pages go to the WAL before the commit.
 const MAX_DIRTY_BYTES: usize = 2 << 20;
 
-/// A transaction of any size: beyond 2 MiB, it needs about 40 bytes of memory for each changed page.
-/// Dropping it rolls it back. After an error it can only be dropped.
+/// A transaction of any size: beyond 2 MiB, it needs about 40 bytes of memory for each changed
+/// page. Dropping it rolls it back. After an error it can only be dropped.
 pub struct Transaction<'a> {
     writer: &'a mut Writer,
     /// The WAL with this transaction's frames so far, and the new shape.
@@ -22,12 +22,19 @@ pub struct Transaction<'a> {
     /// The lowest page count so far. Later pages have lost their old content.
     kept_pages: u32,
     dirty: BTreeMap<u32, Vec<u8>>,
-    /// The last frame and the checksum of each page that this transaction has written to the WAL.
-    written: BTreeMap<u32, (u32, u64)>,
+    /// The pages that this transaction has written to the WAL.
+    written: BTreeMap<u32, WrittenPage>,
     /// The page number of each of its frames.
     frames: Vec<u32>,
     /// Some of those frames are missing from the file.
     has_failed_write: bool,
+}
+
+#[derive(Clone, Copy)]
+struct WrittenPage {
+    /// The last one that has the page.
+    frame: u32,
+    checksum: u64,
 }
 
 impl Writer {
@@ -38,7 +45,8 @@ impl Writer {
         self.sealed = None;
         self.restart_wal(false)?;
         if !self.has_wal_header {
-            // If the old header outlived a power cut, it would make some of the old frames valid again.
+            // If the old header outlived a power cut, it would make some of the old frames valid
+            // again.
             self.files.wal.write(0, &self.state.header())?;
             self.guard_sync(|writer| writer.files.wal.sync())?;
             self.has_wal_header = true;
@@ -90,8 +98,8 @@ impl Transaction<'_> {
     /// Replaces a page without reading it, so it may be damaged.
     ///
     /// # Errors
-    /// `Malformed` for a wrong number or size, or another page size or journal mode in the first page;
-    /// `Io`.
+    /// `Malformed` for a wrong number or size, or another page size or journal mode in the first
+    /// page; `Io`.
     pub fn put(&mut self, number: u32, page: &[u8]) -> Result<()> {
         self.state.shape.check_page(number, page)?;
         if number == 1 && page[..FIXED_BYTES] != empty_database(page.len() as u32)[..FIXED_BYTES] {
@@ -112,20 +120,20 @@ impl Transaction<'_> {
     /// Makes the changes visible as `position`. They are durable only after [`Writer::sync`].
     ///
     /// # Errors
-    /// `ChecksumMismatch` if the database would not have the position's checksum; `DamagedPage`; `Io`.
+    /// `ChecksumMismatch` if the database would not have the position's checksum; `DamagedPage`;
+    /// `Io`.
     pub fn commit(mut self, position: Position) -> Result<()> {
         let shape = self.state.shape;
-        let zeros = self.state.shape.zeros();
         if self.has_failed_write {
-            return Err(at(self.writer.files.wal.path())(io::Error::other(
-                "an earlier write has failed",
-            )));
+            let cause = io::Error::other("an earlier write has failed");
+            return Err(at(self.writer.files.wal.path())(cause));
         }
         let sum = self.sum();
         if sum.wrapping_add(shape.checksum()) != position.checksum {
             return Err(Error::ChecksumMismatch);
         }
         // The files may still hold old content for new pages that no delta has touched.
+        let zeros = shape.zeros();
         for number in self.kept_pages + 1..=shape.page_count {
             if !self.dirty.contains_key(&number) && !self.written.contains_key(&number) {
                 self.put(number, &zeros)?;
@@ -153,7 +161,7 @@ impl Transaction<'_> {
         writer.files.index.publish(&header);
         writer.checksums.truncate(kept_pages as usize);
         writer.checksums.resize(shape.page_count as usize, 0);
-        for (number, (_, checksum)) in written {
+        for (number, WrittenPage { checksum, .. }) in written {
             writer.checksums[number as usize - 1] = checksum;
         }
         writer.has_stale_checksums = false;
@@ -167,13 +175,21 @@ impl Transaction<'_> {
     /// The sum of all page checksums after this transaction.
     fn sum(&self) -> u64 {
         let (kept, dropped) = self.writer.checksums.split_at(self.kept_pages as usize);
-        let dirty = self.dirty.iter().map(|(number, page)| (*number, page_checksum(*number, page)));
-        let written = self.written.iter().map(|(number, (_, checksum))| (*number, *checksum));
-        let changed = written.filter(|(number, _)| !self.dirty.contains_key(number)).chain(dirty);
-        let sum = dropped.iter().fold(self.writer.sum, |sum, old| sum.wrapping_sub(*old));
-        changed.fold(sum, |sum, (number, new)| {
-            sum.wrapping_add(new).wrapping_sub(kept.get(number as usize - 1).map_or(0, |old| *old))
-        })
+        let mut sum = self.writer.sum.wrapping_sub(sum_of_checksums(dropped));
+        let mut replace = |number: u32, new: u64| {
+            // A new page starts as zeros, whose checksum is 0.
+            let old = kept.get(number as usize - 1).copied().unwrap_or(0);
+            sum = sum.wrapping_sub(old).wrapping_add(new);
+        };
+        for (number, written) in &self.written {
+            if !self.dirty.contains_key(number) {
+                replace(*number, written.checksum);
+            }
+        }
+        for (number, page) in &self.dirty {
+            replace(*number, page_checksum(*number, page));
+        }
+        sum
     }
 
     /// Makes a page dirty, and returns its current content.
@@ -181,7 +197,7 @@ impl Transaction<'_> {
         if !self.dirty.contains_key(&number) {
             self.make_room()?;
             let mut page = self.state.shape.zeros();
-            if let Some(&(frame, checksum)) = self.written.get(&number) {
+            if let Some(&WrittenPage { frame, checksum }) = self.written.get(&number) {
                 self.state.read(&self.writer.files.wal, frame, &mut page)?;
                 if page_checksum(number, &page) != checksum {
                     return Err(Error::DamagedPage(number));
@@ -194,6 +210,7 @@ impl Transaction<'_> {
         Ok(self.dirty.entry(number).or_default())
     }
 
+    /// Writes the dirty pages to the WAL if they take too much memory. No reader sees them yet.
     fn make_room(&mut self) -> Result<()> {
         if self.dirty.len() * (self.state.shape.page_size as usize) < MAX_DIRTY_BYTES {
             return Ok(());
@@ -208,8 +225,10 @@ impl Transaction<'_> {
         let bytes = self.state.end_of(self.dirty.len() as u32) as usize;
         let mut output = Vec::with_capacity(bytes);
         while let Some((number, page)) = self.dirty.pop_first() {
-            self.state.append(number, &page, commits && self.dirty.is_empty(), &mut output);
-            self.written.insert(number, (self.state.frames, page_checksum(number, &page)));
+            let is_commit_frame = commits && self.dirty.is_empty();
+            self.state.append(number, &page, is_commit_frame, &mut output);
+            let checksum = page_checksum(number, &page);
+            self.written.insert(number, WrittenPage { frame: self.state.frames, checksum });
             self.frames.push(number);
         }
         output
