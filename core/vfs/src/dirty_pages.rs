@@ -22,8 +22,13 @@ pub(crate) struct DirtyPages {
 
 impl DirtyPages {
     pub(crate) fn new(spool: Spool) -> DirtyPages {
-        let (offsets, uncommitted) = Default::default();
-        DirtyPages { spool, block_size: 0, offsets, uncommitted, file_size: None }
+        DirtyPages {
+            spool,
+            block_size: 0,
+            offsets: BTreeMap::new(),
+            uncommitted: BTreeSet::new(),
+            file_size: None,
+        }
     }
 
     /// `page_size` is 0 if the database is new.
@@ -31,18 +36,18 @@ impl DirtyPages {
         if self.offsets.is_empty() {
             self.block_size = if page_size == 0 { bytes.len().max(512) } else { page_size };
         }
-        for (number, within, part) in split(offset, bytes.len(), self.block_size) {
+        for Part { number, within, range } in split(offset, bytes.len(), self.block_size) {
             let end = self.spool.len().next_multiple_of(self.block_size as u64);
             let start = self.offsets.get(&number).copied().unwrap_or(end);
-            self.spool.write(start + within as u64, &bytes[part])?;
+            self.spool.write(start + within as u64, &bytes[range])?;
             self.offsets.insert(number, start);
             self.uncommitted.insert(number);
         }
         Ok(())
     }
 
-    /// Copies the written parts of the file from `offset` on into `buffer`, and lets `other` fill the
-    /// rest, given each part's offset.
+    /// Copies the written parts of the file from `offset` on into `buffer`, and lets `other` fill
+    /// the rest, given each part's offset.
     pub(crate) fn read(
         &mut self,
         offset: u64,
@@ -52,10 +57,10 @@ impl DirtyPages {
         if self.offsets.is_empty() {
             return other(offset, buffer);
         }
-        for (number, within, part) in split(offset, buffer.len(), self.block_size) {
+        for Part { number, within, range } in split(offset, buffer.len(), self.block_size) {
             match self.offsets.get(&number) {
-                Some(start) => _ = self.spool.read(start + within as u64, &mut buffer[part])?,
-                None => other(offset + part.start as u64, &mut buffer[part])?,
+                Some(start) => _ = self.spool.read(start + within as u64, &mut buffer[range])?,
+                None => other(offset + range.start as u64, &mut buffer[range])?,
             }
         }
         Ok(())
@@ -76,26 +81,35 @@ impl DirtyPages {
 
     pub(crate) fn clear(&mut self) {
         if self.file_size.take().is_some() {
-            (self.offsets, self.uncommitted) = Default::default();
+            self.offsets.clear();
+            self.uncommitted.clear();
             self.spool.truncate(0);
         }
     }
 }
 
-/// Divides the `len` bytes from `offset` of a file among its pages of `page_size`. Each item is the
-/// page's number, the offset within the page, and the range within those bytes.
-pub(crate) fn split(
-    offset: u64,
-    len: usize,
-    page_size: usize,
-) -> impl Iterator<Item = (u32, usize, Range<usize>)> {
+/// The bytes of a read or write that lie within one page.
+pub(crate) struct Part {
+    /// That of the page.
+    pub(crate) number: u32,
+    /// The offset within the page.
+    pub(crate) within: usize,
+    /// The place in the caller's buffer.
+    pub(crate) range: Range<usize>,
+}
+
+/// Divides the `len` bytes from `offset` of a file among its pages of `page_size`.
+pub(crate) fn split(offset: u64, len: usize, page_size: usize) -> impl Iterator<Item = Part> {
     let mut done = 0;
     std::iter::from_fn(move || {
-        let at = (done < len).then_some(offset + done as u64)?;
+        if done == len {
+            return None;
+        }
+        let at = offset + done as u64;
         let number = (at / page_size as u64) as u32 + 1;
         let within = (at % page_size as u64) as usize;
         let start = done;
         done = len.min(start + page_size - within);
-        Some((number, within, start..done))
+        Some(Part { number, within, range: start..done })
     })
 }

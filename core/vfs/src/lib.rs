@@ -6,9 +6,9 @@
 //! ```
 //!
 //! A connection reads a snapshot of the real files by itself. What it writes stays private: SQLite
-//! believes that it has a WAL or a rollback journal, but both are in memory or in a temporary file. At
-//! the commit, the changed bytes go to the node, which alone writes the real files. Files outside every
-//! [`Mount`] are passed on to the VFS that was the default before.
+//! believes that it has a WAL or a rollback journal, but both are in memory or in a temporary file.
+//! At the commit, the changed bytes go to the node, which alone writes the real files. Files
+//! outside every [`Mount`] are passed on to the VFS that was the default before.
 //!
 //! The library works with any copy of SQLite from 3.32 on, and a process may have several. It calls
 //! each only through the table of functions that SQLite gives to extensions.
@@ -27,6 +27,7 @@ mod dirty_pages;
 mod errors;
 mod extension;
 mod functions;
+mod header;
 mod link;
 mod methods;
 mod mount;

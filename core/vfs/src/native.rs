@@ -6,7 +6,7 @@ use quorumlite_pages::proto::Empty;
 use quorumlite_pages::proto::request::Call;
 use rusqlite::ffi::{self, sqlite3};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, Pinning};
 use crate::methods::Handle;
 use crate::mount::Options;
 
@@ -47,13 +47,14 @@ impl Native {
         self.connection().is_speculative = is_speculative;
     }
 
-    /// Says that the connection runs the single writes of all machines. Neither a reader on this one nor
-    /// a connection in exclusive locking mode delays it then.
+    /// Says that the connection runs the single writes of all machines. Neither a reader on this
+    /// one nor a connection in exclusive locking mode delays it then.
     pub fn set_runs_single_writes(&mut self) {
         self.connection().runs_single_writes = true;
     }
 
-    /// Whether the connection fails unless its database exists. Otherwise its first commit creates that.
+    /// Whether the connection fails unless its database exists. Otherwise its first commit creates
+    /// that.
     pub fn set_must_exist(&mut self, must_exist: bool) {
         self.connection().must_exist = must_exist;
     }
@@ -68,23 +69,22 @@ impl Native {
         self.connection().client.never_blocks = !may_block;
     }
 
-    /// Makes the next transaction delay the lock on its snapshot until it needs a page that SQLite has not
-    /// cached, which saves most reads two system calls. [`Native::end_lazily`] must follow.
+    /// Makes the next transaction delay the lock on its snapshot until it needs a page that SQLite
+    /// has not cached, which saves most reads two system calls. [`Native::end_lazily`] must follow.
     pub fn begin_lazily(&mut self) {
-        let connection = self.connection();
-        connection.is_lazy = true;
-        connection.has_lost_snapshot = false;
+        self.connection().pinning = Pinning::Lazy;
     }
 
-    /// Returns false if a commit came before that lock. The result of the statement is then invalid even if it
-    /// has succeeded: `PRAGMA integrity_check`, for example, reports pages that it could not read as damaged.
+    /// Returns false if a commit came before that lock. The result of the statement is then invalid
+    /// even if it has succeeded: `PRAGMA integrity_check`, for example, reports pages that it could
+    /// not read as damaged.
     pub fn end_lazily(&mut self) -> bool {
-        let connection = self.connection();
-        connection.is_lazy = false;
-        !connection.has_lost_snapshot
+        let pinning = std::mem::replace(&mut self.connection().pinning, Pinning::Eager);
+        pinning != Pinning::TooLate
     }
 
-    /// Sets the receipts of the next commit. If they `are_required`, it goes to the log even without pages.
+    /// Sets the receipts of the next commit. If they `are_required`, it goes to the log even
+    /// without pages.
     pub fn attach(&mut self, receipts: Bytes, are_required: bool) {
         let attachment = &mut self.connection().attachment;
         attachment.receipts = receipts;

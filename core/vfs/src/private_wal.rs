@@ -2,8 +2,9 @@
 //! (<https://www.sqlite.org/walformat.html>).
 //!
 //! Between read transactions the WAL counts as checkpointed, so SQLite reads every page through the
-//! database file. The WAL has only the frames of the current read transaction, and stores only those of
-//! its last write transaction. SQLite reads only the last frame of a page, so the snapshot can supply the others.
+//! database file. The WAL has only the frames of the current read transaction, and stores only
+//! those of its last write transaction. SQLite reads only the last frame of a page, so the snapshot
+//! can supply the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,11 +35,26 @@ pub(crate) struct PrivateWal {
     numbers: Vec<u32>,
     /// The number of frames before the current write transaction.
     earlier_frames: usize,
-    /// The frame of the last write, and whether that was its header.
-    last_write: Option<(usize, bool)>,
-    is_header_first: bool,
+    /// The last write of the current write transaction.
+    last_write: Option<FrameWrite>,
+    /// The half of a frame that this version of SQLite writes first.
+    first_half: Half,
     /// The page count in the last frame header, which is 0 unless it commits.
     page_count: u32,
+}
+
+/// SQLite writes the two halves of a frame separately.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Half {
+    Header,
+    Page,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct FrameWrite {
+    /// It counts from 0.
+    frame: usize,
+    half: Half,
 }
 
 /// The frames of a transaction.
@@ -52,15 +68,14 @@ pub(crate) struct Frames {
 
 impl PrivateWal {
     pub(crate) fn new(file: Spool) -> PrivateWal {
-        let (regions, numbers) = Default::default();
         let mut wal = PrivateWal {
             file,
             discarded_bytes: 0,
-            regions,
-            numbers,
+            regions: Vec::new(),
+            numbers: Vec::new(),
             earlier_frames: 0,
             last_write: None,
-            is_header_first: true,
+            first_half: Half::Header,
             page_count: 0,
         };
         wal.region(0);
@@ -124,19 +139,21 @@ impl PrivateWal {
         }
     }
 
-    /// If `offset` is within the page of a discarded frame, returns that byte's offset in the database.
+    /// If `offset` is within the page of a discarded frame, returns that byte's offset in the
+    /// database.
     pub(crate) fn place_in_database(&self, offset: u64, page_size: u32) -> Option<u64> {
         if !(HEADER..self.discarded_bytes).contains(&offset) {
             return None;
         }
         let frame = (offset - HEADER) / frame_size(page_size);
-        let within =
-            ((offset - HEADER) % frame_size(page_size)).checked_sub(FRAME_HEADER as u64)?;
-        Some(u64::from(self.numbers[frame as usize] - 1) * u64::from(page_size) + within)
+        let within_frame = (offset - HEADER) % frame_size(page_size);
+        let within_page = within_frame.checked_sub(FRAME_HEADER as u64)?;
+        let number = self.numbers[frame as usize];
+        Some(u64::from(number - 1) * u64::from(page_size) + within_page)
     }
 
-    /// As [`Spool::read`], with zeros for a discarded frame. Of its header SQLite reads only the checksum,
-    /// to compute later ones, which nobody verifies.
+    /// As [`Spool::read`], with zeros for a discarded frame. Of its header SQLite reads only the
+    /// checksum, to compute later ones, which nobody verifies.
     pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<bool> {
         if offset < self.discarded_bytes {
             buffer.fill(0);
@@ -145,8 +162,7 @@ impl PrivateWal {
         self.file.read(offset - self.discarded_bytes, buffer)
     }
 
-    /// Stores a write to the WAL, and returns the transaction if that completes a commit frame. SQLite
-    /// writes the header and the page of a frame separately, in an order that depends on its version.
+    /// Stores a write to the WAL, and returns the transaction if that completes a commit frame.
     pub(crate) fn write(
         &mut self,
         offset: u64,
@@ -159,31 +175,48 @@ impl PrivateWal {
         }
         self.file.write(offset - self.discarded_bytes, bytes)?;
         let Some(offset) = offset.checked_sub(HEADER) else {
+            // With a new header, the WAL starts again.
             self.earlier_frames = 0;
             return Ok(None);
         };
-        let frame_size = frame_size(page_size);
-        let frame = (offset / frame_size) as usize;
-        let is_header = offset % frame_size == 0;
-        if let (true, [number, page_count, ..]) = (is_header, bytes.as_chunks().0) {
-            self.numbers.resize(self.numbers.len().max(frame + 1), 0);
-            self.numbers[frame] = u32::from_be_bytes(*number);
-            self.page_count = u32::from_be_bytes(*page_count);
+        let frame = (offset / frame_size(page_size)) as usize;
+        let half = if offset % frame_size(page_size) == 0 { Half::Header } else { Half::Page };
+        if half == Half::Header {
+            self.note_frame_header(frame, bytes);
         }
-        // A transaction begins with a new frame, which shows the order. After ROLLBACK TO, the first
-        // half of a new frame can follow the second half of the discarded one.
-        if self.last_write.is_none() {
-            self.is_header_first = is_header;
+        let is_complete = self.note_write(FrameWrite { frame, half });
+        let commits = is_complete && self.page_count != 0;
+        Ok(commits.then(|| self.transaction_ending_at(frame, page_size)))
+    }
+
+    fn note_frame_header(&mut self, frame: usize, header: &[u8]) {
+        let [number, page_count, ..] = header.as_chunks().0 else { return };
+        if self.numbers.len() <= frame {
+            self.numbers.resize(frame + 1, 0);
         }
-        let is_pair = self.last_write.replace((frame, is_header)) == Some((frame, !is_header));
-        let is_complete = is_pair && is_header != self.is_header_first;
-        if !is_complete || self.page_count == 0 {
-            return Ok(None);
-        }
-        let page_at = |frame: usize| HEADER + frame as u64 * frame_size + FRAME_HEADER as u64;
+        self.numbers[frame] = u32::from_be_bytes(*number);
+        self.page_count = u32::from_be_bytes(*page_count);
+    }
+
+    /// Returns whether `write` completes its frame. The order of the halves matters, because after
+    /// `ROLLBACK TO` the first half of a new frame can follow the second half of the discarded one.
+    fn note_write(&mut self, write: FrameWrite) -> bool {
+        let Some(previous) = self.last_write.replace(write) else {
+            // A transaction begins with a new frame, which shows the order.
+            self.first_half = write.half;
+            return false;
+        };
+        let follows_first_half = previous == FrameWrite { half: self.first_half, ..write };
+        follows_first_half && write.half != self.first_half
+    }
+
+    fn transaction_ending_at(&self, last: usize, page_size: u32) -> Frames {
         let mut offsets = BTreeMap::new();
-        offsets.extend((self.earlier_frames..=frame).map(|it| (self.numbers[it], page_at(it))));
-        Ok(Some(Frames { offsets, page_count: self.page_count, last: frame as u32 + 1 }))
+        for frame in self.earlier_frames..=last {
+            let start = HEADER + frame as u64 * frame_size(page_size);
+            offsets.insert(self.numbers[frame], start + FRAME_HEADER as u64);
+        }
+        Frames { offsets, page_count: self.page_count, last: last as u32 + 1 }
     }
 }
 

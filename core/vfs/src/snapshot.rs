@@ -8,14 +8,19 @@ use quorumlite_pages::{Error, Pages, Position, Reader, Result, Shape};
 
 const MAX_KEPT_BYTES: usize = 128 << 10;
 
-/// A snapshot of the real files. For the holder of the write lock, it also has the **pending** commits
-/// of earlier holders, which are not in the files yet and may still fail.
+/// A snapshot of the real files. For the holder of the write lock, it also has the **pending**
+/// commits of earlier holders, which are not in the files yet and may still fail.
 #[derive(Default)]
 pub(crate) struct Snapshot {
-    /// This connection's reader, and the one from which it was cloned. `None` without a database.
-    reader: Option<(Reader, Arc<Reader>)>,
+    /// `None` without a database.
+    reader: Option<Reader>,
+    /// The reader from which that was cloned. Other connections find it for as long as it lives.
+    shared_reader: Option<Arc<Reader>>,
+    /// The reader holds a read mark, if there is a database.
     is_pinned: bool,
     pending: Vec<Change>,
+    /// Whether the pending commits are known to have succeeded.
+    pub(crate) is_settled: bool,
     /// The first pages that the holder of the write lock has read, which its commit needs again.
     kept: Option<Vec<(u32, Vec<u8>)>>,
     /// The state with the pending commits.
@@ -23,14 +28,19 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Uses other files from now on, which ends the snapshot.
-    pub(crate) fn set_files(&mut self, shared: Option<Arc<Reader>>) -> Result<()> {
+    /// Uses the files of `shared` from now on, which ends the snapshot.
+    pub(crate) fn open_files(&mut self, shared: Arc<Reader>) -> Result<()> {
+        self.close_files();
+        self.reader = Some(shared.try_clone()?);
+        self.shared_reader = Some(shared);
+        Ok(())
+    }
+
+    pub(crate) fn close_files(&mut self) {
         self.reader = None;
+        self.shared_reader = None;
         self.is_pinned = false;
         self.kept = None;
-        self.reader =
-            shared.map(|shared| shared.try_clone().map(|own| (own, shared))).transpose()?;
-        Ok(())
     }
 
     pub(crate) fn has_files(&self) -> bool {
@@ -41,33 +51,41 @@ impl Snapshot {
         self.is_pinned
     }
 
-    /// Takes the last commit in the files of the database `id`, and pins it. If it `is_lazy` and that commit
-    /// was also the previous snapshot, the caller must begin again before it reads a page.
+    /// Takes the last commit in the files of the database `id`, and pins it. If it `is_lazy` and
+    /// that commit was also the previous snapshot, the caller must begin again before it reads a
+    /// page.
     pub(crate) fn begin(&mut self, id: u64, is_lazy: bool) -> Result<()> {
         self.pending.clear();
         self.state = State::default();
         self.kept = None;
-        let mut unchanged = None;
-        if let Some((reader, _)) = &mut self.reader {
-            unchanged = (is_lazy && !self.is_pinned).then(|| reader.unchanged_position()).flatten();
-            let Position { index, version, checksum } =
-                unchanged.map_or_else(|| reader.begin(), Ok)?;
-            let Shape { page_size, page_count } = reader.shape();
-            self.state = State { id, version, checksum, index, page_size, page_count };
-        }
+        let Some(reader) = &mut self.reader else {
+            self.is_pinned = true;
+            return Ok(());
+        };
+        let unchanged = if is_lazy && !self.is_pinned { reader.unchanged_position() } else { None };
+        let Position { index, version, checksum } = match unchanged {
+            Some(position) => position,
+            None => reader.begin()?,
+        };
+        let Shape { page_size, page_count } = reader.shape();
+        self.state = State { id, version, checksum, index, page_size, page_count };
         self.is_pinned = unchanged.is_none();
         Ok(())
     }
 
     pub(crate) fn end(&mut self) {
         self.kept = None;
-        if let (Some((reader, _)), true) = (&mut self.reader, std::mem::take(&mut self.is_pinned)) {
+        if self.is_pinned
+            && let Some(reader) = &mut self.reader
+        {
             // SQLite ignores errors from unlocking.
             _ = reader.end();
         }
+        self.is_pinned = false;
     }
 
-    /// Adds the commits up to the head of `grant`. Returns false if they do not continue the snapshot.
+    /// Adds the commits up to the head of `grant`. Returns false if they do not continue the
+    /// snapshot.
     pub(crate) fn overlay(&mut self, mut grant: Grant) -> bool {
         let Some(first) = first_missing(&grant, self.state.version) else { return false };
         self.state = grant.head.unwrap_or_default();
@@ -76,8 +94,8 @@ impl Snapshot {
         true
     }
 
-    /// Moves to the head of `grant`, unless that changes a page that `is_cached`. The transaction has
-    /// seen the version `current`. Returns whether it has moved.
+    /// Moves to the head of `grant`, unless that changes a page that `is_cached`. The transaction
+    /// has seen the version `current`. Returns whether it has moved.
     pub(crate) fn advance(
         &mut self,
         grant: Grant,
@@ -85,15 +103,17 @@ impl Snapshot {
         is_cached: impl Fn(u32) -> bool,
     ) -> Result<bool> {
         let head = grant.head.unwrap_or_default();
-        let Some((reader, _)) = self.reader.as_mut().filter(|_| head.id == self.state.id) else {
-            return Ok(!head.exists() && !self.state.exists());
+        let reader = match &mut self.reader {
+            Some(reader) if head.id == self.state.id => reader,
+            _ => return Ok(!head.exists() && !self.state.exists()),
         };
         let mut version = 0;
         let has_moved = reader.advance(|position, changed| {
             let Some(first) = first_missing(&grant, position.version) else { return false };
             // The old pending commits may have failed, which changes their pages too.
             let pending = grant.pending[first..].iter().chain(&self.pending);
-            let mut changed = changed.chain(pending.flat_map(Change::ranges).map(|range| range.0));
+            let pending_pages = pending.flat_map(Change::ranges).map(|(number, ..)| number);
+            let mut changed = changed.chain(pending_pages);
             version = position.version;
             head.version == current
                 || InjectedBug::MoveStaleSnapshot.is_active()
@@ -106,11 +126,12 @@ impl Snapshot {
         Ok(has_moved)
     }
 
-    /// Moves to the last commit in the files if that is `version`, and stops holding back the WAL before
-    /// it. Returns whether it is.
+    /// Moves to the last commit in the files if that is `version`, and stops holding back the WAL
+    /// before it. Returns whether it is.
     pub(crate) fn renew(&mut self, version: u64) -> Result<bool> {
-        let Some((reader, _)) = self.reader.as_mut().filter(|_| self.is_pinned) else {
-            return Ok(false);
+        let reader = match &mut self.reader {
+            Some(reader) if self.is_pinned => reader,
+            _ => return Ok(false),
         };
         let mut last = None;
         reader.advance(|position, _| {
@@ -128,16 +149,22 @@ impl Snapshot {
 
     /// The size of the real WAL's frames in bytes, including those after the snapshot.
     pub(crate) fn wal_bytes(&self) -> u64 {
-        self.reader.as_ref().map_or(0, |(reader, _)| reader.wal_bytes())
+        self.reader.as_ref().map_or(0, Reader::wal_bytes)
     }
 
     pub(crate) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// Whether a pending commit changes the page `number`.
-    pub(crate) fn is_pending(&self, number: u32) -> bool {
-        self.pending.iter().flat_map(Change::ranges).any(|range| range.0 == number)
+    /// Whether it has pending commits that may still fail.
+    pub(crate) fn has_unsettled(&self) -> bool {
+        self.has_pending() && !self.is_settled
+    }
+
+    /// Whether one of those changes the page `number`.
+    pub(crate) fn is_unsettled(&self, number: u32) -> bool {
+        let mut ranges = self.pending.iter().flat_map(Change::ranges);
+        !self.is_settled && ranges.any(|(changed, ..)| changed == number)
     }
 }
 
@@ -161,22 +188,24 @@ impl Pages for Snapshot {
             page.copy_from_slice(kept);
             return Ok(());
         }
-        let (reader, _) = self.reader.as_mut().ok_or(Error::NotOpen)?;
+        let reader = self.reader.as_mut().ok_or(Error::NotOpen)?;
         if number <= reader.shape().page_count {
-            reader.read(number, page)?
+            reader.read(number, page)?;
         } else {
-            page.fill(0)
+            page.fill(0);
         }
         for change in &self.pending {
             if number > change.result().page_count {
                 page.fill(0);
             }
-            for (_, offset, bytes) in change.ranges().filter(|range| range.0 == number) {
+            for (_, offset, bytes) in change.ranges().filter(|(changed, ..)| *changed == number) {
                 let target = page.get_mut(offset..offset + bytes.len()).ok_or(Error::Malformed)?;
                 target.copy_from_slice(bytes);
             }
         }
-        if let Some(kept) = self.kept.as_mut().filter(|it| it.len() * page.len() < MAX_KEPT_BYTES) {
+        if let Some(kept) = &mut self.kept
+            && kept.len() * page.len() < MAX_KEPT_BYTES
+        {
             kept.push((number, page.to_vec()));
         }
         Ok(())

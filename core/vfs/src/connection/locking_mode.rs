@@ -1,8 +1,9 @@
-//! `PRAGMA locking_mode` (<https://www.sqlite.org/pragma.html#pragma_locking_mode>), with which programs make
-//! sure that they run only once.
+//! `PRAGMA locking_mode` (<https://www.sqlite.org/pragma.html#pragma_locking_mode>), with which
+//! programs make sure that they run only once.
 //!
-//! SQLite itself stays in normal mode, because in exclusive mode it would never ask for a snapshot again.
-//! The connection holds an [`ExclusiveLock`] instead, which stops the other writers on this machine.
+//! SQLite itself stays in normal mode, because in exclusive mode it would never ask for a snapshot
+//! again. The connection holds an [`ExclusiveLock`] instead, which stops the other writers on this
+//! machine.
 
 use std::ffi::CStr;
 
@@ -28,8 +29,8 @@ impl Connection {
         self.locking_mode.is_exclusive.then_some(c"exclusive")
     }
 
-    /// Takes the lock if it is free, or releases it. As in SQLite, a new mode takes effect only at the
-    /// next access to the database.
+    /// Takes the lock if it is free, or releases it. As in SQLite, a new mode takes effect only at
+    /// the next access to the database.
     pub(super) fn apply_locking_mode(&mut self) -> Result<()> {
         if !self.locking_mode.is_exclusive {
             self.locking_mode.lock = None;
@@ -39,8 +40,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether another connection is in exclusive mode. The caller must hold the write lock, so that the
-    /// checks of two writers cannot disturb each other.
+    /// Whether another connection is in exclusive mode. The caller must hold the write lock, so
+    /// that the checks of two writers cannot disturb each other.
     pub(super) fn is_excluded(&mut self) -> Result<bool> {
         if self.is_speculative || self.runs_single_writes {
             return Ok(false);

@@ -1,8 +1,9 @@
 //! How a writer lets the node rewind the real WAL. The node's part is in
 //! `pages/store/wals/readers.rs`.
 //!
-//! A writer never waits here with this database's write lock, which other machines may want, nor with a
-//! snapshot that is itself in the way. A failure only leaves the WAL larger, so the transaction continues.
+//! A writer never waits here with this database's write lock, which other machines may want, nor
+//! with a snapshot that is itself in the way. A failure only leaves the WAL larger, so the
+//! transaction continues.
 
 use std::time::Duration;
 
@@ -18,8 +19,9 @@ const RETRY_BYTES: u64 = 1 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Connection {
-    /// For a transaction that has read nothing yet. If writers must pause, this ends the transaction, waits,
-    /// and returns true. The check follows the early lock, or each queued writer would still add a commit.
+    /// For a transaction that has read nothing yet. If writers must pause, this ends the
+    /// transaction, waits, and returns true. The check follows the early lock, or each queued
+    /// writer would still add a commit.
     pub(super) fn pause_before_reading(&mut self) -> bool {
         if !self.is_rewind_due(LARGE_WAL_BYTES) || !self.request_rewind() {
             return false;
@@ -36,8 +38,7 @@ impl Connection {
     pub(super) fn pause_with_snapshot(&mut self) {
         let has_committed = self.version != self.snapshot.state.version;
         let limit = if has_committed { MIN_REWIND_BYTES } else { LARGE_WAL_BYTES };
-        let has_unsettled_pages = self.snapshot.has_pending() && !self.is_settled;
-        if has_unsettled_pages || !self.is_rewind_due(limit) {
+        if self.snapshot.has_unsettled() || !self.is_rewind_due(limit) {
             return;
         }
         let deadline = env::now() + self.longest_pause();
@@ -50,7 +51,8 @@ impl Connection {
         }
     }
 
-    /// Returns false if another connection has committed, so that the snapshot must stay where it is.
+    /// Returns false if another connection has committed, so that the snapshot must stay where it
+    /// is.
     fn renew_snapshot(&mut self) -> bool {
         self.snapshot.renew(self.version).unwrap_or(false)
     }

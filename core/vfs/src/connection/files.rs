@@ -1,0 +1,148 @@
+//! Asks the node for the database, and keeps its real files open between transactions.
+
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::fork;
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Access, Open, Opened};
+use quorumlite_pages::{SharedMemory, names};
+
+use super::{Connection, Lock};
+use crate::client::Client;
+use crate::snapshot::Snapshot;
+
+/// What was true when the files were opened.
+pub(super) struct OpenFiles {
+    /// That of the node which has named them.
+    pub(super) memory: Arc<SharedMemory>,
+    epoch: u64,
+    database: Option<FileId>,
+}
+
+/// Tells a forked child from its parent, without a system call unless there was a fork.
+pub(super) struct Process {
+    forks: u64,
+    id: u32,
+}
+
+impl Process {
+    pub(super) fn current() -> Process {
+        Process { forks: fork::count(), id: std::process::id() }
+    }
+}
+
+impl Connection {
+    /// Whether the files are open, and the node has not replaced any or let it fall behind since.
+    pub(super) fn has_current_files(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| files.memory.epoch() == files.epoch)
+    }
+
+    /// Whether another program has deleted or replaced the database file.
+    pub(super) fn has_moved(&self) -> bool {
+        let Some(files) = &self.files else { return false };
+        self.snapshot.has_files() && files.database != FileId::at(self.path()).ok()
+    }
+
+    /// Asks the node for the database, and opens its files. This ends the snapshot and the write
+    /// lock.
+    pub(super) fn open(&mut self) -> Result<()> {
+        self.open_files(false)
+    }
+
+    /// As [`Connection::open`], but first has the node verify the file and repair it.
+    pub(super) fn open_after_damage(&mut self) -> Result<()> {
+        self.open_files(true)
+    }
+
+    fn open_files(&mut self, is_damaged: bool) -> Result<()> {
+        self.files = None;
+        self.snapshot.close_files();
+        let opened = self.attach(is_damaged)?;
+        // A link may have been added, changed or removed.
+        self.paths = self.mount.places.paths(&self.name);
+        let database = FileId::at(self.path()).ok();
+        if opened.id != 0 {
+            self.snapshot.open_files(self.mount.reader(&self.paths, &opened)?)?;
+        }
+        let memory = self.mount.memory(&opened)?;
+        self.files = Some(OpenFiles { memory, epoch: opened.epoch, database });
+        Ok(())
+    }
+
+    /// Connects to the node unless it is connected, and chooses the database. The files stay open.
+    pub(super) fn reattach(&mut self) -> Result<()> {
+        self.attach(false).map(drop)
+    }
+
+    fn attach(&mut self, is_damaged: bool) -> Result<Opened> {
+        // The request releases it.
+        self.lock = Lock::Free;
+        self.client.connect(|| self.mount.connect())?;
+        let open = Open { database: self.name.clone(), is_damaged, access: self.access.into() };
+        let opened = self.call(Call::Open(open))?.opened.ok_or_else(not_replicated)?;
+        if self.access == Access::Create {
+            // A later deletion is not this connection's work.
+            self.access = Access::Write;
+        }
+        if self.must_exist && opened.id == 0 {
+            return Err(names::unknown(&self.name));
+        }
+        if self.id != 0 && self.id != opened.id {
+            return Err(replaced());
+        }
+        self.id = opened.id;
+        Ok(opened)
+    }
+
+    /// In a forked child, forgets the descriptors, which belong to the parent.
+    pub(super) fn leave_parent(&mut self) {
+        if self.process.forks == fork::count() {
+            return;
+        }
+        let before = std::mem::replace(&mut self.process, Process::current());
+        if before.id != self.process.id {
+            self.client = Client::default();
+            self.snapshot = Snapshot::default();
+            self.files = None;
+            self.lock = Lock::Free;
+        }
+    }
+
+    /// Copies the real WAL into the real database file, and empties it if `truncates`. Returns
+    /// whether that is complete.
+    pub(crate) fn checkpoint(&mut self, truncates: bool) -> Result<bool> {
+        // Unlike a read, which can do without the node, this must connect again.
+        if !self.client.is_connected() {
+            self.files = None;
+        }
+        self.peek(0, &mut [])?;
+        match self.call(Call::Checkpoint(truncates)) {
+            Ok(_) => Ok(true),
+            Err(error) if error.code() == ErrorCode::SQLITE_BUSY => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// With a rollback journal, a backup command may take the write lock and copy the file, as
+    /// Trac's `hotcopy` does. Such a command is a new process, so the first lock of each process
+    /// completes the real file.
+    pub(crate) fn checkpoint_at_first_lock(&mut self) {
+        if self.mount.is_first_lock(&self.name) {
+            _ = self.call(Call::Checkpoint(false));
+        }
+    }
+}
+
+fn not_replicated() -> Error {
+    let message = "the file is not replicated, and has an unfinished transaction or has changed \
+                   since it was opened: open a new connection, for writing if this happens again";
+    Error::new(ErrorCode::DatabaseReplaced, message)
+}
+
+fn replaced() -> Error {
+    let message = "the database was deleted, renamed or replaced after this connection had opened \
+                   it: open a new connection";
+    Error::new(ErrorCode::DatabaseReplaced, message)
+}

@@ -1,0 +1,202 @@
+//! [`Connection`]: the transactions of one SQLite connection on one database, in any journal mode.
+//!
+//! A transaction takes a snapshot (`reading.rs`) of the files that the node has named (`files.rs`).
+//! To write, it takes the write lock (`write_lock.rs`), which may come with the pending commits of
+//! earlier holders (`pending.rs`), and then sends its pages to the node (`commit.rs`).
+//!
+//! Invariants:
+//! - SQLite's page cache is dropped unless it holds the version that a transaction reads.
+//! - Only a transaction that has asked for the write lock sees a pending page, other than the first
+//!   one. It does not end before the outcome of that commit is known.
+//! - A commit names the version on which it ran, so safety does not depend on the lock.
+//! - A write transaction that changes no page commits too, because it may have found its work done
+//!   in a version that is outdated or pending.
+
+mod commit;
+mod files;
+mod locking_mode;
+mod page_cache;
+mod pending;
+mod reading;
+mod wal_limit;
+mod write_lock;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use quorumlite_base::error::Result;
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Access, Empty, Grant, Reply};
+use quorumlite_pages::{MAIN, Paths, Shape};
+
+use self::commit::Attachment;
+use self::files::{OpenFiles, Process};
+use self::locking_mode::LockingMode;
+use self::page_cache::PageCache;
+use self::reading::KnownHeader;
+use crate::client::Client;
+use crate::mount::{Mount, Options};
+use crate::snapshot::Snapshot;
+
+pub(crate) struct Connection {
+    mount: Arc<Mount>,
+    name: String,
+    paths: Paths,
+    /// See [`Mount::keep_link`].
+    _link: Option<Arc<()>>,
+
+    // What the application or the native API has chosen.
+    pub(crate) options: Options,
+    pub(crate) access: Access,
+    /// Transactions write without the lock, and their commits are discarded.
+    pub(crate) is_speculative: bool,
+    /// The connection fails unless its database exists, so it cannot bring a dropped one back.
+    pub(crate) must_exist: bool,
+    /// See [`crate::Native::set_runs_single_writes`].
+    pub(crate) runs_single_writes: bool,
+
+    // What outlasts a transaction.
+    pub(crate) client: Client,
+    /// The one that has opened the descriptors.
+    process: Process,
+    files: Option<OpenFiles>,
+    /// See `State::id`. Once it is set, this connection cannot use another database of the same
+    /// name, because SQLite would not notice that the schema differs.
+    id: u64,
+    /// The log index of the last commit.
+    committed: u64,
+    cache: PageCache,
+    /// With a rollback journal, every transaction reads the header.
+    header: Option<KnownHeader>,
+    /// The size of the real WAL in bytes after the last attempt to have it rewound.
+    tried_wal_bytes: u64,
+
+    // The transaction.
+    pub(crate) pinning: Pinning,
+    snapshot: Snapshot,
+    /// The version that SQLite sees: that of the snapshot, or of its own later commit.
+    version: u64,
+    phase: Phase,
+    lock: Lock,
+    /// What came with the write lock. The node's next owner needs it to finish the commit.
+    grant: Grant,
+    pub(crate) attachment: Attachment,
+
+    /// Last, so that its lock is released after everything else.
+    locking_mode: LockingMode,
+}
+
+/// How far the write transaction has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// No write transaction is open.
+    Reading,
+    Writing,
+    /// The write transaction has tried to commit, and SQLite has yet to end it.
+    Ending,
+}
+
+/// The write lock, as far as this connection knows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lock {
+    Free,
+    /// The node may revoke it until it is confirmed with this number.
+    Early(u64),
+    Held,
+}
+
+/// When a transaction locks its snapshot. See [`crate::Native::begin_lazily`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pinning {
+    /// When it begins.
+    Eager,
+    /// The next transaction does so only when it needs a page that SQLite has not cached.
+    Lazy,
+    /// A commit came before the lock, so that the snapshot is lost. Later ones are eager.
+    TooLate,
+}
+
+/// Why a transaction cannot write.
+pub(crate) enum Refusal {
+    /// Another transaction has the write lock, or another connection is in exclusive locking mode.
+    Busy,
+    /// Another has changed what this one may have read.
+    Stale,
+}
+
+impl Connection {
+    pub(crate) fn new(mount: Arc<Mount>, name: String) -> Connection {
+        mount.users.fetch_add(1, SeqCst);
+        let paths = mount.places.paths(&name);
+        Connection {
+            _link: mount.keep_link(&paths.database),
+            paths,
+            options: mount.options(),
+            access: Access::Write,
+            is_speculative: false,
+            must_exist: name != MAIN && !mount.places.has_place(&name),
+            runs_single_writes: false,
+            mount,
+            name,
+            client: Client::default(),
+            process: Process::current(),
+            files: None,
+            id: 0,
+            committed: 0,
+            cache: PageCache::new(),
+            header: None,
+            tried_wal_bytes: 0,
+            pinning: Pinning::Eager,
+            snapshot: Snapshot::default(),
+            version: 0,
+            phase: Phase::Reading,
+            lock: Lock::Free,
+            grant: Grant::default(),
+            attachment: Attachment::default(),
+            locking_mode: LockingMode::default(),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.paths.database
+    }
+
+    /// The shape of the last snapshot. It has zeros if the database does not exist.
+    pub(crate) fn shape(&self) -> Shape {
+        self.snapshot.state.shape()
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.snapshot.state.exists()
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.phase != Phase::Reading
+    }
+
+    /// The log index of the last commit that it has made or read.
+    pub(crate) fn index(&self) -> u64 {
+        self.committed.max(self.snapshot.state.index)
+    }
+
+    /// Makes SQLite drop its page cache when the next transaction begins.
+    pub(crate) fn invalidate_cache(&mut self) {
+        self.cache.invalidate();
+    }
+
+    pub(crate) fn call(&mut self, call: Call) -> Result<Reply> {
+        self.client.call(call, self.options.timeout)
+    }
+}
+
+impl Drop for Connection {
+    /// As in SQLite, the database file is complete once its last connection has closed.
+    fn drop(&mut self) {
+        self.leave_parent();
+        // It would keep the node from emptying the WAL.
+        self.snapshot = Snapshot::default();
+        _ = self.call(Call::Close(Empty {}));
+        self.mount.close();
+    }
+}

@@ -1,0 +1,254 @@
+//! Begins a read transaction, and reads its pages. Usually that needs no call to the node.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::{Pages, Shape, SharedMemory};
+
+use super::{Connection, Phase, Pinning};
+use crate::client::should_retry;
+use crate::dirty_pages::{Part, split};
+use crate::header::{HEADER_BYTES, Header};
+use crate::prediction::Prediction;
+
+/// A transaction that has taken the write lock early this often begins without it.
+const EARLY_ATTEMPTS: u32 = 3;
+/// A transaction does not begin if the files are replaced this often meanwhile.
+const BEGIN_ATTEMPTS: u32 = 100;
+/// A transaction that has paused this often for a large WAL begins anyway.
+const MAX_PAUSES: u32 = 4;
+/// How long a connection that is being opened waits for the node.
+const OPENING_TIME: Duration = Duration::from_secs(1);
+
+/// The header of the database at a version.
+pub(super) struct KnownHeader {
+    version: u64,
+    header: Header,
+}
+
+impl Connection {
+    /// Takes a snapshot, and first the write lock if the transaction probably writes. Returns
+    /// whether SQLite must drop its page cache.
+    pub(crate) fn begin_read(&mut self, prediction: &Prediction) -> Result<bool> {
+        let locks_early =
+            prediction.writes && !self.is_speculative && !InjectedBug::LockLate.is_active();
+        let consistency = self.consistency_for(prediction);
+        self.apply_locking_mode()?;
+        self.begin(consistency, locks_early)?;
+        let mut pauses = 0;
+        while locks_early && pauses < MAX_PAUSES && self.pause_before_reading() {
+            pauses += 1;
+            self.begin(consistency, locks_early)?;
+        }
+        Ok(self.cache.begin(self.version))
+    }
+
+    /// See [`Prediction::changes_schema`].
+    fn consistency_for(&self, prediction: &Prediction) -> Consistency {
+        let chosen = self.options.consistency;
+        let may_be_outdated = matches!(chosen, Consistency::None | Consistency::Session);
+        let must_be_current = prediction.changes_schema && !self.is_speculative;
+        // A device must be able to check its schema offline.
+        if may_be_outdated && must_be_current && !self.is_on_device() {
+            return Consistency::Linearizable;
+        }
+        chosen
+    }
+
+    fn is_on_device(&self) -> bool {
+        match &self.files {
+            Some(files) => files.memory.is_dial_out(),
+            None => SharedMemory::open(self.mount.dir()).is_ok_and(|memory| memory.is_dial_out()),
+        }
+    }
+
+    /// Reads the header for a connection that SQLite is opening, or gives zeros. The first
+    /// transaction reads it again and reports any error, so only that one waits for the whole
+    /// timeout.
+    pub(crate) fn guess_header(&mut self, offset: u64, buffer: &mut [u8]) {
+        let timeout = self.options.timeout;
+        self.options.timeout = timeout.min(OPENING_TIME);
+        if self.peek(offset, buffer).is_err() {
+            buffer.fill(0);
+        }
+        self.options.timeout = timeout;
+    }
+
+    /// Reads the header of the database as this node has it, outside a transaction.
+    pub(super) fn peek(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        let read = self.begin(Consistency::None, false).and_then(|()| self.read(offset, buffer));
+        self.end_read();
+        read
+    }
+
+    fn begin(&mut self, consistency: Consistency, locks_early: bool) -> Result<()> {
+        self.leave_parent();
+        let mut attempts = 0;
+        let mut deadline = None;
+        loop {
+            let begun = self.try_begin(consistency, locks_early && attempts < EARLY_ATTEMPTS);
+            if let Ok(true) = begun {
+                self.version = self.snapshot.state.version;
+                self.snapshot.is_settled = false;
+                return Ok(());
+            }
+            self.end_read();
+            self.files = None;
+            match begun {
+                Ok(_) if attempts < BEGIN_ATTEMPTS => attempts += 1,
+                Ok(_) => return Err(quorumlite_pages::Error::NotOpen.into()),
+                Err(error) if should_retry(&error, &mut deadline, self.options.timeout) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns false if the files have changed meanwhile.
+    fn try_begin(&mut self, consistency: Consistency, locks_early: bool) -> Result<bool> {
+        if !self.has_current_files() {
+            self.open()?;
+        }
+        self.refresh(consistency)?;
+        // Nothing announces a new database.
+        if !self.snapshot.has_files() {
+            self.open()?;
+        }
+        let grant = if locks_early { self.lock_early()? } else { None };
+        if grant.is_some() && self.has_moved() {
+            return Ok(false);
+        }
+
+        let is_lazy = self.pinning == Pinning::Lazy;
+        if is_lazy {
+            self.pinning = Pinning::Eager;
+        }
+        match self.snapshot.begin(self.id, is_lazy) {
+            Ok(()) => {}
+            Err(quorumlite_pages::Error::NotOpen) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
+        // Only now, because a file that fell behind until the snapshot may lack what was awaited.
+        if !self.has_current_files() {
+            return Ok(false);
+        }
+        Ok(grant.is_none_or(|grant| self.snapshot.overlay(grant)))
+    }
+
+    /// Waits until the files have what a read at `consistency` must include.
+    fn refresh(&mut self, consistency: Consistency) -> Result<()> {
+        if consistency == Consistency::None {
+            return Ok(());
+        }
+        let is_linearizable = consistency == Consistency::Linearizable;
+        if let Some(files) = &self.files {
+            let memory = &files.memory;
+            if consistency == Consistency::Session {
+                let index = memory.session_index.load(SeqCst);
+                if memory.applied() < index {
+                    self.call(Call::Reach(index))?;
+                }
+                return Ok(());
+            }
+            if !is_linearizable && memory.is_fresh() {
+                memory.read_lease.count_read(true);
+                return Ok(());
+            }
+        }
+        self.call(Call::Refresh(is_linearizable))?;
+        Ok(())
+    }
+
+    pub(crate) fn end_read(&mut self) {
+        self.phase = Phase::Reading;
+        self.unlock();
+        self.snapshot.end();
+    }
+
+    /// Fills `buffer` from `offset` of the snapshot, with zeros beyond its end.
+    pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        let Shape { page_size, page_count } = self.shape();
+        let page_size = page_size as usize;
+        for Part { number, within, range } in split(offset, buffer.len(), page_size.max(1)) {
+            let part = &mut buffer[range];
+            let end = within + part.len();
+            if number > page_count {
+                part.fill(0);
+            } else if part.len() == page_size {
+                self.read_page(number, part)?;
+            } else if number == 1 && end <= HEADER_BYTES {
+                part.copy_from_slice(&self.header()?[within..end]);
+            } else {
+                let mut page = vec![0; page_size];
+                self.read_page(number, &mut page)?;
+                part.copy_from_slice(&page[within..end]);
+            }
+        }
+        Ok(())
+    }
+
+    /// The header of the snapshot, or zeros if the database does not exist.
+    pub(crate) fn header(&mut self) -> Result<Header> {
+        self.cache.add(1);
+        let version = self.snapshot.state.version;
+        if let Some(known) = &self.header
+            && known.version == version
+        {
+            return Ok(known.header);
+        }
+        let mut header = [0; HEADER_BYTES];
+        if self.exists() {
+            let mut page = vec![0; self.shape().page_size as usize];
+            self.read_page(1, &mut page)?;
+            header.copy_from_slice(&page[..HEADER_BYTES]);
+        }
+        self.header = Some(KnownHeader { version, header });
+        Ok(header)
+    }
+
+    fn read_page(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        self.cache.add(number);
+        // The first page has nothing of a pending commit but the size and the free list.
+        if number != 1 && self.snapshot.is_unsettled(number) {
+            self.allow_pending_page()?;
+        }
+        self.pin_again()?;
+        match self.snapshot.read(number, page) {
+            // The node fetches the page from another one. The transaction continues if nobody has
+            // committed meanwhile.
+            Err(quorumlite_pages::Error::DamagedPage(_)) => {
+                self.open_after_damage()?;
+                self.pin_again()?;
+                Ok(self.snapshot.read(number, page)?)
+            }
+            read => Ok(read?),
+        }
+    }
+
+    /// Takes the snapshot again after it was given up, which needs the version to be the last one.
+    pub(super) fn pin_again(&mut self) -> Result<()> {
+        if self.snapshot.is_pinned() {
+            return Ok(());
+        }
+        if !self.snapshot.has_files() {
+            self.open()?;
+        }
+        let state = self.snapshot.state;
+        let begun = self.snapshot.begin(self.id, false);
+        if self.snapshot.state.version == self.version {
+            return Ok(());
+        }
+        self.snapshot.end();
+        self.snapshot.state = state;
+        self.pinning = Pinning::TooLate;
+        begun?;
+        Err(snapshot_lost())
+    }
+}
+
+fn snapshot_lost() -> Error {
+    Error::new(ErrorCode::SnapshotLost, "the transaction has lost its snapshot: run it again")
+}
