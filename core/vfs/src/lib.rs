@@ -45,6 +45,9 @@ mod temporary_files;
 mod variables;
 mod vfs;
 
+#[cfg(test)]
+mod tests;
+
 pub use api::{OPTIONAL_SQLITE_FUNCTION, SQLITE_FUNCTIONS};
 pub use conditions::{CONDITIONS_TABLE, condition_statement};
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
