@@ -74,7 +74,7 @@ impl Directory {
         if !path.is_dir() {
             private::create_dir_all(path)?;
             if let Some(parent) =
-                path.parent().filter(|it| !it.as_os_str().is_empty() && !is_temporary)
+                path.parent().filter(|parent| !parent.as_os_str().is_empty() && !is_temporary)
             {
                 Folder::open(parent)?.sync()?;
             }

@@ -50,7 +50,7 @@ impl LockFile {
         let unused = FileId::of_target(path).ok().and_then(|id| {
             let mut unused = UNUSED.get().lock();
             let found =
-                unused.iter().position(|it| it.id == id && it.is_writable == is_writable)?;
+                unused.iter().position(|file| file.id == id && file.is_writable == is_writable)?;
             Some(unused.swap_remove(found))
         });
         let descriptor = match unused {

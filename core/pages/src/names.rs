@@ -46,7 +46,7 @@ pub fn select<'a, T>(
 /// # Errors
 /// `Config` (`CONFIG_INVALID`).
 pub fn check_new(name: &str) -> Result<()> {
-    let is_special = |it: char| it.is_control() || r#"*?\:<>|""#.contains(it);
+    let is_special = |character: char| character.is_control() || r#"*?\:<>|""#.contains(character);
     let is_plain = !name.contains(is_special) && !name.starts_with('.');
     if name.len() <= MAX_NEW_NAME_BYTES && is_plain && is_valid_name(name) {
         return Ok(());

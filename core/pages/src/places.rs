@@ -207,7 +207,7 @@ impl Places {
     /// Whether this has the root and every place of `other`.
     pub fn includes(&self, other: &Places) -> bool {
         (&self.root, &self.main) == (&other.root, &other.main)
-            && other.patterns.iter().all(|it| self.patterns.contains(it))
+            && other.patterns.iter().all(|pattern| self.patterns.contains(pattern))
     }
 
     /// Whether the node keeps a database in these places for which `other` has none.
@@ -319,8 +319,9 @@ impl Places {
     }
 
     fn may_contain_directly(&self, folder: &Path) -> bool {
-        let is_within =
-            |(place, depth)| folder.strip_prefix(place).is_ok_and(|it| it.iter().count() < depth);
+        let is_within = |(place, depth)| {
+            folder.strip_prefix(place).is_ok_and(|rest| rest.iter().count() < depth)
+        };
         !is_reserved(folder) && self.folders().any(is_within)
     }
 
@@ -412,8 +413,10 @@ fn parents(name: &str) -> usize {
 
 /// The way from the folder `from` to `to`, with `/` between its parts.
 fn relative(from: &Path, to: &Path) -> Option<String> {
-    let (up, rest) =
-        from.ancestors().enumerate().find_map(|(up, it)| Some((up, to.strip_prefix(it).ok()?)))?;
+    let (up, rest) = from
+        .ancestors()
+        .enumerate()
+        .find_map(|(up, ancestor)| Some((up, to.strip_prefix(ancestor).ok()?)))?;
     let parts = std::iter::repeat_n(Some(".."), up).chain(rest.iter().map(|part| part.to_str()));
     Some(parts.collect::<Option<Vec<_>>>()?.join("/"))
 }
@@ -460,7 +463,8 @@ mod tests {
     use super::*;
 
     fn places(root: &Path, arguments: &[&str]) -> Places {
-        Places::parse(&arguments.iter().map(|it| root.join(it)).collect::<Vec<_>>()).unwrap()
+        Places::parse(&arguments.iter().map(|argument| root.join(argument)).collect::<Vec<_>>())
+            .unwrap()
     }
 
     #[test]

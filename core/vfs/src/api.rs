@@ -160,8 +160,9 @@ impl Api {
         db: *mut sqlite3,
     ) -> impl Iterator<Item = Running<'a>> {
         // SAFETY: during that call, the connection's statements and their texts do not change.
-        let next =
-            move |after| unsafe { Some((self.next_stmt)(db, after)).filter(|it| !it.is_null()) };
+        let next = move |after| unsafe {
+            Some((self.next_stmt)(db, after)).filter(|next| !next.is_null())
+        };
         // SAFETY: as above.
         let describe = move |statement| unsafe {
             ((self.stmt_busy)(statement) != 0).then(|| {

@@ -85,8 +85,9 @@ impl Table {
         let misuse = |message| Error::invalid(format!("{CONDITIONS_TABLE} {message}"));
         let condition = condition
             .ok_or_else(|| misuse("takes only the statements that a lock or a feed provides"))?;
-        let repeats =
-            |it: &Condition| it.name == condition.name && it.position >= condition.position;
+        let repeats = |earlier: &Condition| {
+            earlier.name == condition.name && earlier.position >= condition.position
+        };
         if let Some(position) = condition.position.filter(|_| self.conditions.iter().any(repeats)) {
             let message = format!(
                 "cannot acknowledge position {position} of the feed {:?}: it is already acknowledged",

@@ -33,7 +33,9 @@ pub fn capture_error<T>(work: impl FnOnce() -> T) -> (T, Option<Error>) {
 /// Returns whether somebody is waiting for the error.
 pub(crate) fn capture(error: &Error) -> bool {
     let keep = |first: &mut Option<Error>| _ = first.get_or_insert_with(|| error.clone());
-    CAPTURED.try_with(|it| it.borrow_mut().as_mut().map(keep).is_some()).unwrap_or(false)
+    CAPTURED
+        .try_with(|captured| captured.borrow_mut().as_mut().map(keep).is_some())
+        .unwrap_or(false)
 }
 
 /// Prints `error`, and returns its code, which is `otherwise` unless there is a more specific one. It

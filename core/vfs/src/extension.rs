@@ -137,7 +137,9 @@ unsafe extern "C" fn init_named(
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if that SQLite is too old, or the node's places cannot be read.
 pub fn register_in(library: &Path) -> Result<bool> {
-    let Some(exports) = load(library).and_then(|it| Exports::of(&it)) else { return Ok(false) };
+    let Some(exports) = load(library).and_then(|loaded| Exports::of(&loaded)) else {
+        return Ok(false);
+    };
     Mount::prepare_extension()?;
     exports.run(init_default).map(|()| true)
 }

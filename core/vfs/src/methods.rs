@@ -133,7 +133,8 @@ impl Handle {
                 ffi::SQLITE_FCNTL_FILE_POINTER,
                 (&raw mut file).cast(),
             );
-            file.as_mut().and_then(|file| Handle::database(file)).map(|it| &mut it.0.connection)
+            let (database, _) = Handle::database(file.as_mut()?)?;
+            Some(&mut database.connection)
         }
     }
 }

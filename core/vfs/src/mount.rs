@@ -132,7 +132,8 @@ impl Mount {
         let _no_fork = ForkGuard::new();
         let mut mounts = MOUNTS.write();
         mounts.retain(|mount| mount.strong_count() > 0);
-        if let Some(mount) = mounts.iter().filter_map(Weak::upgrade).find(|it| it.places == places)
+        if let Some(mount) =
+            mounts.iter().filter_map(Weak::upgrade).find(|mount| mount.places == places)
         {
             mount.users.fetch_add(1, SeqCst);
             return Ok(mount);
@@ -311,12 +312,14 @@ impl Mount {
     /// The mount and the name of the database at `path`, which must be resolved.
     pub(crate) fn find(path: &Path) -> Option<(Arc<Mount>, String)> {
         let _no_fork = ForkGuard::new();
-        MOUNTS.read().iter().filter_map(Weak::upgrade).filter(|it| it.is_open()).find_map(|mount| {
-            let other = || mount.others.read().get(path).cloned();
-            let linked = || Some(mount.linked.read().get(path)?.name.clone());
-            let name = mount.places.direct_name_of(path).or_else(other).or_else(linked)?;
-            Some((mount, name))
-        })
+        MOUNTS.read().iter().filter_map(Weak::upgrade).filter(|mount| mount.is_open()).find_map(
+            |mount| {
+                let other = || mount.others.read().get(path).cloned();
+                let linked = || Some(mount.linked.read().get(path)?.name.clone());
+                let name = mount.places.direct_name_of(path).or_else(other).or_else(linked)?;
+                Some((mount, name))
+            },
+        )
     }
 
     /// The shared memory of the node that has sent `opened`.
@@ -333,7 +336,9 @@ impl Mount {
     /// A reader of the files that `opened` describes, to be cloned.
     pub(crate) fn reader(&self, paths: &Paths, opened: &Opened) -> Result<Arc<Reader>> {
         let known = self.cache.get().lock().readers.get(&paths.database).cloned();
-        if let Some(reader) = known.filter(|it| it.0 == opened.epoch).and_then(|it| it.1.upgrade())
+        if let Some((epoch, reader)) = known
+            && epoch == opened.epoch
+            && let Some(reader) = reader.upgrade()
         {
             return Ok(reader);
         }

@@ -33,12 +33,13 @@ pub fn with_recorded<T>(timestamp_us: i64, seed: u64, work: impl FnOnce() -> T) 
 
 /// Fills `bytes` from the recorded seed, or else from the system. Returns false if that fails.
 pub fn fill_random(bytes: &mut [u8]) -> bool {
-    let recorded = ACTIVE.with_borrow_mut(|it| it.as_mut().map(|it| it.generator.fill(bytes)));
+    let recorded = ACTIVE
+        .with_borrow_mut(|active| active.as_mut().map(|recorded| recorded.generator.fill(bytes)));
     recorded.is_some() || env::random::fill(bytes).is_ok()
 }
 
 pub(crate) fn timestamp_us() -> Option<i64> {
-    ACTIVE.with_borrow(|it| it.as_ref().map(|it| it.timestamp_us))
+    ACTIVE.with_borrow(|active| active.as_ref().map(|recorded| recorded.timestamp_us))
 }
 
 /// The time since 1970 in 4,096ths of a millisecond, made to increase with each call.
@@ -46,10 +47,10 @@ pub(crate) fn next_tick() -> u64 {
     use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
     static LAST: AtomicU64 = AtomicU64::new(0);
     let ticks = |us: u128| (us * 4096 / 1000) as u64;
-    let recorded = ACTIVE.with_borrow_mut(|it| {
-        let it = it.as_mut()?;
-        it.tick = ticks(it.timestamp_us.max(0) as u128).max(it.tick + 1);
-        Some(it.tick)
+    let recorded = ACTIVE.with_borrow_mut(|active| {
+        let recorded = active.as_mut()?;
+        recorded.tick = ticks(recorded.timestamp_us.max(0) as u128).max(recorded.tick + 1);
+        Some(recorded.tick)
     });
     recorded.unwrap_or_else(|| {
         let now =

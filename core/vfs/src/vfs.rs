@@ -163,7 +163,7 @@ unsafe fn find_own(find: FindVfs) -> Option<*mut sqlite3_vfs> {
     unsafe {
         let mut list =
             std::iter::successors(find(NAME.as_ptr()).as_mut(), |vfs| vfs.pNext.as_mut());
-        list.find(|vfs| vfs.xOpen.map(|it| it as usize) == OPEN.map(|it| it as usize))
+        list.find(|vfs| vfs.xOpen.map(|open| open as usize) == OPEN.map(|open| open as usize))
             .map(std::ptr::from_mut)
     }
 }
@@ -243,12 +243,13 @@ unsafe fn is_private(name: *const c_char) -> bool {
     }
     // SAFETY: see above.
     let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) }.to_bytes());
-    let Some(path) = path.and_then(|it| it.strip_suffix(b"-wal").or(it.strip_suffix(b"-journal")))
+    let Some(path) =
+        path.and_then(|path| path.strip_suffix(b"-wal").or(path.strip_suffix(b"-journal")))
     else {
         return false;
     };
     let is_last = |(last, mount): &(Vec<u8>, Weak<Mount>)| {
-        last == path && mount.upgrade().is_some_and(|it| it.is_open())
+        last == path && mount.upgrade().is_some_and(|mount| mount.is_open())
     };
     // A connection may close while its thread ends.
     if LAST.try_with(|last| is_last(&last.borrow())) == Ok(true) {
@@ -285,8 +286,8 @@ unsafe extern "C" fn open(
         }
         let open_plain =
             move || next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);
-        let Some((kind, (mount, database))) = kind.and_then(|it| Some((it.0, find(name, it.1)?)))
-        else {
+        let replicated = kind.and_then(|(_, suffix)| find(name, suffix));
+        let (Some((kind, _)), Some((mount, database))) = (kind, replicated) else {
             let code = open_plain();
             if code == ffi::SQLITE_OK {
                 plain_files::watch(handle, (*Vfs::of(vfs).next).szOsFile, name, flags);
