@@ -38,8 +38,9 @@ use crate::dispatch::{Dispatcher, Services};
 use crate::feeds::webhooks::Webhooks;
 use crate::health::observer::{self, Observer};
 use crate::health::repair::Repair;
+use crate::health::resignation::Resignation;
 use crate::health::status::{self, Reporter};
-use crate::health::{fenced_locks, network_check, slow_leader};
+use crate::health::{fenced_locks, network_check, space};
 use crate::identity::load_identity;
 use crate::import_file::ImportFile;
 use crate::membership::feature_versions::{self, VersionUpgrade};
@@ -239,12 +240,16 @@ impl ClusterCore {
         let acknowledger = Acknowledger::new(&router, &read_lease);
         let databases = Databases::new((&replica, &peers), &reads, &acknowledger, config);
         let counters = databases.counters.clone();
-        let writes = Writes::new(&replica, &databases, &acknowledger, request_ids);
+        let writes = Writes::new(&replica, &peers, &databases, &acknowledger, request_ids);
         let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
         let observer = Observer::new(&replica, &peers, events.clone(), counters.clone());
-        let repair = Repair::new(&consensus, &observer);
+        let client_tasks = TaskTracker::new();
+        let stop_clients = CancellationToken::new();
+        // A node can be elected, and have a fault, before it has finished opening.
+        let resignation = Resignation::start(&peers, &writes, &client_tasks, &stop_clients);
+        let repair = Repair::new(&consensus, &observer, &resignation);
         let backups = BackupService::new(&replica, &peers, events);
         let webhooks = Webhooks::new(&replica, &writes, &config.webhooks);
         let reporter = Reporter::new(
@@ -299,8 +304,8 @@ impl ClusterCore {
             http: config.http.clone(),
             is_takeover: config.takeover.is_some(),
             restored,
-            client_tasks: TaskTracker::new(),
-            stop_clients: CancellationToken::new(),
+            client_tasks,
+            stop_clients,
             server_tasks: TaskTracker::new(),
             stop_servers: CancellationToken::new(),
             handles: AtomicUsize::new(0),
@@ -310,7 +315,7 @@ impl ClusterCore {
         });
 
         tracing::info_span!("cluster", node = core.replica.node_id())
-            .in_scope(|| crate::health::space::start(&core.observer, core.stop_clients.clone()));
+            .in_scope(|| space::start(&core.observer, &resignation, core.stop_clients.clone()));
         let tasks = &core.client_tasks;
         let stop = &core.stop_clients;
         let enter = async {
@@ -350,10 +355,10 @@ impl ClusterCore {
                     if core.replica.server.is_some() {
                         backup::watch::start(&core.backups);
                         observer::start_polling(&core.observer);
-                        slow_leader::start(&core.peers, &core.writes);
                         network_check::start(
                             &core.peers,
                             &core.databases.lease_table,
+                            &resignation,
                             &core.client_tasks,
                             &core.stop_clients,
                         );

@@ -50,7 +50,7 @@ impl VoterSpace {
         self.shortage.is_some_and(|(since, _)| env::since(since) >= PURGE_TIME)
     }
 
-    pub fn majority_has(&self, bytes: u64, own: u64) -> bool {
+    fn majority_has(&self, bytes: u64, own: u64) -> bool {
         let all = self.others.iter().map(|other| other.unwrap_or(own)).chain([own]);
         2 * all.filter(|writable| *writable >= bytes).count() > self.others.len() + 1
     }

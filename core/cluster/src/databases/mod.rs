@@ -15,7 +15,6 @@ mod drop;
 mod files;
 mod gates;
 mod grace_period;
-mod handover;
 mod inherited;
 mod instance;
 mod lease_table;
@@ -186,7 +185,6 @@ impl Databases {
                 },
                 this.keep_checking(),
                 this.keep_exchanging_disputes(),
-                this.hand_over_after_faults(),
                 this.keep_scrubbing(scrub_interval)
             )
         };

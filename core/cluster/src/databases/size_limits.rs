@@ -67,7 +67,7 @@ impl Databases {
         }
         let path = self.store.places().paths(&change.database).database;
         // The leader's own check hands over to a voter that has the space.
-        if path.starts_with(self.store.places().dir()) && self.leads_other_voters() {
+        if path.starts_with(self.store.places().dir()) && self.replica.leads_other_voters() {
             return Ok(());
         }
         // New pages are written to the WAL first.

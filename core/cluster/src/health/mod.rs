@@ -1,12 +1,12 @@
-//! The health of this node and of the cluster: its status and events, and the tasks that react to a
-//! full disk, a slow leader, a faulty network or a damaged system database.
+//! The health of this node and of the cluster: its status and events, and the tasks that watch the
+//! disk, the network and the system database, and the resignation of a leader with a fault.
 
 mod clock_warning;
 pub(crate) mod fenced_locks;
 pub(crate) mod network_check;
 pub(crate) mod observer;
 pub(crate) mod repair;
-pub(crate) mod slow_leader;
+pub(crate) mod resignation;
 pub(crate) mod space;
 pub(crate) mod status;
 mod tolerance;

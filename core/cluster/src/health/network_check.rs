@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
+use super::resignation::{Fault, Resignation};
 use crate::databases::LeaseTable;
 use crate::peers::Peers;
 use quorumlite_consensus::MemberEntry;
@@ -23,24 +24,26 @@ const PAUSE_FACTOR: u32 = 4;
 pub(crate) fn start(
     peers: &Arc<Peers>,
     leases: &Arc<LeaseTable>,
+    resignation: &Resignation,
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) {
     let peers = peers.clone();
     let leases = leases.clone();
+    let resignation = resignation.clone();
     let task = async move {
         while peers.replica.stopped().is_none() && !InjectedBug::IgnoreLostPackets.is_active() {
             let interval = env::coalesced_delay(CHECK_INTERVAL);
             _ = env::timeout(interval, peers.paths.round_requested()).await;
             peers.replica.client.resumed().await;
-            check(&peers, &leases).await;
+            check(&peers, &leases, &resignation).await;
         }
     };
     env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(task).in_current_span());
 }
 
 /// Runs a round if there is a reason for one.
-async fn check(peers: &Peers, leases: &LeaseTable) {
+async fn check(peers: &Peers, leases: &LeaseTable, resignation: &Resignation) {
     let paths = &peers.paths;
     let consensus = &peers.replica.consensus;
     let overdue = consensus.membership.others().filter(|member| is_overdue(peers, leases, member));
@@ -52,8 +55,7 @@ async fn check(peers: &Peers, leases: &LeaseTable) {
         peers.poll_soon();
     }
     if paths.is_faulty() && consensus.leadership.is_leader_with_quorum() {
-        tracing::warn!("this leader resigns, because its network loses large packets");
-        consensus.leadership.resign().await;
+        resignation.report(Fault::LosesLargePackets).await;
     }
     env::sleep(fastest * PAUSE_FACTOR).await;
 }

@@ -12,6 +12,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use super::observer::Observer;
+use super::resignation::{Fault, Resignation};
 use crate::proto::PingResponse;
 use quorumlite_consensus::{Consensus, MemberEntry};
 
@@ -25,15 +26,21 @@ const DONOR_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Repair {
     consensus: Arc<Consensus>,
     observer: Arc<Observer>,
+    resignation: Resignation,
     /// Why the last attempt failed.
     error: Mutex<Option<String>>,
 }
 
 impl Repair {
-    pub(crate) fn new(consensus: &Arc<Consensus>, observer: &Arc<Observer>) -> Arc<Repair> {
+    pub(crate) fn new(
+        consensus: &Arc<Consensus>,
+        observer: &Arc<Observer>,
+        resignation: &Resignation,
+    ) -> Arc<Repair> {
         Arc::new(Repair {
             consensus: consensus.clone(),
             observer: observer.clone(),
+            resignation: resignation.clone(),
             error: Mutex::default(),
         })
     }
@@ -71,9 +78,7 @@ impl Repair {
         while condition.wait_for(|now| now.damage.is_some()).await.is_ok() {
             self.observer.observe();
             if self.consensus.leadership.is_leader() {
-                // The pings show which successors are quarantined too.
-                self.donors().await;
-                self.consensus.leadership.step_down().await;
+                self.resignation.report(Fault::DamagedReplica).await;
             }
             if env::now() > next + MAX_BACKOFF {
                 attempts = 0;

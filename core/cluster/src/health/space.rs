@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use super::observer::Observer;
+use super::resignation::{Fault, Resignation};
 use crate::peers::Peers;
 
 /// How often an idle node measures its disk, which other programs may fill.
@@ -18,11 +19,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// Runs until the node stops.
-pub(crate) fn start(observer: &Arc<Observer>, stop: CancellationToken) {
+pub(crate) fn start(observer: &Arc<Observer>, resignation: &Resignation, stop: CancellationToken) {
+    let resignation = resignation.clone();
     let wake = observer.peers.replica.consensus.database().space_task().clone();
     let weak = Arc::downgrade(observer);
     let task = async move {
-        while let Some(observer) = weak.upgrade().filter(|it| it.peers.replica.stopped().is_none())
+        while let Some(observer) = weak.upgrade()
+            && observer.peers.replica.stopped().is_none()
         {
             let replica = &observer.peers.replica;
             let database = replica.consensus.database();
@@ -31,7 +34,9 @@ pub(crate) fn start(observer: &Arc<Observer>, stop: CancellationToken) {
                 _ = blocking::run(move || database.create_ballast()).await;
             }
             database.recheck_refused_append();
-            compare_space(&observer.peers).await;
+            if let Some(bytes) = compare_space(&observer.peers).await {
+                resignation.report(Fault::NoSpaceFor(bytes)).await;
+            }
             observer.observe();
             // The only voter can write while it is suspended.
             let is_leader = replica.consensus.leadership.is_leader();
@@ -50,29 +55,22 @@ pub(crate) fn start(observer: &Arc<Observer>, stop: CancellationToken) {
     env::spawn(task.in_current_span());
 }
 
-/// Tells the leader's check how much space the other voters have. Transfers leadership if a waiting
-/// write fits on a majority but not on this node.
-async fn compare_space(peers: &Peers) {
+/// Tells the leader's check how much space the other voters have. Returns the size of a waiting
+/// write that does not fit on this node, even after it has had time to purge its log.
+async fn compare_space(peers: &Peers) -> Option<u64> {
     let consensus = &peers.replica.consensus;
     let wanted = consensus.space.voters.lock().wanted.take();
     if wanted.is_some() {
         peers.poll_all().await;
     }
     let own = consensus.database().usage().writable().unwrap_or(u64::MAX);
-    let health = peers.health();
-    let writable = |id: &String| health.get(id)?.as_ref()?.writable_bytes;
     let mut others = consensus.membership.voter_ids();
     others.retain(|id| id != consensus.node_id());
-    let transfers = {
-        let mut voters = consensus.space.voters.lock();
-        voters.others = others.iter().map(writable).collect();
-        voters.polled = wanted.map(|_| (env::now(), own)).or(voters.polled);
-        voters.is_shortage_final()
-            && wanted.is_some_and(|bytes| own < bytes && voters.majority_has(bytes, own))
-    };
-    if let Some(to) = others.into_iter().max_by_key(writable).filter(|_| transfers)
-        && let Err(error) = consensus.leadership.transfer_leadership(&to).await
-    {
-        tracing::debug!(%error, "a leader without disk space did not transfer leadership");
-    }
+    let writable = others.iter().map(|id| peers.answer(id)?.writable_bytes).collect();
+
+    let mut voters = consensus.space.voters.lock();
+    voters.others = writable;
+    let bytes = wanted?;
+    voters.polled = Some((env::now(), own));
+    (own < bytes && voters.is_shortage_final()).then_some(bytes)
 }

@@ -56,6 +56,8 @@ pub(crate) struct PeerHealth {
     /// See [`Peers::is_impaired`].
     pub impaired: bool,
     pub has_unusable_database: bool,
+    /// See [`Peers::unfitness`].
+    pub is_unfit: bool,
     /// Its warning about disk space, if any.
     pub space_warning: Option<String>,
     pub backups: Option<BackupReport>,
@@ -170,6 +172,7 @@ impl Peers {
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
         let vitals = Vitals::from_ping(&pong);
         let application = supervisors::application(&pong);
+        let is_unfit = self.unfitness(&member.node_id, &pong).is_some();
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
@@ -179,6 +182,7 @@ impl Peers {
             version,
             impaired: pong.impaired || pong.damaged,
             has_unusable_database: pong.has_unusable_database,
+            is_unfit,
             vitals,
             problem: vitals.problem(expected),
             space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
@@ -233,16 +237,11 @@ impl Peers {
             || self.replica.file_faults.lack_of_space().is_some()
     }
 
-    /// The most advanced of the other voters that could use all databases at the last poll.
-    pub(crate) fn sound_voter(&self) -> Option<String> {
+    /// Whether another voter could use all databases at the last poll.
+    pub(crate) fn has_sound_voter(&self) -> bool {
         let voters = self.consensus.membership.voter_ids();
-        let health = self.health();
-        let sound = voters.into_iter().filter_map(|id| {
-            let answer = health.get(&id)?.as_ref()?;
-            (!answer.impaired && !answer.has_unusable_database)
-                .then_some((answer.applied_index, id))
-        });
-        sound.max().map(|(_, id)| id)
+        let mut answers = voters.iter().filter_map(|id| self.answer(id));
+        answers.any(|answer| !answer.impaired && !answer.has_unusable_database)
     }
 
     pub(crate) fn compare_clocks(&self) {
@@ -339,15 +338,7 @@ impl Peers {
             codec::decode(answer.map_err(CallError::into_error)?, "a ping response")?;
         self.consensus.membership.record_contact(node_id);
         self.replica.record_membership(&pong);
-        let damaged = pong.damaged.then_some("until its damaged replica is repaired");
-        let slow = Vitals::from_ping(&pong).has_slow_disk().then_some("while its disk is slow");
-        // If this node has such a database too, the other is no worse.
-        let is_worse =
-            pong.has_unusable_database && !self.replica.file_faults.has_unusable_database();
-        let unusable = is_worse.then_some("until it can use all databases again");
-        let is_faulty = self.paths.faulty_peers().contains(node_id);
-        let lossy = is_faulty.then_some("while its network loses large packets");
-        self.consensus.leadership.note_unfit(node_id, damaged.or(slow).or(unusable).or(lossy));
+        self.consensus.leadership.note_unfit(node_id, self.unfitness(node_id, &pong));
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());
@@ -358,6 +349,22 @@ impl Peers {
             };
         }
         Ok(pong)
+    }
+
+    /// Why the member that has sent `pong` must not be given leadership, if it must not.
+    fn unfitness(&self, node_id: &str, pong: &proto::PingResponse) -> Option<&'static str> {
+        if pong.damaged {
+            Some("until its damaged replica is repaired")
+        } else if Vitals::from_ping(pong).has_slow_disk() {
+            Some("while its disk is slow")
+        } else if pong.has_unusable_database && !self.replica.file_faults.has_unusable_database() {
+            // If this node has such a database too, the other is no worse.
+            Some("until it can use all databases again")
+        } else if self.paths.faulty_peers().contains(node_id) {
+            Some("while its network loses large packets")
+        } else {
+            None
+        }
     }
 
     /// Whether a member answers now.

@@ -119,6 +119,23 @@ impl Replica {
         }
     }
 
+    /// Whether this node leads, and is not the only voter.
+    pub(crate) fn leads_other_voters(&self) -> bool {
+        self.consensus.leadership.is_leader() && self.consensus.membership.voter_ids().len() > 1
+    }
+
+    /// Whether a full disk or a damaged file keeps this node from leading the writes to a database.
+    pub(crate) fn has_file_fault(&self) -> bool {
+        let store = self.consensus.store();
+        // Committing a deleted or replaced file needs the old pages only for feeds.
+        let can_commit = |name: &str| {
+            store.replicas().is_undecided(name)
+                && self.consensus.database().feeds_of(name).is_empty()
+        };
+        store.problems().iter().any(|(name, _)| !can_commit(name))
+            || store.places().full_folder().is_some()
+    }
+
     /// Marks the node as closed. Returns false if it was closed already.
     pub(crate) fn mark_closed(&self) -> bool {
         !self.closed.swap(true, Ordering::AcqRel)

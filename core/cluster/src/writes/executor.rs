@@ -22,6 +22,7 @@ use super::queue::{Answer, Job, Queue};
 use super::refusals::Refusals;
 use super::worker::Worker;
 use crate::databases::Databases;
+use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::acknowledge::log_index;
 use crate::routing::leader::is_transient;
@@ -50,6 +51,7 @@ pub(super) struct Attempt {
 
 pub(crate) struct Executor {
     replica: Arc<Replica>,
+    peers: Arc<Peers>,
     databases: Arc<Databases>,
     /// By database. It is locked before any of them.
     queues: Mutex<BTreeMap<String, Arc<Queue>>>,
@@ -61,9 +63,14 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
-    pub(super) fn new(replica: &Arc<Replica>, databases: &Arc<Databases>) -> Arc<Executor> {
+    pub(super) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        databases: &Arc<Databases>,
+    ) -> Arc<Executor> {
         Arc::new(Executor {
             replica: replica.clone(),
+            peers: peers.clone(),
             databases: databases.clone(),
             queues: Mutex::default(),
             capacity: PerDatabase::default(),
@@ -72,6 +79,21 @@ impl Executor {
             threads: TaskTracker::new(),
             closing: Cancel::new(),
         })
+    }
+
+    /// Makes the failure of a write retryable if it is this leader's own, and another voter can take
+    /// over. `health/resignation` then hands over.
+    fn retry_elsewhere(&self, error: Error) -> Error {
+        let is_about_file =
+            error.code() == ErrorCode::SQLITE_FULL || error.kind() == ErrorKind::Corruption;
+        if !is_about_file || !self.replica.has_file_fault() || !self.peers.has_sound_voter() {
+            return error;
+        }
+        let message = format!(
+            "the leader cannot use a database, and is handing over: retry later ({})",
+            error.message()
+        );
+        Error::new(ErrorCode::DatabaseUnavailable, message).with_effect(error.effect())
     }
 
     /// Runs `writes` in their order, and returns when their results may be sent.
@@ -96,7 +118,7 @@ impl Executor {
         let failure = failure.map(|it| {
             if is_copy && it.code() == ErrorCode::SQLITE_BUSY { timed_out() } else { it }
         });
-        if let Some(error) = failure.map(|error| self.databases.retry_elsewhere(error)) {
+        if let Some(error) = failure.map(|error| self.retry_elsewhere(error)) {
             let rest = &writes[results.len()..];
             let has_effect = !results.is_empty();
             if error.effect() == Effect::Unknown

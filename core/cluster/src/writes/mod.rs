@@ -32,6 +32,7 @@ pub use self::messages::{
 };
 use crate::codec;
 use crate::databases::Databases;
+use crate::peers::Peers;
 use crate::proto::{self, Method};
 use crate::replica::Replica;
 use crate::routing::acknowledge::{Acknowledger, log_index};
@@ -78,13 +79,14 @@ pub struct Writes {
 impl Writes {
     pub(crate) fn new(
         replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
         databases: &Arc<Databases>,
         acknowledger: &Arc<Acknowledger>,
         request_ids: Arc<RequestIds>,
     ) -> Arc<Self> {
         let replica = replica.clone();
         let databases = databases.clone();
-        let executor = Executor::new(&replica, &databases);
+        let executor = Executor::new(&replica, peers, &databases);
         let acknowledger = acknowledger.clone();
         Arc::new(Writes { replica, databases, acknowledger, executor, request_ids })
     }
