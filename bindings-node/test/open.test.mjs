@@ -126,6 +126,7 @@ test("unknown and wrong options are errors, and nothing is opened", async (t) =>
     [{ signal: {} }, "TypeError", /signal must be an AbortSignal/],
     [{ secret: "\ud800" }, "TypeError", /secret: the text contains a lone surrogate/],
     [{ checkIntervalMs: 500 }, "QuorumliteError", /checkIntervalMs/, "CONFIG_INVALID"],
+    [{ failureTimeoutMs: 500 }, "QuorumliteError", /failureTimeoutMs/, "CONFIG_INVALID"],
     [{ nodeId: "a b" }, "QuorumliteError", /nodeId/, "CONFIG_INVALID"],
     [{ role: "king" }, "QuorumliteError", /role/, "CONFIG_INVALID"],
     [{ consistency: "some" }, "QuorumliteError", /consistency/, "CONFIG_INVALID"],

@@ -139,6 +139,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::optional(from, "database", convert::required_text)? {
         out = out.database(v);
     }
+    if let Some(v) = options::get(from, "failure_timeout", convert::seconds)? {
+        out = out.failure_timeout(v);
+    }
     Ok(out)
 }
 

@@ -57,6 +57,7 @@ BAD_OPTIONS: list[tuple[dict[str, Any], type[Exception], str]] = [
     ({"credentials": {"shop": "not base64"}}, quorumlite.ConfigError, "whsec_"),
     ({"webhook_cert": "client.pem"}, quorumlite.ConfigError, "webhook_key"),
     ({"check_interval": 0.5}, quorumlite.ConfigError, "check_interval must be 1 to"),
+    ({"failure_timeout": 0.5}, quorumlite.ConfigError, "failure_timeout must be 1 to"),
     ({"check_interval": NAN}, ValueError, "check_interval must be a number of seconds"),
     ({"max_log_bytes": -1}, ValueError, "number of bytes"),
     ({"max_log_bytes": 2**64}, ValueError, "number of bytes"),

@@ -180,6 +180,7 @@ pub struct Config {
     pub token: Option<String>,
     pub read_leases: Option<bool>,
     pub database: Option<String>,
+    pub failure_timeout: Option<f64>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -318,6 +319,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.database {
             out = out.database(v);
+        }
+        if let Some(v) = seconds("failure_timeout", from.failure_timeout)? {
+            out = out.failure_timeout(v);
         }
         out.validate()?;
         Ok(out)

@@ -47,6 +47,7 @@ export const OPTIONS = {
     ["token", "token", "text"],
     ["readLeases", "readLeases", "bool"],
     ["database", "database", "text"],
+    ["failureTimeoutMs", "failureTimeout", "duration"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -236,6 +236,13 @@ export interface NodeOptions {
    * or on a device whose token does not cover that, the first database that the token names.
    */
   database?: string | undefined;
+  /**
+   * How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2 by
+   * default. A silent leader is replaced within this time. Raise it if pauses of the machines
+   * or of the network cause elections, and give every member the same value. Given in
+   * milliseconds.
+   */
+  failureTimeoutMs?: number | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */

@@ -182,6 +182,11 @@ class Options(TypedDict, total=False):
     """The database that this handle or connection uses, which must exist. The default is
     ``main``, or on a device whose token does not cover that, the first database that the token
     names."""
+    failure_timeout: float | None
+    """How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2
+    by default. A silent leader is replaced within this time. Raise it if pauses of the machines
+    or of the network cause elections, and give every member the same value. Given in
+    seconds."""
 
 
 _ARGUMENTS = """
@@ -295,7 +300,11 @@ _ARGUMENTS = """
             be slow.
         database: The database that this handle or connection uses, which must exist. The
             default is ``main``, or on a device whose token does not cover that, the first
-            database that the token names."""
+            database that the token names.
+        failure_timeout: How long a member may be silent before it counts as failed: from 1 to
+            10 seconds, and 2 by default. A silent leader is replaced within this time. Raise it
+            if pauses of the machines or of the network cause elections, and give every member
+            the same value. Given in seconds."""
 
 
 def expand_options(function: _F) -> _F:
@@ -348,6 +357,7 @@ def expand_options(function: _F) -> _F:
         token: str | None = None,
         read_leases: bool = True,
         database: str | None = None,
+        failure_timeout: float | None = None,
     ) -> Any:
         return function(
             dir,
@@ -395,6 +405,7 @@ def expand_options(function: _F) -> _F:
             token=token,
             read_leases=read_leases,
             database=database,
+            failure_timeout=failure_timeout,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__

@@ -142,6 +142,11 @@ pub struct Flags {
     /// reads may be slow.
     #[arg(long, hide_short_help = true)]
     pub no_read_leases: bool,
+    /// How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2
+    /// by default. A silent leader is replaced within this time. Raise it if pauses of the
+    /// machines or of the network cause elections, and give every member the same value.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
+    pub failure_timeout: Option<Duration>,
 }
 
 impl Flags {
@@ -238,6 +243,9 @@ impl Flags {
         }
         if let Some(v) = self.no_read_leases.then_some(false) {
             out = out.read_leases(v);
+        }
+        if let Some(v) = self.failure_timeout {
+            out = out.failure_timeout(v);
         }
         out
     }

@@ -57,7 +57,7 @@ use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::writes::Writes;
 use quorumlite_archive::Restored;
-use quorumlite_consensus::{Consensus, Options};
+use quorumlite_consensus::{Consensus, Options, Timing};
 
 /// How long suspending waits until this node has applied its own writes.
 const SUSPEND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -176,12 +176,16 @@ impl ClusterCore {
         let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let tls = Tls::from_config(&config.security()?)?;
         let local: Arc<dyn Local> = identity.clone();
-        let client = Client::new(tls.clone(), local.clone());
+        let timing = Timing::new(config.failure_timeout);
+        let client = Client::with_limits(tls.clone(), local.clone(), timing.connection_limits());
         let dispatcher = Arc::new(Dispatcher::default());
         let (server, address) = match &config.cluster_bind_address() {
             None => (None, None),
             Some(listen) => {
-                let server = Server::bind(listen, tls.clone(), local, dispatcher.clone()).await?;
+                let handler = dispatcher.clone();
+                let limits = timing.connection_limits();
+                let server =
+                    Server::bind_with_limits(listen, tls.clone(), local, handler, limits).await?;
                 let address = advertised(config, listen, server.local_addr().port());
                 (Some(server), Some(address))
             }
@@ -192,6 +196,7 @@ impl ClusterCore {
             feature_versions: config.feature_versions(),
             pretended_clock_us: config.pretended_clock_us,
             is_dial_out: config.is_dial_out(),
+            timing,
         };
         let rejoin = Rejoin::new(directory.path(), &identity, config);
         let node_id = identity.node_id();

@@ -27,6 +27,7 @@ use crate::leadership::step_down;
 use crate::network::addresses::Addresses;
 use crate::snapshot::retention::LogRetention;
 use crate::storage::state_machine::Raft;
+use crate::timing::Timing;
 
 /// How often the size of a growing log is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -77,6 +78,7 @@ pub(crate) struct CompactionTask {
     pub(crate) max_log_bytes: u64,
     /// An idle dial-out replica runs no timer.
     pub(crate) is_dial_out: bool,
+    pub(crate) timing: Timing,
 }
 
 impl Compaction {
@@ -171,7 +173,7 @@ impl CompactionTask {
     async fn stop_raft(&self) {
         let cause = self.failure.get().map(|e| e.to_string()).unwrap_or_default();
         tracing::error!(cause, "this node has stopped replicating: close it and open it again");
-        step_down(&self.raft, &self.client).await;
+        step_down(&self.raft, &self.client, self.timing).await;
         if let Err(e) = self.raft.shutdown().await {
             tracing::warn!(error = %e, "raft did not stop cleanly");
         }

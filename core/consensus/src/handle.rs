@@ -10,6 +10,7 @@ use quorumlite_base::error::{Error, ErrorCode};
 use crate::failure::{Failure, stopped};
 use crate::member::DirectoryId;
 use crate::storage::state_machine::Raft;
+use crate::timing::Timing;
 use crate::types::{Metrics, NodeId, TypeConfig};
 
 /// Dereferences to the openraft instance. Clones share it.
@@ -19,6 +20,7 @@ pub(crate) struct RaftHandle {
     pub(crate) node_id: NodeId,
     pub(crate) directory_id: DirectoryId,
     pub(crate) failure: Failure,
+    pub(crate) timing: Timing,
 }
 
 impl Deref for RaftHandle {

@@ -4,6 +4,7 @@
 //! not wake an idle node that has no other members.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -12,10 +13,9 @@ use quorumlite_base::env;
 use crate::leadership::is_single_node_leader;
 use crate::read::freshness::Freshness;
 use crate::storage::state_machine::Raft;
-use crate::timing::HEARTBEAT;
 
 /// Sends heartbeats and updates `freshness` while this node leads. Returns when Raft has stopped.
-pub(crate) async fn run(raft: Raft, freshness: Arc<Freshness>) {
+pub(crate) async fn run(raft: Raft, freshness: Arc<Freshness>, interval: Duration) {
     let note_freshness = || freshness.lead(&raft.metrics().borrow_watched());
     let mut server = raft.server_metrics();
     loop {
@@ -29,10 +29,10 @@ pub(crate) async fn run(raft: Raft, freshness: Arc<Freshness>) {
             while is_alone && metrics.changed().await.is_ok() {
                 note_freshness();
                 // They change several times with every write.
-                env::sleep(HEARTBEAT).await;
+                env::sleep(interval).await;
             }
             while raft.trigger().heartbeat().await.is_ok() {
-                env::sleep(env::coalesced_delay(HEARTBEAT)).await;
+                env::sleep(env::coalesced_delay(interval)).await;
                 note_freshness();
             }
         };

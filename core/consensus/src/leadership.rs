@@ -26,7 +26,7 @@ use crate::network::addresses::Addresses;
 use crate::network::service::RaftService;
 use crate::read_leases::ReadLeases;
 use crate::storage::state_machine::Raft;
-use crate::timing::LEADER_TIMEOUT;
+use crate::timing::Timing;
 use crate::types::{Membership, Metrics, NodeId, TypeConfig, Vote};
 
 /// The timeouts for stepping down: in total, and for each candidate.
@@ -36,13 +36,8 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a transfer waits for the read leases to be given up. The next leader waits for the rest.
 const RECALL_TIMEOUT: Duration = Duration::from_millis(250);
-/// A voter that has been unresponsive for this long is not a transfer target.
-const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
-/// A paused node campaigns only after this long without a leader. It may have the longest log, or
-/// all voters may be paused.
-const PAUSED_ELECTION_DELAY: Duration = Duration::from_secs(2);
-/// A leader that has resigned does not campaign for this long. Its log is the longest, so it would win.
-const RESIGNED_ELECTION_DELAY: Duration = Duration::from_secs(5);
+/// How often a node that holds back from elections checks whether it still must.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Tracks the current leader, starts elections and transfers leadership.
 pub struct Leadership {
@@ -127,7 +122,8 @@ impl Leadership {
             false if self.client.is_suspended() => false,
             // A leader that is cut off together with this node keeps sending heartbeats.
             false => self.since_contact().is_some_and(|since_contact| {
-                since_contact.saturating_add(self.service.leader_quorum_age()) < LEADER_TIMEOUT
+                let since_quorum = since_contact.saturating_add(self.service.leader_quorum_age());
+                since_quorum < self.raft.timing.leader_timeout()
             }),
         };
         is_alive.then(|| (id.as_str().to_owned(), address))
@@ -137,7 +133,7 @@ impl Leadership {
     fn has_majority(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < LEADER_TIMEOUT)
+        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < self.raft.timing.leader_timeout())
             || metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()])
     }
 
@@ -155,10 +151,10 @@ impl Leadership {
     /// when another node leads or all attempts have failed.
     pub async fn step_down(&self) {
         let unfit: Vec<_> = self.unfit.lock().keys().cloned().collect();
-        if successor(&self.raft, &self.client, &unfit).is_some() {
+        if successor(&self.raft, &self.client, self.raft.timing, &unfit).is_some() {
             self.recall_read_leases().await;
         }
-        step_down_avoiding(&self.raft, &self.client, unfit).await;
+        step_down_avoiding(&self.raft, &self.client, self.raft.timing, unfit).await;
     }
 
     /// Makes the other voters elect one of themselves. Unlike a transfer, this works if none of them
@@ -360,15 +356,15 @@ pub struct Follower {
 }
 
 /// See [`Leadership::step_down`].
-pub(crate) async fn step_down(raft: &Raft, client: &Client) {
-    step_down_avoiding(raft, client, Vec::new()).await;
+pub(crate) async fn step_down(raft: &Raft, client: &Client, timing: Timing) {
+    step_down_avoiding(raft, client, timing, Vec::new()).await;
 }
 
-async fn step_down_avoiding(raft: &Raft, client: &Client, mut asked: Vec<NodeId>) {
+async fn step_down_avoiding(raft: &Raft, client: &Client, timing: Timing, mut asked: Vec<NodeId>) {
     let until = env::now() + STEP_DOWN_TIMEOUT;
     let mut server = raft.server_metrics();
     while env::now() < until
-        && let Some(next) = successor(raft, client, &asked)
+        && let Some(next) = successor(raft, client, timing, &asked)
     {
         if raft.trigger().transfer_leader(next.clone()).await.is_err() {
             return;
@@ -404,14 +400,13 @@ fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
 
 /// Tells `fast_path` whether this node is alone, and enables elections only while the membership
 /// refers to this `directory` and the node is not suspended. See also
-/// [`PAUSED_ELECTION_DELAY`] and [`RESIGNED_ELECTION_DELAY`].
+/// [`Timing::paused_election_delay`] and [`Timing::resigned_election_delay`].
 ///
 /// Raft identifies members by name. A node that replaced a member replays old memberships, in which
 /// its name may be the only voter, and would elect itself. Elections start disabled, so there is no
 /// race with this task.
 pub(crate) async fn follow_membership(
-    raft: Raft,
-    directory: DirectoryId,
+    raft: RaftHandle,
     fast_path: FastPath,
     health: Health,
     contact: watch::Receiver<Option<Instant>>,
@@ -430,15 +425,16 @@ pub(crate) async fn follow_membership(
             let listed = membership.get_node(&now.id).or_else(committed);
             (
                 is_single_node_leader(&now),
-                listed.is_some_and(|listed| !is_predecessor(listed, directory)),
+                listed.is_some_and(|listed| !is_predecessor(listed, raft.directory_id)),
             )
         };
         fast_path.set_single_node(alone);
         let is_paused = condition.borrow_and_update().is_paused();
         let is_leaderless =
-            env::since(contact.borrow().unwrap_or(started)) >= PAUSED_ELECTION_DELAY;
-        let has_resigned =
-            resigned.borrow_and_update().is_some_and(|at| env::since(at) < RESIGNED_ELECTION_DELAY);
+            env::since(contact.borrow().unwrap_or(started)) >= raft.timing.paused_election_delay();
+        let has_resigned = resigned
+            .borrow_and_update()
+            .is_some_and(|at| env::since(at) < raft.timing.resigned_election_delay());
         let may_campaign = is_this_node && !*suspended.borrow_and_update() && !has_resigned;
         raft.runtime_config().elect(may_campaign && (!is_paused || is_leaderless));
         tokio::select! {
@@ -447,7 +443,7 @@ pub(crate) async fn follow_membership(
             _ = condition.changed() => {}
             Ok(()) = suspended.changed() => {}
             Ok(()) = resigned.changed() => {}
-            () = env::sleep(CONTACT_TIMEOUT), if is_paused || has_resigned => {}
+            () = env::sleep(RECHECK_INTERVAL), if is_paused || has_resigned => {}
         }
     }
 }
@@ -467,7 +463,7 @@ fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
 }
 
 /// The most up-to-date reachable voter that is not in `asked`.
-fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
+fn successor(raft: &Raft, client: &Client, timing: Timing, asked: &[NodeId]) -> Option<NodeId> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let logs = metrics.replication.as_ref()?;
@@ -475,7 +471,7 @@ fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
     let membership = metrics.membership_config.membership();
     let reached = |id: &NodeId| {
         let answered = answers.get(id).and_then(Option::as_ref);
-        answered.is_some_and(|at| at.elapsed() < CONTACT_TIMEOUT)
+        answered.is_some_and(|at| at.elapsed() < timing.successor_timeout())
             && membership
                 .get_node(id)
                 .is_some_and(|m| client.is_connected(&m.address, Lane::Control))

@@ -54,5 +54,4 @@ pub use read::index::{FollowerAck, ReadIndexes};
 pub use read_leases::Commit;
 pub use snapshot::databases::{Source, fetch_database, with_callback};
 pub use snapshot::io::not_ready;
-pub use timing::{HEARTBEAT, READ_LEASE_TIME, READ_LEASE_WAIT};
-pub use timing::{LEADER_TIMEOUT, transfer_time};
+pub use timing::{READ_LEASE_TIME, READ_LEASE_WAIT, Timing, transfer_time};

@@ -45,7 +45,7 @@ use crate::storage::export::LogExport;
 use crate::storage::log_store::LogStore;
 use crate::storage::shutdown::release;
 use crate::storage::state_machine::{ApplyThread, StateMachine};
-use crate::timing::READ_LEASE_WAIT;
+use crate::timing::{READ_LEASE_WAIT, Timing};
 use crate::types::NodeId;
 
 /// The part of a node's configuration that consensus uses.
@@ -55,6 +55,8 @@ pub struct Options {
     pub feature_versions: FeatureVersions,
     pub pretended_clock_us: Option<i64>,
     pub is_dial_out: bool,
+    /// The durations that detect failures.
+    pub timing: Timing,
 }
 
 /// Starts, owns and stops the components of one Raft node.
@@ -103,6 +105,7 @@ impl Consensus {
         let log_dir = dir.join("log");
         let state_dir = dir.to_owned();
         let feature_versions = options.feature_versions;
+        let timing = options.timing;
         let log_span = tracing::info_span!("log", node = node_id);
         let (log, database, writer) = blocking(move || {
             history::check_divergence_marker(&state_dir)?;
@@ -144,6 +147,7 @@ impl Consensus {
             history,
             transfers: transfers.clone(),
             retention: retention.clone(),
+            timing,
         };
         let tasks = TaskGroup::new();
         let fast_path = machine.fast_path();
@@ -181,13 +185,15 @@ impl Consensus {
             applied: apply.applied(),
             store: pages.store.clone(),
             is_dial_out: options.is_dial_out,
+            timing,
             max_log_bytes,
         };
         let compaction = span.in_scope(|| Compaction::start(task));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
-        let raft = RaftHandle { inner: raft, node_id, directory_id, failure: failure.clone() };
+        let raft =
+            RaftHandle { inner: raft, node_id, directory_id, failure: failure.clone(), timing };
         let service = Arc::new(RaftService::new(
             raft.clone(),
             incoming,
@@ -198,15 +204,15 @@ impl Consensus {
         let resigned = tokio::sync::watch::Sender::new(None);
         if !options.is_dial_out {
             env::spawn(leadership::follow_membership(
-                raft.inner.clone(),
-                directory_id,
+                raft.clone(),
                 fast_path,
                 database.health().clone(),
                 service.contacts(),
                 client.watch_suspended(),
                 resigned.subscribe(),
             ));
-            let heartbeats = heartbeats::run(raft.inner.clone(), freshness.clone());
+            let heartbeats =
+                heartbeats::run(raft.inner.clone(), freshness.clone(), timing.heartbeat());
             tasks.spawn(failure.clone().guard("the heartbeat timer", heartbeats));
         }
         if !fresh {
@@ -283,6 +289,11 @@ impl Consensus {
     /// This node's name.
     pub fn node_id(&self) -> &str {
         self.raft.node_id.as_str()
+    }
+
+    /// The durations that detect failures.
+    pub fn timing(&self) -> Timing {
+        self.raft.timing
     }
 
     /// The system database.

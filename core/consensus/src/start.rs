@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use crate::network::client::Network;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::{Raft, StateMachine};
-use crate::timing::{ELECTION_MAX, ELECTION_MIN, HEARTBEAT};
+use crate::timing::Timing;
 use crate::types::{Metrics, NodeId};
 
 pub(crate) async fn start_raft(
@@ -18,7 +18,8 @@ pub(crate) async fn start_raft(
     log_store: LogStore,
     machine: StateMachine,
 ) -> Result<Raft, Box<dyn std::error::Error + Send + Sync>> {
-    let raft = Raft::new(node_id, raft_config()?, network, log_store, machine).await?;
+    let config = raft_config(network.timing)?;
+    let raft = Raft::new(node_id, config, network, log_store, machine).await?;
     let load = async {
         // The metrics start out empty; from here on they show what the log holds.
         let loaded =
@@ -40,12 +41,12 @@ pub(crate) fn start_failed(e: &dyn std::fmt::Display) -> Error {
     Error::new(ErrorCode::Internal, format!("the node cannot start: {e}")).with_retryable(false)
 }
 
-fn raft_config() -> Result<Arc<openraft::Config>> {
+fn raft_config(timing: Timing) -> Result<Arc<openraft::Config>> {
     let config = openraft::Config {
         cluster_name: "quorumlite".into(),
-        heartbeat_interval: HEARTBEAT.as_millis() as u64,
-        election_timeout_min: ELECTION_MIN.as_millis() as u64,
-        election_timeout_max: ELECTION_MAX.as_millis() as u64,
+        heartbeat_interval: timing.heartbeat().as_millis() as u64,
+        election_timeout_min: timing.election().start().as_millis() as u64,
+        election_timeout_max: timing.election().end().as_millis() as u64,
         // See `heartbeats`.
         enable_tick: false,
         // Until the membership is known to mean this node: see `follow_membership`.

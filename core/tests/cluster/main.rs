@@ -5,8 +5,8 @@ mod damage;
 mod databases;
 mod empty_commits;
 mod exactly_once;
+mod failure_timeout;
 mod feeds;
-
 mod linearizability;
 mod locks;
 mod members;

@@ -358,6 +358,8 @@ async fn every_invalid_option_is_refused_with_advice() {
         (base().timeout(Duration::ZERO), "CONFIG_INVALID", "more than 0 and at most 86400"),
         (base().timeout(Duration::from_secs(86_401)), "CONFIG_INVALID", "at most 86400 seconds"),
         (base().timeout(Duration::MAX), "CONFIG_INVALID", "at most 86400 seconds"),
+        (base().failure_timeout(Duration::from_millis(999)), "CONFIG_INVALID", "1 to 10 seconds"),
+        (base().failure_timeout(Duration::MAX), "CONFIG_INVALID", "1 to 10 seconds"),
         (base().max_log_bytes(0), "CONFIG_INVALID", "at least 1048576"),
         (base().max_log_bytes(1_048_575), "CONFIG_INVALID", "at least 1048576"),
         (base().secret(""), "CONFIG_INVALID", "long random string"),

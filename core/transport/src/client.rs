@@ -96,11 +96,7 @@ impl Client {
     }
 
     /// [`Client::new`] with custom limits.
-    pub(crate) fn with_limits(
-        tls: Option<Arc<Tls>>,
-        local: Arc<dyn Local>,
-        limits: Limits,
-    ) -> Client {
+    pub fn with_limits(tls: Option<Arc<Tls>>, local: Arc<dyn Local>, limits: Limits) -> Client {
         let stop = CancellationToken::new();
         let guard = Arc::new(stop.clone().drop_guard());
         let pool = Pool {

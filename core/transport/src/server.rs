@@ -72,7 +72,7 @@ impl Server {
     }
 
     /// [`Server::bind`] with custom limits.
-    pub(crate) async fn bind_with_limits(
+    pub async fn bind_with_limits(
         listen: &str,
         tls: Option<Arc<Tls>>,
         local: Arc<dyn Local>,

@@ -280,6 +280,11 @@ public struct Config: Sendable, Hashable {
     /// `main`, or on a device whose token does not cover that, the first database that the
     /// token names.
     public var database: String?
+    /// How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2
+    /// by default. A silent leader is replaced within this time. Raise it if pauses of the
+    /// machines or of the network cause elections, and give every member the same value. Given
+    /// in seconds.
+    public var failureTimeout: TimeInterval?
 
     public init(
         directory: String,
@@ -326,7 +331,8 @@ public struct Config: Sendable, Hashable {
         importFile: String? = nil,
         token: String? = nil,
         readLeases: Bool = true,
-        database: String? = nil
+        database: String? = nil,
+        failureTimeout: TimeInterval? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -373,6 +379,7 @@ public struct Config: Sendable, Hashable {
         self.token = token
         self.readLeases = readLeases
         self.database = database
+        self.failureTimeout = failureTimeout
     }
 
     var native: QuorumliteFFI.Config {
@@ -421,7 +428,8 @@ public struct Config: Sendable, Hashable {
             importFile: importFile,
             token: token,
             readLeases: readLeases,
-            database: database
+            database: database,
+            failureTimeout: failureTimeout
         )
     }
 }

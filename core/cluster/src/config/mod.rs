@@ -17,6 +17,7 @@ use quorumlite_base::host;
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
+use quorumlite_consensus::Timing;
 use quorumlite_sqlite::sqlite_defaults;
 use quorumlite_transport::Security;
 pub use sharing::Ports;
@@ -77,6 +78,7 @@ pub struct Config {
     pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Duration,
+    pub(crate) failure_timeout: Duration,
     pub(crate) webhooks: WebhookOptions,
     #[doc(hidden)]
     pub http: HttpOptions,
@@ -424,6 +426,14 @@ impl Config {
         self.database = Some(name.into());
         self
     }
+
+    /// How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2 by
+    /// default. A silent leader is replaced within this time. Raise it if pauses of the machines or
+    /// of the network cause elections, and give every member the same value.
+    pub fn failure_timeout(mut self, timeout: Duration) -> Self {
+        self.failure_timeout = timeout;
+        self
+    }
 }
 
 impl Config {
@@ -463,6 +473,7 @@ impl Config {
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: Duration::from_secs(24 * 3600),
+            failure_timeout: Timing::DEFAULT,
             webhooks: WebhookOptions::default(),
             http: HttpOptions {
                 allow_anonymous: false,

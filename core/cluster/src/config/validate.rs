@@ -5,6 +5,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
+use quorumlite_consensus::Timing;
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
 use quorumlite_transport::{Security, Token};
@@ -83,6 +84,14 @@ impl Config {
         if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64()) {
             return Err(Error::invalid(format!(
                 "check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"
+            )));
+        }
+        if !Timing::RANGE.contains(&self.failure_timeout) {
+            return Err(Error::invalid(format!(
+                "failure_timeout must be {} to {} seconds, not {}",
+                Timing::RANGE.start().as_secs(),
+                Timing::RANGE.end().as_secs(),
+                self.failure_timeout.as_secs_f64()
             )));
         }
         if self.max_log_bytes < 1024 * 1024 {
@@ -291,6 +300,7 @@ impl Config {
             ("http_stored_values", digest(&http.stored_values)),
             ("join", digest(&self.join)),
             ("peers", digest(&self.peers)),
+            ("failure_timeout", digest(&self.failure_timeout)),
         ]
     }
 }

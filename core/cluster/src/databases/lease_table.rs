@@ -13,7 +13,6 @@ use quorumlite_transport::Lane;
 use tokio::sync::watch;
 
 use super::deferrals::Deferrals;
-use super::locks::LEASE_TIME;
 use crate::peers::network_paths::NetworkPaths;
 use crate::proto::{
     AppendedCommits, DatabaseLease, LeaseId, LeaseStatus, LeasesRequest, LeasesResponse,
@@ -21,14 +20,10 @@ use crate::proto::{
 use crate::replica::Replica;
 use quorumlite_consensus::MemberEntry;
 
-/// The longest time for which the answer to a request is delayed.
-const RENEW_INTERVAL: Duration = Duration::from_millis(400);
 /// A new leader grants nothing for this long, so that the holders of earlier leases can report them.
 const GRACE_TIME: Duration = Duration::from_millis(100);
 /// It waits up to this long for the report of a member that is running.
 const MAX_GRACE_TIME: Duration = Duration::from_secs(1);
-/// An election that follows the last leader's message so soon was not caused by a timeout.
-const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// Commits of at most so many databases are passed on at a time, which limits the size of a response.
 const MAX_APPENDED: usize = 16;
 /// A database counts as contended for this long after a node has had to end its time slice.
@@ -113,17 +108,20 @@ impl LeaseTable {
     pub(crate) async fn handle(&self, request: &LeasesRequest) -> Result<LeasesResponse> {
         let consensus = &self.replica.consensus;
         let term = consensus.leadership.leading_term()?;
-        let deadline = env::now() + RENEW_INTERVAL;
+        let timing = consensus.timing();
+        let deadline = env::now() + timing.write_lease_renewal();
         let mut changed = self.changed.subscribe();
         {
             let mut state = self.state.lock();
             if state.term < term {
                 let grace = consensus.membership.others().next().map(|_| env::now());
-                let is_handover =
-                    consensus.leadership.since_contact().is_some_and(|it| it < HANDOVER_TIME);
+                let is_handover = consensus
+                    .leadership
+                    .since_contact()
+                    .is_some_and(|silence| silence < timing.handover_time());
                 *state = State { term, grace, is_handover, ..State::default() };
             }
-            state.update(request);
+            state.update(request, env::now() + timing.write_lease());
         }
         self.changed.send_replace(());
         loop {
@@ -256,7 +254,8 @@ impl LeaseTable {
 }
 
 impl State {
-    fn update(&mut self, request: &LeasesRequest) {
+    /// Replaces the leases of the sender, which then last until `expiry`.
+    fn update(&mut self, request: &LeasesRequest, expiry: Instant) {
         let LeasesRequest { instance, sequence, .. } = *request;
         self.index = self.index.max(request.index);
         if self.nodes.get(&instance).is_some_and(|node| node.sequence > sequence) {
@@ -268,13 +267,7 @@ impl State {
             admitted.iter().map(|it| (it.id, it.database.clone())).collect();
         let ended = self.nodes.get(&instance).into_iter().flat_map(|node| &node.ended);
         let ended = ended.copied().filter(|id| leases.contains_key(id)).collect();
-        let node = Node {
-            node_id: request.node_id.clone(),
-            sequence,
-            expiry: env::now() + LEASE_TIME,
-            leases,
-            ended,
-        };
+        let node = Node { node_id: request.node_id.clone(), sequence, expiry, leases, ended };
         let before = self.nodes.insert(instance, node).map(|node| node.leases).unwrap_or_default();
         for (id, database) in &before {
             if !self.nodes[&instance].leases.contains_key(id) {
@@ -428,14 +421,20 @@ mod tests {
     fn ask(state: &mut State, instance: u64, id: u64) {
         let lease = DatabaseLease { database: "main".to_owned(), id, ..DatabaseLease::default() };
         let leases = vec![lease];
-        state.update(&LeasesRequest { instance, sequence: id, leases, ..LeasesRequest::default() });
+        state.update(
+            &LeasesRequest { instance, sequence: id, leases, ..LeasesRequest::default() },
+            env::now() + env::FOREVER,
+        );
     }
 
     /// Makes `instance` report that it holds the lease 1, and returns the queue.
     fn report(state: &mut State, instance: u64, is_ending: bool) -> Vec<u64> {
         let status = LeaseStatus::Recalled as i32;
         let leases = vec![DatabaseLease { database: "main".to_owned(), id: 1, status, is_ending }];
-        state.update(&LeasesRequest { instance, sequence: 2, leases, ..LeasesRequest::default() });
+        state.update(
+            &LeasesRequest { instance, sequence: 2, leases, ..LeasesRequest::default() },
+            env::now() + env::FOREVER,
+        );
         state.queues["main"].iter().map(|it| it.instance).collect()
     }
 

@@ -13,7 +13,7 @@ use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{ErrorKind, Result};
 
 use super::Databases;
-use super::locks::{LEASE_TIME, STALL_TIME};
+use super::locks::STALL_TIME;
 use crate::codec;
 use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse, Method};
 
@@ -66,7 +66,9 @@ impl Databases {
                 has_leases = !request.leases.is_empty();
                 in_flight.push(async move {
                     let at = env::now();
-                    let response = self.send_leases(&request, at + LEASE_TIME).await;
+                    let response = self
+                        .send_leases(&request, at + self.replica.consensus.timing().write_lease())
+                        .await;
                     (request, at, response)
                 });
             }
@@ -134,7 +136,7 @@ impl Databases {
                     lock.index = lock.index.max(response.index);
                 }
                 lease.status = status;
-                lease.renewed = at;
+                lease.expiry = at + self.replica.consensus.timing().write_lease();
                 if is_granted {
                     self.inherit(&asked.database, lock, response);
                 }

@@ -33,8 +33,6 @@ const EARLY_LEASE_WAIT: Duration = Duration::from_millis(250);
 const EARLY_COMMIT_WAIT: Duration = Duration::from_secs(1);
 /// While another node waits, transactions begin for this long after the lease was granted.
 const TIME_SLICE: Duration = Duration::from_millis(20);
-/// A lease expires this long after its last renewal.
-pub(super) const LEASE_TIME: Duration = Duration::from_secs(2);
 /// The lock does not pass on while more bytes are pending, since each holder gets a copy of them.
 pub(super) const MAX_PENDING_BYTES: usize = 256 << 10;
 
@@ -124,7 +122,7 @@ pub(super) struct WriteLease {
     pub(super) id: u64,
     pub(super) status: LeaseStatus,
     pub(super) granted: Instant,
-    pub(super) renewed: Instant,
+    pub(super) expiry: Instant,
     /// The group in flight returns it to the leader, so no other transaction may begin.
     pub(super) is_ending: bool,
 }
@@ -321,7 +319,7 @@ impl Locks {
                 id,
                 status: LeaseStatus::Waiting,
                 granted: now,
-                renewed: now,
+                expiry: now,
                 is_ending: false,
             });
             lock.moved.0 = now;
@@ -373,9 +371,8 @@ impl Lock {
     }
 
     fn has_lease(&self) -> bool {
-        let is_valid = |it: &WriteLease| {
-            it.status != LeaseStatus::Waiting && env::since(it.renewed) < LEASE_TIME
-        };
+        let is_valid =
+            |lease: &WriteLease| lease.status != LeaseStatus::Waiting && env::now() < lease.expiry;
         self.lease.as_ref().is_some_and(is_valid)
     }
 

@@ -18,16 +18,14 @@ use crate::peers::Peers;
 use crate::routing::Caller;
 use crate::routing::failover::is_refused;
 use crate::writes::Writes;
-use quorumlite_consensus::HEARTBEAT;
 
-/// How long a holder may be silent. By then one that is cut off has noticed it (`LEADER_TIMEOUT`).
-const HOLDER_TIMEOUT: Duration = Duration::from_millis(2500);
 /// If a timeout ends later by more than this, the leader itself was not running.
 const MAX_LATENESS: Duration = Duration::from_millis(500);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until the node stops.
 pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
+    let heartbeat = peers.replica.consensus.timing().heartbeat();
     let mut watch = peers.replica.consensus.leadership.watch_leader();
     let peers = Arc::downgrade(peers);
     let writes = Arc::downgrade(writes);
@@ -48,7 +46,7 @@ pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
             futures_util::future::join_all(checks).await;
             drop((peers, writes));
             // This shares the wake-ups of the heartbeats.
-            env::sleep(env::coalesced_delay(HEARTBEAT)).await;
+            env::sleep(env::coalesced_delay(heartbeat)).await;
         }
     };
     env::spawn(task.in_current_span());
@@ -58,9 +56,10 @@ async fn release_if_gone(peers: &Peers, writes: &Writes, claim: &Claim) {
     let leadership = &peers.replica.consensus.leadership;
     let began = env::now();
     let term = leadership.term();
-    let is_gone = match env::timeout(HOLDER_TIMEOUT, has_exited(peers, claim)).await {
+    let timeout = peers.replica.consensus.timing().lock_holder_timeout();
+    let is_gone = match env::timeout(timeout, has_exited(peers, claim)).await {
         Ok(has_exited) => has_exited,
-        Err(_) => env::since(began) < HOLDER_TIMEOUT + MAX_LATENESS,
+        Err(_) => env::since(began) < timeout + MAX_LATENESS,
     };
     if !is_gone || !leadership.is_leader_with_quorum() || leadership.term() != term {
         return;
@@ -77,6 +76,7 @@ async fn release_if_gone(peers: &Peers, writes: &Writes, claim: &Claim) {
 async fn has_exited(peers: &Peers, claim: &Claim) -> bool {
     let replica = &peers.replica;
     let membership = &peers.replica.consensus.membership;
+    let timing = replica.consensus.timing();
     loop {
         let claims = replica.consensus.database().leases().claims(&claim.name);
         if replica.stopped().is_some() || claims.iter().all(|now| now.holder != claim.holder) {
@@ -89,9 +89,10 @@ async fn has_exited(peers: &Peers, claim: &Claim) -> bool {
             let Some(address) = holder.map(|member| membership.address_of(&member)) else {
                 return true;
             };
-            let pong = peers.try_ping(&address, &claim.node_id, HOLDER_TIMEOUT).await.ok();
+            let pong =
+                peers.try_ping(&address, &claim.node_id, timing.lock_holder_timeout()).await.ok();
             if pong.is_none()
-                && let Err(error) = replica.client.hello(&address, HEARTBEAT).await
+                && let Err(error) = replica.client.hello(&address, timing.heartbeat()).await
                 && is_refused(&CallError::into_error(error))
             {
                 return true;
@@ -101,6 +102,6 @@ async fn has_exited(peers: &Peers, claim: &Claim) -> bool {
         if pong.is_some_and(|pong| pong.fences.contains(&claim.holder)) {
             return false;
         }
-        env::sleep(HEARTBEAT / 2).await;
+        env::sleep(timing.heartbeat() / 2).await;
     }
 }

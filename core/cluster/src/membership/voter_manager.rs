@@ -14,9 +14,7 @@ use quorumlite_base::voter_policy::VoterPolicy;
 use super::service::MembershipService;
 use super::voter_choice::{Candidate, Choice, choose};
 use super::waiting;
-use quorumlite_consensus::{
-    Consensus, CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo,
-};
+use quorumlite_consensus::{Consensus, CurrentMembership, MemberChange, MemberInfo};
 
 /// How often the leader evaluates the voters.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,8 +73,8 @@ fn candidates_for_votes(
         let leads = m.node_id == consensus.node_id();
         let follower = followers.get(&m.node_id);
         let since_contact = follower.and_then(|f| f.since_contact);
-        let reachable =
-            leads || since_contact.is_some_and(|since_contact| since_contact < LEADER_TIMEOUT);
+        let reachable = leads
+            || since_contact.is_some_and(|silence| silence < consensus.timing().leader_timeout());
         Candidate {
             votes: m.role == Role::Voter,
             leads,

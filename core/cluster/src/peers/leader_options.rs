@@ -1,8 +1,9 @@
-//! [`LeaderOptions`]: the options that take effect only while a node leads, and so must be alike on
-//! all voters. Members exchange short digests of them, and never the values.
+//! [`LeaderOptions`]: the options that decide how the cluster behaves while a node leads, and so must
+//! be alike on all voters. Members exchange short digests of them, and never the values.
 
 use std::collections::BTreeSet;
 
+use quorumlite_consensus::Timing;
 use sha2::{Digest, Sha256};
 
 use crate::config::Config;
@@ -41,6 +42,9 @@ impl LeaderOptions {
         }
         if let Some(bytes) = &config.max_database_bytes {
             add("max_database_bytes", bytes);
+        }
+        if config.failure_timeout != Timing::DEFAULT {
+            add("failure_timeout", &config.failure_timeout.as_micros());
         }
         LeaderOptions { digests }
     }

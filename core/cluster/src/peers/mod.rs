@@ -30,8 +30,6 @@ use crate::proto::{self, BackupReport, LeaderOptions, Method};
 use crate::replica::Replica;
 use quorumlite_consensus::{Consensus, MemberEntry};
 
-/// A member that does not answer a ping for so long is called unreachable.
-const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a test write to a disk is awaited. One that takes longer has made the disk count as slow.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The first and the longest pause between two polls for its result.
@@ -143,9 +141,10 @@ impl Peers {
             return self.poll_all().await;
         }
         self.consensus.probe_disk();
+        let timeout = self.consensus.timing().ping_timeout();
         let probe = |member: MemberEntry| async move {
             let address = membership.address_of(&member);
-            self.send_ping(&address, &member.node_id, PING_TIMEOUT, true).await
+            self.send_ping(&address, &member.node_id, timeout, true).await
         };
         futures_util::future::join_all(membership.others().map(probe)).await;
         let deadline = env::now() + PROBE_TIMEOUT;
@@ -296,7 +295,7 @@ impl Peers {
     }
 
     pub(crate) async fn ping(&self, address: &str, node_id: &str) -> Option<proto::PingResponse> {
-        self.try_ping(address, node_id, PING_TIMEOUT).await.ok()
+        self.try_ping(address, node_id, self.consensus.timing().ping_timeout()).await.ok()
     }
 
     /// Pings the node `node_id` at `address`.

@@ -13,10 +13,8 @@ use crate::codec;
 use crate::proto::Method;
 use quorumlite_consensus::transfer_time;
 
-/// A call that is followed by this much silence causes a probe...
+/// A call that is followed by this much silence causes a probe.
 const PROBE_DELAY: Duration = Duration::from_secs(1);
-/// ...which must be answered within this time, besides that for sending earlier requests.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Fewer than a member handles at once, so that polls and probes never wait behind calls.
 const MAX_CALLS: usize = 192;
 
@@ -112,8 +110,9 @@ impl Connection {
         answer.map_err(CallError::into_error)
     }
 
-    /// Returns when a probe has gone unanswered.
-    pub(crate) async fn silent(&self, traffic: &Traffic) -> Error {
+    /// Returns when a probe has gone unanswered for `timeout`, besides the time for sending earlier
+    /// requests.
+    pub(crate) async fn silent(&self, traffic: &Traffic, timeout: Duration) -> Error {
         let mut pending = self.pending.subscribe();
         loop {
             _ = pending.wait_for(|bytes| *bytes > 0).await;
@@ -122,7 +121,7 @@ impl Connection {
             if traffic.received() != received {
                 continue;
             }
-            let timeout = PROBE_TIMEOUT + transfer_time(*pending.borrow());
+            let timeout = timeout + transfer_time(*pending.borrow());
             _ = self.link.call(Method::Follow as u32, Bytes::new(), timeout).await;
             if traffic.received() == received {
                 return offline(&format!("{} has stopped responding", self.link.peer.node_id));

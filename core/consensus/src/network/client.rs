@@ -33,7 +33,7 @@ use crate::snapshot::data::{Snapshot, SnapshotData};
 use crate::snapshot::progress::Transfers;
 use crate::snapshot::retention::LogRetention;
 use crate::snapshot::send;
-use crate::timing::{APPEND_TIMEOUT, HEARTBEAT, HEARTBEAT_TIMEOUT, RPC_TIMEOUT, transfer_time};
+use crate::timing::{Timing, transfer_time};
 use crate::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
 
 /// The maximum number of appends in flight to one follower.
@@ -57,6 +57,7 @@ pub(crate) struct Network {
     pub history: Arc<History>,
     pub(crate) transfers: Transfers,
     pub(crate) retention: LogRetention,
+    pub(crate) timing: Timing,
 }
 
 impl Network {
@@ -70,6 +71,7 @@ impl Network {
             history: self.history.clone(),
             transfers: self.transfers.clone(),
             retention: self.retention.clone(),
+            timing: self.timing,
             fallback: info.address.clone(),
             directory: info.directory,
             echo: TimestampEcho::default(),
@@ -105,6 +107,7 @@ pub(crate) struct PeerNetwork {
     history: Arc<History>,
     transfers: Transfers,
     retention: LogRetention,
+    timing: Timing,
     fallback: String,
     directory: Option<DirectoryId>,
     echo: TimestampEcho,
@@ -143,8 +146,8 @@ impl PeerNetwork {
         &self,
         method: Method,
         message: &impl prost::Message,
-        timeout: Duration,
     ) -> RpcResult<M> {
+        let timeout = self.timing.rpc_timeout();
         let call = self.post(Lane::Control, method, codec::encode(message), timeout).await?;
         let body = call.wait().await.map_err(rpc_error)?;
         codec::decode(body, "an answer").map_err(|e| RPCError::Network(NetworkError::new(&e)))
@@ -162,7 +165,7 @@ impl PeerNetwork {
             pre_vote,
             directory: directory_to_proto(self.directory),
         };
-        let response: proto::VoteResponse = self.call(Method::Vote, &request, RPC_TIMEOUT).await?;
+        let response: proto::VoteResponse = self.call(Method::Vote, &request).await?;
         // Before Raft counts the vote, and so before this node can acknowledge a write.
         self.read_leases
             .extend_horizon(Duration::from_millis(response.read_lease_horizon_ms.into()));
@@ -190,11 +193,11 @@ fn milliseconds(duration: Duration) -> u64 {
 }
 
 /// The timeout for an append on `lane` with `bytes` in flight.
-fn append_timeout(lane: Lane, bytes: usize) -> Duration {
+fn append_timeout(timing: Timing, lane: Lane, bytes: usize) -> Duration {
     match lane {
-        Lane::Control if InjectedBug::ImpatientHeartbeats.is_active() => HEARTBEAT,
-        Lane::Control => HEARTBEAT_TIMEOUT,
-        _ => APPEND_TIMEOUT + transfer_time(bytes),
+        Lane::Control if InjectedBug::ImpatientHeartbeats.is_active() => timing.heartbeat(),
+        Lane::Control => timing.heartbeat_timeout(),
+        _ => timing.append_timeout() + transfer_time(bytes),
     }
 }
 
@@ -290,7 +293,7 @@ where
         let body = codec::encode(&request);
         let bytes = body.len();
         let before: usize = self.in_flight.iter().map(|append| append.bytes).sum();
-        let timeout = append_timeout(self.network.lane, before + bytes);
+        let timeout = append_timeout(self.network.timing, self.network.lane, before + bytes);
         let call = self.network.post(self.network.lane, Method::Append, body, timeout);
         let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
         let is_commands =
@@ -460,7 +463,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             last_log_id: req.last_log_id().map(codec::log_id_to_proto),
         };
         // After a rejection the target waits for the lease to expire, like other voters.
-        let _: proto::SnapshotResponse = self.call(Method::Transfer, &request, RPC_TIMEOUT).await?;
+        let _: proto::SnapshotResponse = self.call(Method::Transfer, &request).await?;
         Ok(Ok(()))
     }
 }

@@ -33,7 +33,7 @@ use crate::snapshot::databases::MemberSource;
 use crate::snapshot::progress::Transfers;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::space::check_append;
-use crate::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};
+use crate::timing::READ_LEASE_WAIT;
 use crate::types::{self, Entry, NodeId, TypeConfig, Vote};
 
 /// Raft's server side.
@@ -152,7 +152,7 @@ impl RaftService {
     fn record_leader_contact(&self) {
         self.contact.send_if_modified(|last| {
             let before = last.replace(env::now());
-            before.is_none_or(|at| env::since(at) >= LEADER_TIMEOUT)
+            before.is_none_or(|at| env::since(at) >= self.raft.timing.leader_timeout())
         });
     }
 
@@ -291,7 +291,8 @@ impl RaftService {
             self.record_leader_contact();
         }
         let late = |_| Error::new(ErrorCode::Timeout, "this member waits for its disk");
-        let response = env::timeout(APPEND_TIMEOUT, self.raft.append_entries(rpc)).await;
+        let timeout = self.raft.timing.append_timeout();
+        let response = env::timeout(timeout, self.raft.append_entries(rpc)).await;
         response.map_err(late)?.map_err(fatal)
     }
 

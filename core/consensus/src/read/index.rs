@@ -21,7 +21,6 @@ use crate::codec;
 use crate::handle::{RaftHandle, not_leader};
 use crate::member::DirectoryId;
 use crate::proto;
-use crate::timing::RPC_TIMEOUT;
 use crate::types::{self, LogId, Membership, NodeId};
 
 /// The log indexes that reads must wait for, from a leader that has confirmed its term.
@@ -117,7 +116,8 @@ impl ReadIndex {
             let committed = self.raft.current_metrics().local_committed.map_or(0, |id| id.index);
             return Ok(ReadIndexes { committed, acknowledged: committed, term: 0 });
         }
-        let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(RPC_TIMEOUT);
+        let timeout = self.raft.timing.rpc_timeout();
+        let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
         match self.raft.get_read_log_id(fresh).await {
             Ok((read, _)) => Ok(self.indexes_at(read.log_id())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {

@@ -45,6 +45,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("token", "text"),
     ("read_leases", "bool"),
     ("database", "text"),
+    ("failure_timeout", "duration"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -90,6 +91,7 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("token", UrlValue::Text(v)) => config.token(v),
         ("read_leases", UrlValue::Bool(v)) => config.read_leases(v),
         ("database", UrlValue::Text(v)) => config.database(v),
+        ("failure_timeout", UrlValue::Seconds(v)) => config.failure_timeout(seconds(name, v)?),
         _ => config,
     })
 }

@@ -191,7 +191,7 @@ impl Follower {
             biased;
             Err(error) = self.follow(&connection, first, failures) => error,
             error = connection.link.closed() => error,
-            error = connection.silent(&traffic) => error,
+            error = connection.silent(&traffic, self.replica.consensus.timing().uplink_timeout()) => error,
         };
         // An idle connection has worked too.
         if env::since(began) > LEADER_WAIT && !self.uplink.state.borrow().is_copying {

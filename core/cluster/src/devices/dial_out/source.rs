@@ -22,7 +22,7 @@ use crate::proto::{FollowRequest, FollowResponse, Method, PinImageRequest};
 use crate::replica::Replica;
 use crate::routing::deadline::deadline;
 use crate::routing::reads::Reads;
-use quorumlite_consensus::{LEADER_TIMEOUT, not_ready, other_history};
+use quorumlite_consensus::{not_ready, other_history};
 
 /// How long this member may take to catch up with a replica that comes from another.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -201,7 +201,8 @@ impl Source {
             let changes = commits.iter_mut().map(|channel| channel.changed());
             let mut changes: FuturesUnordered<_> = changes.collect();
             // Nothing reports that a leader has fallen silent.
-            let next_check = deadline.min(env::now() + env::coalesced_delay(LEADER_TIMEOUT));
+            let interval = self.replica.consensus.timing().leader_timeout();
+            let next_check = deadline.min(env::now() + env::coalesced_delay(interval));
             tokio::select! {
                 biased;
                 Ok(()) = applied.changed(), if device.is_none() || awaited.is_some() => {}

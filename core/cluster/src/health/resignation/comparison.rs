@@ -1,17 +1,14 @@
 //! [`Comparison`]: tells a leader that is slow from one that shares a delay with the other voters.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
+
+use quorumlite_consensus::Timing;
 
 use crate::peers::problem::Vitals;
 
-/// A ping from a delayed leader makes an idle voter write to its disk. After this time, a disk that
-/// has not finished no longer counts as fast.
-const PROBE_TIME: Duration = Duration::from_millis(800);
-/// How much later than a majority the leader may finish applying an entry.
-const MAX_APPLY_DELAY: Duration = Duration::from_secs(2);
-
 /// Follows a delayed leader over several polls, for as long as a majority is fast.
 pub(super) struct Comparison {
+    timing: Timing,
     /// When the first poll was sent.
     began: Instant,
     /// The first index that the majority had applied before the leader, and when that was seen.
@@ -26,8 +23,8 @@ pub(super) enum Verdict {
 }
 
 impl Comparison {
-    pub(super) fn begin(now: Instant) -> Comparison {
-        Comparison { began: now, missing: None }
+    pub(super) fn begin(timing: Timing, now: Instant) -> Comparison {
+        Comparison { timing, began: now, missing: None }
     }
 
     /// Takes in a poll in which a fast majority had applied `majority_index`.
@@ -37,8 +34,10 @@ impl Comparison {
             self.missing = Some((majority_index, now));
         }
 
-        let has_slow_disk = leader.has_slow_disk() && now - self.began >= PROBE_TIME;
-        let applies_late = self.missing.is_some_and(|(_, since)| now - since >= MAX_APPLY_DELAY);
+        let has_slow_disk =
+            leader.has_slow_disk() && now - self.began >= self.timing.slow_disk_time();
+        let applies_late =
+            self.missing.is_some_and(|(_, since)| now - since >= self.timing.max_apply_delay());
         if has_slow_disk || applies_late {
             Verdict::Slow
         } else if self.missing.is_none() && leader.has_fast_disk() {
@@ -51,6 +50,8 @@ impl Comparison {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use quorumlite_base::env;
 
     use super::Verdict::{Recovered, Slow, Undecided};
@@ -61,7 +62,7 @@ mod tests {
     /// and that of the majority.
     fn verdicts(disk_stall_ms: u64, polls: &[(u64, u64, u64)]) -> Vec<Verdict> {
         let began = env::now();
-        let mut comparison = Comparison::begin(began);
+        let mut comparison = Comparison::begin(Timing::new(Timing::DEFAULT), began);
         let mut verdicts = Vec::new();
         for &(time, applied_index, majority_index) in polls {
             let pong = PingResponse { applied_index, disk_stall_ms, ..Default::default() };

@@ -11,10 +11,7 @@ use super::comparison::{Comparison, Verdict};
 use super::decision::{Action, Fault, Voter, Voters, decide};
 use crate::peers::Peers;
 use crate::writes::Writes;
-use quorumlite_consensus::HEARTBEAT;
 
-/// How long a database must be unusable, so that a quick repair causes no election.
-const UNUSABLE_TIME: Duration = Duration::from_millis(400);
 /// The pause after a comparison has found no fast majority, because each makes all disks sync.
 const COMPARISON_PAUSE: Duration = Duration::from_millis(800);
 
@@ -47,6 +44,7 @@ impl Monitor {
     /// Checks the leader with each heartbeat and after each report, until Raft stops.
     pub(super) async fn run(mut self, mut reports: mpsc::UnboundedReceiver<Report>) {
         let replica = self.peers.replica.clone();
+        let heartbeat = replica.consensus.timing().heartbeat();
         let mut watch = replica.consensus.leadership.watch_leader();
         while replica.stopped().is_none() {
             let was_leading = replica.leads_other_voters();
@@ -54,7 +52,7 @@ impl Monitor {
                 biased;
                 Some(report) = reports.recv() => Some(report),
                 // This shares the wake-ups of the heartbeats.
-                () = env::sleep(env::coalesced_delay(HEARTBEAT)), if was_leading => None,
+                () = env::sleep(env::coalesced_delay(heartbeat)), if was_leading => None,
                 is_running = watch.state_changed(), if !was_leading => {
                     if !is_running {
                         return;
@@ -134,16 +132,18 @@ impl Monitor {
             return false;
         }
         let since = *self.symptoms.unusable_since.get_or_insert_with(env::now);
-        env::since(since) >= UNUSABLE_TIME
+        env::since(since) >= self.peers.replica.consensus.timing().unusable_time()
     }
 
     /// Begins to compare this delayed leader with the other voters, unless it does so already.
     fn begin_comparison(&mut self) {
+        let consensus = &self.peers.replica.consensus;
         // Of two voters, the other cannot commit without this one.
-        let is_dispensable = self.peers.replica.consensus.membership.voter_ids().len() >= 3;
+        let is_dispensable = consensus.membership.voter_ids().len() >= 3;
         let is_due = self.symptoms.shared_delay.is_none_or(|at| env::since(at) >= COMPARISON_PAUSE);
         if is_dispensable && is_due && !InjectedBug::SlowLeaderKeepsLeading.is_active() {
-            self.symptoms.comparison.get_or_insert_with(|| Comparison::begin(env::now()));
+            let begin = || Comparison::begin(consensus.timing(), env::now());
+            self.symptoms.comparison.get_or_insert_with(begin);
         }
     }
 

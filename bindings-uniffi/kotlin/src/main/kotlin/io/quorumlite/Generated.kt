@@ -303,12 +303,18 @@ public data class Config(
      * names.
      */
     val database: String? = null,
+    /**
+     * How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2
+     * by default. A silent leader is replaced within this time. Raise it if pauses of the
+     * machines or of the network cause elections, and give every member the same value.
+     */
+    val failureTimeout: Duration? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database, failureTimeout=$failureTimeout)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -357,6 +363,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     token = token?.let { text(it, "token") },
     readLeases = readLeases,
     database = database?.let { text(it, "database") },
+    failureTimeout = failureTimeout?.let { seconds(it, "failureTimeout") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */

@@ -47,5 +47,6 @@ final class Generated {
             "import_file",
             "token",
             "read_leases",
-            "database");
+            "database",
+            "failure_timeout");
 }

@@ -314,4 +314,12 @@ public class ConfigBuilder(dir: String) {
      */
     public fun database(value: String): ConfigBuilder =
         apply { config = config.copy(database = value) }
+
+    /**
+     * How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2
+     * by default. A silent leader is replaced within this time. Raise it if pauses of the
+     * machines or of the network cause elections, and give every member the same value.
+     */
+    public fun failureTimeout(value: Duration): ConfigBuilder =
+        apply { config = config.copy(failureTimeout = value.toKotlinDuration()) }
 }
