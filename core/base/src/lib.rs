@@ -22,6 +22,7 @@ compile_error!(
 pub mod enum_names;
 
 pub mod address;
+pub mod backoff;
 pub mod boxed;
 pub mod cancel;
 pub mod changes;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
@@ -486,13 +487,8 @@ impl Pool {
 impl Limits {
     /// Exponential backoff, reduced by up to half at random so that nodes do not reconnect simultaneously.
     fn back_off(&self, failures: u32) -> Duration {
-        if failures == 0 {
-            return Duration::ZERO;
-        }
-        let doubled = self.min_back_off.saturating_mul(1 << (failures - 1).min(16));
-        let full = doubled.min(self.max_back_off);
-        let random = env::random::u32().unwrap_or(u32::MAX);
-        full.mul_f64(0.5 + 0.5 * f64::from(random) / f64::from(u32::MAX))
+        let Some(earlier_failures) = failures.checked_sub(1) else { return Duration::ZERO };
+        Backoff::new(self.min_back_off, self.max_back_off).with_jitter(0.5).pause(earlier_failures)
     }
 }
 

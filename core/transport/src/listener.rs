@@ -7,6 +7,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::env::socket::{self, Listener, Stream};
 use quorumlite_base::sync::Mutex;
@@ -16,9 +17,8 @@ use tokio::sync::{Notify, watch};
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// A listener that does not accept a probe within this time is dead.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The backoff range after a failed `accept` or `bind`.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The pauses after a failed `accept` or `bind`.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// Keeps one address bound, except while suspended.
 #[derive(Default)]
@@ -85,7 +85,7 @@ impl Acceptor {
 
     /// Whether `accept` has failed so recently that connections may still wait for its next attempt.
     pub(super) fn is_failing(&self) -> bool {
-        self.last_failure.lock().is_some_and(|failure| env::since(failure) < 2 * MAX_PAUSE)
+        self.last_failure.lock().is_some_and(|failure| env::since(failure) < 2 * BACKOFF.longest())
     }
 
     /// Closes or binds the socket, and waits up to a second for that.
@@ -95,7 +95,7 @@ impl Acceptor {
             self.suspect.notify_one();
         }
         let mut is_unbound = self.is_unbound.subscribe();
-        _ = env::timeout(MAX_PAUSE, is_unbound.wait_for(|now| *now == is_suspended)).await;
+        _ = env::timeout(BACKOFF.longest(), is_unbound.wait_for(|now| *now == is_suspended)).await;
     }
 
     pub(super) async fn until_suspended(&self, is_suspended: bool) {
@@ -104,18 +104,18 @@ impl Acceptor {
 
     /// Retries forever, because a device's address returns only with its network.
     async fn bind(&self, address: SocketAddr) -> Listener {
-        let mut pause = MIN_PAUSE;
+        let mut failures = 0_u32;
         loop {
             self.until_suspended(false).await;
             match socket::listen(&address.to_string()).await {
                 Ok(listener) => return listener,
-                Err(error) if pause == MIN_PAUSE => {
+                Err(error) if failures == 0 => {
                     tracing::warn!(%address, %error, "cannot listen now; trying again");
                 }
                 Err(_) => {}
             }
-            env::sleep(pause).await;
-            pause = (pause * 2).min(MAX_PAUSE);
+            env::sleep(BACKOFF.pause(failures)).await;
+            failures = failures.saturating_add(1);
         }
     }
 
@@ -162,7 +162,7 @@ pub(super) async fn accept_loop<F, S>(
     const ACCEPT_BATCH: usize = 4;
     /// A dead socket may report aborted connections forever.
     const MAX_ABORTED: u32 = 64;
-    let mut pause = MIN_PAUSE;
+    let mut failures = 0_u32;
     let mut aborted = 0;
     for accepted in 1_usize.. {
         if accepted % ACCEPT_BATCH == 0 {
@@ -170,7 +170,7 @@ pub(super) async fn accept_loop<F, S>(
         }
         match accept().await {
             Ok((tcp, address)) => {
-                pause = MIN_PAUSE;
+                failures = 0;
                 aborted = 0;
                 serve(tcp, address);
             }
@@ -187,11 +187,11 @@ pub(super) async fn accept_loop<F, S>(
                 aborted += 1
             }
             Err(error) => {
-                if pause == MIN_PAUSE {
+                if failures == 0 {
                     tracing::warn!(%error, "cannot accept connections now; trying again");
                 }
-                env::sleep(pause).await;
-                pause = (pause * 2).min(MAX_PAUSE);
+                env::sleep(BACKOFF.pause(failures)).await;
+                failures = failures.saturating_add(1);
             }
         }
     }

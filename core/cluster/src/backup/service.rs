@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -19,8 +20,9 @@ use quorumlite_consensus::Consensus;
 
 /// How long shutdown waits for the final upload.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
-/// The first pause after a failure.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+/// Each attempt at a full backup copies the database.
+const BASE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 
 /// The state that a node's backup tasks share.
 pub struct BackupService {
@@ -81,17 +83,17 @@ pub(super) enum Work {
     Check,
 }
 
-/// Exponential backoff.
-pub(super) struct Backoff {
+/// When one kind of work may be tried again.
+pub(super) struct Retries {
     work: Work,
-    pause: Duration,
+    failures: u32,
     /// The earliest time of the next attempt.
     pub until: Instant,
 }
 
-impl Backoff {
-    pub(super) fn new(work: Work) -> Backoff {
-        Backoff { work, pause: MIN_BACKOFF, until: env::now() }
+impl Retries {
+    pub(super) fn new(work: Work) -> Retries {
+        Retries { work, failures: 0, until: env::now() }
     }
 
     /// Reports `error`, unless shutdown or a leader change caused it.
@@ -100,24 +102,24 @@ impl Backoff {
             return;
         }
         let text = describe(error);
-        let again = self.pause.as_secs();
+        let backoff = match self.work {
+            Work::Log | Work::Check => BACKOFF,
+            Work::Base => BASE_BACKOFF,
+        };
+        let pause = backoff.pause(self.failures);
+        let again = pause.as_secs();
         tracing::warn!(error = text, again, "a backup has failed");
         backups.progress.lock().errors[self.work as usize] = Some(text.clone());
         let message = format!("a backup has failed and will be retried in {again} s: {text}");
         backups
             .events
             .send(Event::new(EventKind::BackupFailed, message).about(backups.replica.node_id()));
-        self.until = env::now() + self.pause;
-        let longest = match self.work {
-            Work::Log | Work::Check => Duration::from_secs(60),
-            // Each try copies the database.
-            Work::Base => Duration::from_secs(600),
-        };
-        self.pause = longest.min(2 * self.pause);
+        self.until = env::now() + pause;
+        self.failures += 1;
     }
 
     pub(super) fn succeeded(&mut self, backups: &BackupService) {
-        *self = Backoff::new(self.work);
+        *self = Retries::new(self.work);
         backups.progress.lock().errors[self.work as usize] = None;
     }
 }

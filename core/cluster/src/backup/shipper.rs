@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::check::Check;
-use super::service::{Backoff, BackupService, Destination, Work, task_failed};
+use super::service::{BackupService, Destination, Retries, Work, task_failed};
 use super::writer::BackupWriter;
 use quorumlite_archive::{Archive, Backups, Kind, Name, Point};
 use quorumlite_base::random::random_u64;
@@ -46,8 +46,8 @@ pub(super) struct Shipper {
     /// The applied index when the node opened.
     opened_at: u64,
     last_led: Instant,
-    logs: Backoff,
-    bases: Backoff,
+    logs: Retries,
+    bases: Retries,
 }
 
 impl Shipper {
@@ -73,8 +73,8 @@ impl Shipper {
 
             opened_at,
             last_led: env::now(),
-            logs: Backoff::new(Work::Log),
-            bases: Backoff::new(Work::Base),
+            logs: Retries::new(Work::Log),
+            bases: Retries::new(Work::Base),
         }
     }
 
@@ -395,7 +395,7 @@ pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<Destination>)
     *backups.destination.lock() = Some((archive.clone(), options.clone()));
     let tasks = backups.tasks.clone();
     let task = async move {
-        let mut panics = Backoff::new(Work::Log);
+        let mut panics = Retries::new(Work::Log);
         // A panic in the store's client must not stop backups silently.
         loop {
             let shipper =

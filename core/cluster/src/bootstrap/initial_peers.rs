@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
@@ -20,8 +21,8 @@ use sha2::{Digest, Sha256};
 use super::context::{Bootstrap, JoinOptions};
 use crate::config::Config;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff::new(MIN_PAUSE, Duration::from_millis(500));
 
 /// How long to wait for the remaining peers to join.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
@@ -52,7 +53,7 @@ impl Bootstrap {
         deadline: Instant,
     ) -> Result<()> {
         let peers = &config.peers;
-        let mut pause = MIN_BACKOFF;
+        let mut failures = 0;
         let warn_at = env::now() + JOIN_WAIT;
         let mut reported = String::new();
         loop {
@@ -64,7 +65,7 @@ impl Bootstrap {
                 }
                 Discovery::DifferentFiles(one, other) => {
                     // Stay for another round, so that the other peers find the reason too.
-                    env::sleep(MAX_BACKOFF * 2).await;
+                    env::sleep(BACKOFF.longest() * 2).await;
                     let message = format!(
                         "the peers {one:?} and {other:?} have different SQLite files to import: keep \
                          the one that the cluster should start from, and move the others away"
@@ -87,6 +88,7 @@ impl Bootstrap {
                 Discovery::Waiting(reason) => reason,
             };
             self.replica.check_running()?;
+            let pause = BACKOFF.pause(failures);
             if env::now() + pause >= deadline {
                 return Err(peers_missing(&missing));
             }
@@ -96,7 +98,7 @@ impl Bootstrap {
                 reported = missing;
             }
             env::sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            failures += 1;
         }
     }
 
@@ -113,12 +115,12 @@ impl Bootstrap {
                 return Ok(());
             }
             self.replica.check_running()?;
-            if env::now() + MIN_BACKOFF >= deadline {
+            if env::now() + MIN_PAUSE >= deadline {
                 return Err(peers_missing(
                     "this node has created the cluster, but a majority has not joined yet",
                 ));
             }
-            env::sleep(MIN_BACKOFF).await;
+            env::sleep(MIN_PAUSE).await;
         }
     }
 
@@ -129,9 +131,9 @@ impl Bootstrap {
         let all = distinct(peers).len();
         while self.consensus.membership.members().iter().filter(|m| !m.info.joining).count() < all
             && self.replica.stopped().is_none()
-            && env::now() + MIN_BACKOFF < until
+            && env::now() + MIN_PAUSE < until
         {
-            env::sleep(MIN_BACKOFF).await;
+            env::sleep(MIN_PAUSE).await;
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
@@ -18,8 +19,8 @@ use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
 use quorumlite_consensus::MemberEntry;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff::new(MIN_PAUSE, Duration::from_millis(500));
 
 impl Bootstrap {
     /// Whether this node has fully joined with the requested address and role. A later promotion or
@@ -69,7 +70,7 @@ impl Bootstrap {
         while !self.consensus.is_fresh() {
             let others = self.candidates(wanted);
             self.peers.handshake_all(others).await;
-            env::sleep(MAX_BACKOFF).await;
+            env::sleep(BACKOFF.longest()).await;
         }
         std::future::pending().await
     }
@@ -82,7 +83,7 @@ impl Bootstrap {
                 wanted.join
             )));
         }
-        let mut pause = MIN_BACKOFF;
+        let mut failures = 0;
         let mut last: Option<Error> = None;
         loop {
             // Handshakes run concurrently, so an unresponsive peer delays no other.
@@ -121,7 +122,7 @@ impl Bootstrap {
                         refused.get_or_insert(e);
                     }
                     // An attempt that the deadline cut short must not hide the earlier reason.
-                    Err(_) if last.is_some() && env::now() + MIN_BACKOFF >= deadline => {
+                    Err(_) if last.is_some() && env::now() + MIN_PAUSE >= deadline => {
                         is_open = true;
                     }
                     Err(e) => {
@@ -136,6 +137,7 @@ impl Bootstrap {
             if let Some(refusal) = refusal.or(refused_elsewhere.filter(|_| !is_open)) {
                 return Err(refusal);
             }
+            let pause = BACKOFF.pause(failures);
             if env::now() + pause >= deadline {
                 let last = last.map_or_else(String::new, |e| format!(" (last: {e})"));
                 return Err(Error::new(
@@ -148,7 +150,7 @@ impl Bootstrap {
                 ));
             }
             env::sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            failures += 1;
         }
     }
 

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::changes::Webhook;
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::sync::Mutex;
@@ -23,8 +24,8 @@ use crate::writes::Writes;
 
 /// The stored size of a batch, unless one record is larger. All members must use the same value.
 const BATCH_BYTES: usize = 256 << 10;
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(30)).with_jitter(0.25);
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -58,7 +59,7 @@ impl Sender {
     pub(super) async fn run(self: Arc<Self>) {
         let mut feeds = self.replica.consensus.database().watch_feeds();
         let mut progress = Progress::default();
-        let mut backoff = MIN_BACKOFF;
+        let mut failures = 0;
         while self.replica.stopped().is_none() {
             let feed = feeds.borrow_and_update().iter().find(|feed| self.serves(feed)).cloned();
             let Some(feed) = feed.filter(|feed| feed.acknowledged < feed.position) else {
@@ -70,14 +71,13 @@ impl Sender {
             };
             match self.step(&feed, &mut progress).await {
                 Ok(()) => {
-                    backoff = MIN_BACKOFF;
+                    failures = 0;
                     self.report(None);
                 }
                 Err(error) => {
                     self.report(Some(error.to_string()));
-                    let percent = 100 - env::random::u32().unwrap_or(0) % 25;
-                    env::sleep(backoff * percent / 100).await;
-                    backoff = MAX_BACKOFF.min(backoff * 2);
+                    env::sleep(BACKOFF.pause(failures)).await;
+                    failures += 1;
                 }
             }
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
@@ -16,10 +17,9 @@ use super::resignation::{Fault, Resignation};
 use crate::proto::PingResponse;
 use quorumlite_consensus::{Consensus, MemberEntry};
 
-/// The bounds of the pause between attempts. It also grows after successful ones, which a bad disk would
-/// make frequent.
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The pause between attempts also grows after successful ones, which a bad disk would make
+/// frequent.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 /// A donor that has sent nothing for this long must answer a ping.
 const DONOR_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -80,7 +80,7 @@ impl Repair {
             if self.consensus.leadership.is_leader() {
                 self.resignation.report(Fault::DamagedReplica).await;
             }
-            if env::now() > next + MAX_BACKOFF {
+            if env::now() > next + BACKOFF.longest() {
                 attempts = 0;
             }
             env::sleep_until(next).await;
@@ -88,8 +88,7 @@ impl Repair {
                 let error = self.take_pages(attempts as usize).await.err();
                 *self.error.lock() = error.filter(|_| health.check_sound().is_err());
             }
-            next = env::now()
-                + MAX_BACKOFF.min(MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(attempts)));
+            next = env::now() + BACKOFF.pause(attempts);
             attempts += 1;
         }
     }

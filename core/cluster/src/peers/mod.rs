@@ -14,6 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
@@ -32,8 +33,8 @@ use quorumlite_consensus::{Consensus, MemberEntry};
 
 /// How long a test write to a disk is awaited. One that takes longer has made the disk count as slow.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The first and the longest pause between two polls for its result.
-const PROBE_POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
+/// The pauses between the polls for its result.
+const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
 /// How often a restarting member asks whether it was removed.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -148,16 +149,14 @@ impl Peers {
         };
         futures_util::future::join_all(membership.others().map(probe)).await;
         let deadline = env::now() + PROBE_TIMEOUT;
-        let [mut pause, longest] = PROBE_POLL_INTERVALS;
-        loop {
+        for earlier_polls in 0.. {
             self.poll_all().await;
             let others = self.health().into_values().flatten().map(|answer| answer.vitals);
             let is_known = !others.chain([self.own_vitals()]).any(|vitals| vitals.awaits_probe());
             if is_known || env::now() >= deadline {
                 return;
             }
-            env::sleep(pause).await;
-            pause = longest.min(pause * 2);
+            env::sleep(PROBE_BACKOFF.pause(earlier_polls)).await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::TryFutureExt;
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::env::{Elapsed, InjectedBug};
@@ -20,9 +21,8 @@ use crate::proto::Method;
 use crate::replica::Replica;
 use quorumlite_consensus::{Consensus, stopped_maybe_applied};
 
-/// The first pause between two tries; it doubles up to [`MAX_BACKOFF`].
-const MIN_BACKOFF: Duration = Duration::from_millis(5);
-const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// The pauses between the attempts with one leader.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
 /// A call that takes longer starts to watch for a leader change.
 const SLOW_CALL: Duration = Duration::from_millis(200);
 /// Do not wait for a replaced leader that had been silent for this long.
@@ -127,7 +127,7 @@ impl Router {
         Fut: Future<Output = Result<T>>,
     {
         let mut watch = self.consensus.leadership.watch_leader();
-        let mut pause = MIN_BACKOFF;
+        let mut failures = 0;
         let mut asked = None;
         let uplink = self.replica.uplink.as_deref().map(|uplink| (uplink, env::now()));
         loop {
@@ -141,8 +141,7 @@ impl Router {
             let last;
             let leader = self.consensus.leadership.leader_address();
             if leader != asked {
-                // Reset the backoff for a new leader.
-                pause = MIN_BACKOFF;
+                failures = 0;
                 asked.clone_from(&leader);
             }
             let attempt = match (uplink, leader) {
@@ -187,12 +186,12 @@ impl Router {
                     last = e;
                 }
             }
-            watch.changed(deadline.min(env::now() + pause)).await;
+            watch.changed(deadline.min(env::now() + BACKOFF.pause(failures))).await;
             // An attempt without time would only replace the cause with a timeout.
             if env::now() >= deadline {
                 return Err(if *unknown { maybe_applied(last.message()) } else { last });
             }
-            pause = (pause * 2).min(MAX_BACKOFF);
+            failures += 1;
         }
     }
 

@@ -10,11 +10,12 @@ use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
@@ -42,9 +43,8 @@ const WINDOW: usize = 8;
 /// earlier stream count against the transport's queue, which is bounded too.
 const WINDOW_BYTES: usize = 32 << 20;
 
-/// The backoff range after a follower rejects an append.
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// The pauses after a follower rejects an append.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// Makes the connections to other nodes.
 #[derive(Clone)]
@@ -350,16 +350,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 
     /// While disconnected, rely on the transport's backoff, which ends when the follower
     /// reconnects. Raft's cannot be interrupted.
-    fn backoff(&self) -> Option<Backoff> {
+    fn backoff(&self) -> Option<openraft::network::Backoff> {
         let client = self.client.clone();
         let address = self.address();
-        let mut pause = MIN_BACKOFF / 2;
+        let mut failures = 0_u32;
         let next = move || {
-            let is_refusing = client.is_connected(&address, Lane::Data);
-            pause = if is_refusing { MAX_BACKOFF.min(pause * 2) } else { MIN_BACKOFF };
+            if !client.is_connected(&address, Lane::Data) {
+                failures = 0;
+            }
+            let pause = BACKOFF.pause(failures);
+            failures = failures.saturating_add(1);
             pause
         };
-        (self.lane == Lane::Data).then(|| Backoff::new(std::iter::repeat_with(next)))
+        (self.lane == Lane::Data)
+            .then(|| openraft::network::Backoff::new(std::iter::repeat_with(next)))
     }
 
     async fn append_entries(

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 
@@ -14,9 +15,9 @@ use crate::connection::{TransactionMode, TransactionOptions, is_conflict};
 
 /// After this many conflicts, attempts take the write lock.
 const OPTIMISTIC_ATTEMPTS: u32 = 2;
-/// The base of the exponential backoff, whose limit doubles with each conflict.
-const BASE_BACKOFF: Duration = Duration::from_millis(1);
-const MAX_BACKOFF: Duration = Duration::from_millis(64);
+/// Jitter keeps conflicting transactions from colliding again.
+const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(2), Duration::from_millis(64)).with_jitter(1.0);
 
 /// The retry policy of [`Node::transaction`](crate::Node::transaction), for callers that write
 /// their own loop. After a `Conflict`, [`Attempts::prepare_retry`] decides whether to retry.
@@ -81,7 +82,7 @@ impl Attempts {
             return false;
         }
         self.after.fetch_max(index, Ordering::Relaxed);
-        env::sleep(backoff(conflicts)).await;
+        env::sleep(BACKOFF.pause(conflicts)).await;
         true
     }
 }
@@ -90,11 +91,4 @@ impl fmt::Debug for Attempts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Attempts").field("conflicts", &self.conflicts).finish_non_exhaustive()
     }
-}
-
-/// Jitter keeps conflicting transactions from colliding again.
-fn backoff(conflicts: u32) -> Duration {
-    let longest = BASE_BACKOFF.saturating_mul(2 << conflicts.min(16)).min(MAX_BACKOFF);
-    let random = env::random::u32().unwrap_or_default();
-    longest.mul_f64(f64::from(random) / f64::from(u32::MAX))
 }

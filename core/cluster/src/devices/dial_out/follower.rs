@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_transport::Local;
@@ -26,8 +27,9 @@ const POLL_WAIT: Duration = Duration::from_secs(45);
 /// A member that has no leader for this long may be cut off, so the replica tries the others.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// The bounds of the pause between attempts to connect. A waiting call skips all but the minimum.
-const MIN_BACKOFF: Duration = Duration::from_millis(200);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const MIN_PAUSE: Duration = Duration::from_millis(200);
+/// Jitter keeps the replicas of a failed member from returning together.
+const BACKOFF: Backoff = Backoff::new(MIN_PAUSE, Duration::from_secs(30)).with_jitter(0.5);
 
 /// Starts following. Returns at once if the directory has data, and otherwise after the first copy.
 ///
@@ -163,15 +165,13 @@ impl Follower {
                 Err(e) if e.code() == ErrorCode::NoLeader => self.disconnect(e, None).await,
                 Err(e) => self.disconnect(e, Some(began)).await,
             }
-            // Randomized, so that the replicas of a failed member do not return together.
-            let share = f64::from(env::random::u32().unwrap_or(0)) / f64::from(u32::MAX);
-            let pause = MAX_BACKOFF.min(MIN_BACKOFF * (1 << failures.min(8)));
+            let pause = BACKOFF.pause(failures);
             let wanted =
-                async { tokio::join!(env::sleep(MIN_BACKOFF), self.uplink.wanted.notified()) };
+                async { tokio::join!(env::sleep(MIN_PAUSE), self.uplink.wanted.notified()) };
             tokio::select! {
                 biased;
                 _ = wanted => {}
-                () = env::sleep(pause.mul_f64(0.5 + share / 2.0)) => {}
+                () = env::sleep(pause) => {}
             }
         }
     }
