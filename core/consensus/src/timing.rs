@@ -148,7 +148,8 @@ impl Timing {
     }
 
     /// How long a leader with a slow disk compares it with the others before it hands over. Its
-    /// pings make an idle voter write, and a disk that hangs needs 0.6 s to no longer count as fast.
+    /// pings make an idle voter write, and a disk that hangs needs 0.6 s to no longer count as
+    /// fast.
     pub fn slow_disk_time(self) -> Duration {
         self.at_least(Duration::from_millis(800))
     }

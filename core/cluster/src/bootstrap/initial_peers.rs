@@ -67,8 +67,8 @@ impl Bootstrap {
                     // Stay for another round, so that the other peers find the reason too.
                     env::sleep(BACKOFF.longest() * 2).await;
                     let message = format!(
-                        "the peers {one:?} and {other:?} have different SQLite files to import: keep \
-                         the one that the cluster should start from, and move the others away"
+                        "the peers {one:?} and {other:?} have different SQLite files to import: \
+                         keep the one that the cluster should start from, and move the others away"
                     );
                     return Err(Error::new(ErrorCode::ConfigLoad, message));
                 }
@@ -156,8 +156,9 @@ impl Bootstrap {
                     return Ok(Discovery::Cluster);
                 }
                 Ok(peer) if peer.cluster_id.is_some() => missing.push(format!(
-                    "{:?} at {address} has a cluster ID but is not a member yet: it is starting, or the \
-                     cluster it was joining is gone (then delete its directory, which holds no data)",
+                    "{:?} at {address} has a cluster ID but is not a member yet: it is \
+                     starting, or the cluster it was joining is gone (then delete its directory, \
+                     which holds no data)",
                     peer.node_id
                 )),
                 Ok(peer) if peer.node_id == me && peer.instance == instance => {}
@@ -197,7 +198,8 @@ impl Bootstrap {
             let reported = peer.peers_digest.as_deref().unwrap_or_default();
             let Some(hash) = reported.strip_prefix(&peers_digest) else {
                 return Ok(Discovery::Waiting(format!(
-                    "{:?} at {address} has not discovered the same nodes; was it opened with the same peers?",
+                    "{:?} at {address} has not discovered the same nodes; was it opened with the \
+                     same peers?",
                     peer.node_id
                 )));
             };

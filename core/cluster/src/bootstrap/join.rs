@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
@@ -12,12 +11,9 @@ use quorumlite_base::role::Role;
 use quorumlite_transport::{CallError, Lane, Local, Peer};
 
 use super::context::{Bootstrap, JoinOptions};
-use crate::bootstrap::discovery::HELLO_TIMEOUT;
 use crate::codec;
-use crate::membership::service::belongs_to;
 use crate::proto::{self, Method};
 use crate::routing::deadline::remaining_ms;
-use quorumlite_consensus::MemberEntry;
 
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const BACKOFF: Backoff = Backoff::new(MIN_PAUSE, Duration::from_millis(500));
@@ -86,56 +82,8 @@ impl Bootstrap {
         let mut failures = 0;
         let mut last: Option<Error> = None;
         loop {
-            // Handshakes run concurrently, so an unresponsive peer delays no other.
-            let mut handshakes = self.peers.handshake_stream(self.candidates(wanted), deadline);
-            let mut refusal = None;
-            // A refusal from an address that was not configured, and whether a retry can succeed.
-            let mut refused_elsewhere = None;
-            let mut is_open = false;
-            while let Some((address, hello)) = handshakes.next().await {
-                // Another cluster may now use a member's old address.
-                let decides = hello.is_ok() || !self.is_only_in_membership(&address, wanted);
-                let joined = match hello {
-                    Ok(peer) => self.join_via(&address, peer, wanted, deadline).await,
-                    Err(e) => Err(e),
-                };
-                match joined {
-                    Ok(index) => return self.replica.wait_caught_up(index, deadline).await,
-                    // A member that is updated before the others waits for them.
-                    Err(e)
-                        if e.code() == ErrorCode::ForbiddenVersion
-                            && !self.consensus.is_fresh() =>
-                    {
-                        last = Some(e.context(address));
-                        is_open = true;
-                    }
-                    Err(e)
-                        if matches!(e.kind(), ErrorKind::Forbidden | ErrorKind::Config)
-                            || matches!(
-                                e.code(),
-                                ErrorCode::CorruptionHistory | ErrorCode::CorruptionLog
-                            ) =>
-                    {
-                        // Another one may belong to the right cluster.
-                        let e = e.context(format!("cannot join through {address}"));
-                        let refused = if decides { &mut refusal } else { &mut refused_elsewhere };
-                        refused.get_or_insert(e);
-                    }
-                    // An attempt that the deadline cut short must not hide the earlier reason.
-                    Err(_) if last.is_some() && env::now() + MIN_PAUSE >= deadline => {
-                        is_open = true;
-                    }
-                    Err(e) => {
-                        tracing::debug!(address, error = %e, "this node has not joined the cluster yet");
-                        last = Some(e.context(address));
-                        is_open = true;
-                    }
-                }
-                self.replica.check_running()?;
-            }
-            drop(handshakes);
-            if let Some(refusal) = refusal.or(refused_elsewhere.filter(|_| !is_open)) {
-                return Err(refusal);
+            if let Some(index) = self.ask_each_candidate(wanted, deadline, &mut last).await? {
+                return self.replica.wait_caught_up(index, deadline).await;
             }
             let pause = BACKOFF.pause(failures);
             if env::now() + pause >= deadline {
@@ -154,68 +102,53 @@ impl Bootstrap {
         }
     }
 
-    /// Refuses to run as a single-node cluster if a node in `join` belongs to another cluster,
-    /// because the writes would silently go to the wrong one. Unreachable addresses are ignored.
-    ///
-    /// # Errors
-    /// `Forbidden` (`FORBIDDEN_CLUSTER`).
-    pub(crate) async fn refuse_other_clusters(
+    /// Returns the log index of the join, or `None` if a later attempt may succeed. `last` is the
+    /// latest reason for that.
+    async fn ask_each_candidate(
         &self,
         wanted: &JoinOptions,
         deadline: Instant,
-    ) -> Result<()> {
-        for (address, hello) in self.peers.handshakes(self.candidates(wanted), deadline).await {
-            match hello {
-                Err(e) if e.code() == ErrorCode::ForbiddenCluster => {
-                    return Err(e.context(format!("cannot join through {address}")));
+        last: &mut Option<Error>,
+    ) -> Result<Option<u64>> {
+        // Handshakes run concurrently, so an unresponsive peer delays no other.
+        let mut handshakes = self.peers.handshake_stream(self.candidates(wanted), deadline);
+        let mut refusal = None;
+        // Another cluster may now use a member's old address, so its refusal decides nothing.
+        let mut refusal_at_old_address = None;
+        let mut may_succeed_later = false;
+        while let Some((address, hello)) = handshakes.next().await {
+            let is_old_address = hello.is_err() && self.is_only_in_membership(&address, wanted);
+            let joined = match hello {
+                Ok(peer) => self.join_via(&address, peer, wanted, deadline).await,
+                Err(e) => Err(e),
+            };
+            let error = match joined {
+                Ok(index) => return Ok(Some(index)),
+                Err(error) => error,
+            };
+            if error.code() == ErrorCode::ForbiddenVersion && !self.consensus.is_fresh() {
+                // A member that is updated before the others waits for them.
+                may_succeed_later = true;
+                *last = Some(error.context(address));
+            } else if is_refusal(&error) {
+                // Another address may belong to the right cluster.
+                let error = error.context(format!("cannot join through {address}"));
+                let slot = if is_old_address { &mut refusal_at_old_address } else { &mut refusal };
+                slot.get_or_insert(error);
+            } else {
+                may_succeed_later = true;
+                // An attempt that the deadline cut short must not hide the earlier reason.
+                if last.is_none() || env::now() + MIN_PAUSE < deadline {
+                    tracing::debug!(address, %error, "this node has not joined the cluster yet");
+                    *last = Some(error.context(address));
                 }
-                Err(e) => {
-                    tracing::debug!(address, error = %e, "an address in join is not a member")
-                }
-                Ok(_) => {}
             }
+            self.replica.check_running()?;
         }
-        Ok(())
-    }
-
-    /// # Errors
-    /// `Forbidden` if so many voters reject this member permanently (for a wrong secret, for
-    /// example) that the rest are not a majority.
-    pub(crate) async fn check_not_rejected(&self, deadline: Instant) -> Result<()> {
-        let members = self.consensus.membership.members();
-        let voters = members.iter().filter(|m| m.role == Role::Voter).count();
-        let others = members.into_iter().filter(|m| m.node_id != self.consensus.node_id());
-        let left = deadline.saturating_duration_since(env::now()).min(HELLO_TIMEOUT);
-        let asked = others.filter(|m| m.role == Role::Voter).map(|m| async move {
-            let address = self.consensus.membership.address_of(&m);
-            let hello = self.replica.client.hello_to(&address, Some(&m.node_id), left).await;
-            (address, hello.map_err(CallError::into_error))
-        });
-        let mut refusals: Vec<_> = join_all(asked)
-            .await
-            .into_iter()
-            .filter_map(|(address, hello)| Some((address, hello.err()?)))
-            .filter(|(_, e)| {
-                e.kind() == ErrorKind::Forbidden && e.code() != ErrorCode::ForbiddenVersion
-            })
-            .collect();
-        // A member with a new cluster ID was recovered without this node.
-        let recovered = refusals.iter().position(|(_, e)| e.code() == ErrorCode::ForbiddenCluster);
-        if let Some(recovered) = recovered {
-            let (address, e) = refusals.swap_remove(recovered);
-            return Err(e.context(format!(
-                "the member at {address} has left this cluster: if recover_lost_quorum started a \
-                 new one there, move this node's data directory away and join the new one"
-            )));
-        }
-        if voters - refusals.len() > voters / 2 {
-            return Ok(());
-        }
-        match refusals.pop() {
-            Some((address, e)) => {
-                Err(e.context(format!("cannot connect to the cluster through {address}")))
-            }
-            None => Ok(()),
+        match (refusal, refusal_at_old_address) {
+            (Some(error), _) => Err(error),
+            (None, Some(error)) if !may_succeed_later => Err(error),
+            (None, _) => Ok(None),
         }
     }
 
@@ -233,7 +166,7 @@ impl Bootstrap {
     }
 
     /// The addresses to ask, each once, without this node's own.
-    fn candidates(&self, wanted: &JoinOptions) -> Vec<String> {
+    pub(super) fn candidates(&self, wanted: &JoinOptions) -> Vec<String> {
         let mut addresses = wanted.join.clone();
         addresses.extend(
             self.consensus.membership.others().map(|m| self.consensus.membership.address_of(&m)),
@@ -279,8 +212,9 @@ impl Bootstrap {
                 Err(e)
             }
             Err(_) => Err(Error::invalid(format!(
-                "another data directory has joined the cluster as {:?} since this one was removed: remove \
-                     that member first, or let this node join with an empty directory and another node_id",
+                "another data directory has joined the cluster as {:?} since this one was removed: \
+                 remove that member first, or let this node join with an empty directory and \
+                 another node_id",
                 self.replica.node_id()
             ))),
         }
@@ -366,27 +300,10 @@ impl Bootstrap {
             .map_err(CallError::into_error)?;
         codec::decode(reply, "a join response")
     }
+}
 
-    /// Refuses a copy of a member's directory at another address, while the member itself runs: both would be
-    /// taken for the same voter.
-    ///
-    /// # Errors
-    /// `Config` (`CONFIG_INVALID`).
-    pub(crate) async fn refuse_if_running_elsewhere(&self, wanted: &JoinOptions) -> Result<()> {
-        let me = self
-            .consensus
-            .membership
-            .members()
-            .into_iter()
-            .find(|m| m.node_id == self.replica.node_id());
-        let elsewhere =
-            |me: &MemberEntry| !me.info.address.is_empty() && me.info.address != wanted.address;
-        if let Some(me) = me.filter(elsewhere)
-            && let Some(pong) = self.peers.ping(&me.info.address, &me.node_id).await
-            && pong.instance != self.replica.identity.instance()
-        {
-            return Err(belongs_to(&me));
-        }
-        Ok(())
-    }
+/// Whether asking the same node again would fail in the same way.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::Config)
+        || matches!(error.code(), ErrorCode::CorruptionHistory | ErrorCode::CorruptionLog)
 }

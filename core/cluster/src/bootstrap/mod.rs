@@ -10,3 +10,4 @@ pub(super) mod probe;
 pub(super) mod rejoin;
 pub(super) mod restore;
 pub(super) mod startup;
+mod startup_checks;

@@ -247,8 +247,8 @@ fn is_damage(error: &Error) -> bool {
         || error.kind() == ErrorKind::Corruption && matches!(error.code(), ErrorCode::Sqlite(_))
 }
 
-/// The members, if the leader is behind `address`. It first confirms a quorum, and this node answers
-/// no request yet.
+/// The members, if the leader is behind `address`. It first confirms a quorum, and this node
+/// answers no request yet.
 async fn ask_leader(client: &Client, address: &str) -> Option<Vec<MemberEntry>> {
     let request = proto::BarrierRequest { timeout_ms: CALL_TIMEOUT.as_millis() as u64 };
     for node in resolve_service(address.to_owned()).await {

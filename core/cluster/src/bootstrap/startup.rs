@@ -73,10 +73,11 @@ impl Bootstrap {
             self.upgrade.publish_feature_version();
         }
         if is_single_node && self.replica.identity.is_bootstrap_node() {
-            match self.consensus.is_fresh() {
+            if self.consensus.is_fresh() {
                 // The bootstrap was interrupted.
-                true => self.bootstrap(&wanted, deadline).await?,
-                false => self.restart_single_node(&wanted, deadline).await?,
+                self.bootstrap(&wanted, deadline).await?;
+            } else {
+                self.restart_single_node(&wanted, deadline).await?;
             }
             return match &config.peers[..] {
                 peers if peers.is_empty() || is_takeover => Ok(()),
@@ -98,8 +99,9 @@ impl Bootstrap {
         if self.replica.address.is_none() {
             let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
             return Err(Error::invalid(format!(
-                "no node is running in this directory, which belongs to a cluster with the members {}. Start it \
-                 with listen and the cluster's secret (QUORUMLITE_LISTEN and QUORUMLITE_SECRET for `run`)",
+                "no node is running in this directory, which belongs to a cluster with the \
+                 members {}. Start it with listen and the cluster's secret (QUORUMLITE_LISTEN and \
+                 QUORUMLITE_SECRET for `run`)",
                 members.join(", ")
             )));
         }
@@ -237,17 +239,19 @@ impl Bootstrap {
         };
         tokio::select! {
             never = look_for_members => match never {},
-            has_contact = self.wait_for_contact(until) => match has_contact? {
-                true => {
-                    self.update_failure_domain(wanted, deadline).await;
-                    Ok(())
+            has_contact = self.wait_for_contact(until) => {
+                if !has_contact? {
+                    return self.check_not_rejected(deadline).await;
                 }
-                false => self.check_not_rejected(deadline).await,
-            },
-            () = self.peers.wait_for_removal() => match wanted.join.is_empty() {
-                true => Err(not_a_member()),
-                false => self.join(wanted, deadline).await,
-            },
+                self.update_failure_domain(wanted, deadline).await;
+                Ok(())
+            }
+            () = self.peers.wait_for_removal() => {
+                if wanted.join.is_empty() {
+                    return Err(not_a_member());
+                }
+                self.join(wanted, deadline).await
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 mod clock_warning;
 pub(crate) mod fenced_locks;
 pub(crate) mod network_check;
+mod observed;
 pub(crate) mod observer;
 pub(crate) mod repair;
 pub(crate) mod resignation;

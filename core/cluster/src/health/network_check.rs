@@ -1,4 +1,5 @@
-//! The task that decides when to probe the [network paths](crate::peers::network_paths), and acts on the results.
+//! The task that decides when to probe the network paths (`peers/network_paths`), and reports a
+//! leader that loses large packets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use crate::peers::Peers;
 use quorumlite_consensus::MemberEntry;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// A member is a suspect if it has answered no entry, write or grant for this long, besides round trips.
+/// A member is a suspect if it has answered no entry, write or grant for this long, besides round
+/// trips.
 const OVERDUE_TIME: Duration = Duration::from_millis(300);
 /// The pause after a round is this many times as long as its fastest probe, to spare a slow link.
 const PAUSE_FACTOR: u32 = 4;

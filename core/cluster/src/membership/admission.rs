@@ -21,13 +21,14 @@ use quorumlite_consensus::{CurrentMembership, MemberChange, MemberEntry, MemberI
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl MembershipService {
-    /// Executes a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join and leave
-    /// while this one catches up.
+    /// Executes a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join
+    /// and leave while this one catches up.
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if the name belongs to another node that is alive, `Conflict`
-    /// (`MEMBER_REPLACED`) if it belongs to another directory by now, `Forbidden` (`FORBIDDEN_REMOVED`)
-    /// where the node was removed, `Corruption` if its data is not that of the cluster.
+    /// (`MEMBER_REPLACED`) if it belongs to another directory by now, `Forbidden`
+    /// (`FORBIDDEN_REMOVED`) where the node was removed, `Corruption` if its data is not that of
+    /// the cluster.
     pub(crate) async fn handle_join(
         &self,
         request: &proto::JoinRequest,
@@ -310,8 +311,8 @@ fn removed(node_id: &str) -> Error {
     Error::new(
         ErrorCode::ForbiddenRemoved,
         format!(
-            "{node_id:?} was removed from the cluster: open it with join=[the address of a member] to let it \
-             join again"
+            "{node_id:?} was removed from the cluster: open it with join=[the address of a member] \
+             to let it join again"
         ),
     )
 }

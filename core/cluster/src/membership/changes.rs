@@ -17,12 +17,12 @@ use crate::routing::deadline::remaining_ms;
 use quorumlite_consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
 
 impl MembershipService {
-    /// Asks the leader to execute `method` (`Promote`, `Demote` or `RemoveMember`) for a member; returns the log
-    /// index at which it was done.
+    /// Asks the leader to execute `method` (`Promote`, `Demote` or `RemoveMember`) for a member;
+    /// returns the log index at which it was done.
     ///
     /// # Errors
-    /// `Config`: `CONFIG_MEMBER` if there is no such member, `CONFIG_QUORUM` if too few voters would
-    /// answer then, `CONFIG_QUORUM` if the cluster has as many as it keeps.
+    /// `Config`: `CONFIG_MEMBER` if there is no such member, `CONFIG_QUORUM` if too few voters
+    /// would answer then, `CONFIG_QUORUM` if the cluster has as many as it keeps.
     pub async fn change_member(
         &self,
         method: Method,

@@ -49,9 +49,9 @@ impl MembershipService {
         if left.is_empty() {
             return Err(Error::new(
                 ErrorCode::ConfigQuorum,
-                "this is the last voter of the cluster and cannot be removed or become a learner: promote \
-                 another member first. To give up the cluster, save its data with `quorumlite backup`, \
-                 and then remove its directory",
+                "this is the last voter of the cluster and cannot be removed or become a \
+                 learner: promote another member first. To give up the cluster, save its data with \
+                 `quorumlite backup`, and then remove its directory",
             ));
         }
         let answers =

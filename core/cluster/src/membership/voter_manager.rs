@@ -41,10 +41,10 @@ impl Liveness {
 async fn keep_voters_once(
     consensus: &Consensus,
     policy: &VoterPolicy,
-    watch: &mut Liveness,
+    liveness: &mut Liveness,
 ) -> Result<()> {
     let seen = consensus.membership.current_membership().await?;
-    let candidates = candidates_for_votes(consensus, &seen, watch);
+    let candidates = candidates_for_votes(consensus, &seen, liveness);
     let Some(choice) = choose(&candidates, policy) else { return Ok(()) };
     if let Choice::Replace { voter, .. } | Choice::Demote(voter) = &choice
         && voter == consensus.node_id()
@@ -63,12 +63,12 @@ async fn keep_voters_once(
 fn candidates_for_votes(
     consensus: &Consensus,
     seen: &CurrentMembership,
-    watch: &mut Liveness,
+    liveness: &mut Liveness,
 ) -> Vec<Candidate> {
     let followers: HashMap<_, _> =
         consensus.leadership.followers().into_iter().map(|f| (f.node_id.clone(), f)).collect();
     let members = seen.members();
-    watch.0.retain(|id, _| members.iter().any(|m| m.node_id == *id));
+    liveness.0.retain(|id, _| members.iter().any(|m| m.node_id == *id));
     let candidate = |m: quorumlite_consensus::MemberEntry| {
         let leads = m.node_id == consensus.node_id();
         let follower = followers.get(&m.node_id);
@@ -82,7 +82,7 @@ fn candidates_for_votes(
             failure_domain: m.info.failure_domain,
             substitute_for: m.info.substitute_for,
             reachable,
-            since: watch.see(&m.node_id, reachable),
+            since: liveness.see(&m.node_id, reachable),
             caught_up: leads
                 || follower.and_then(|f| f.lag).is_some_and(|lag| lag <= MAX_PROMOTION_LAG),
             node_id: m.node_id,
@@ -111,7 +111,7 @@ fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
 
 /// Makes the changes that are due. Returns false if none can become due before the leader or the
 /// membership changes.
-async fn manage(service: &MembershipService, watch: &mut Liveness) -> Result<bool> {
+async fn manage(service: &MembershipService, liveness: &mut Liveness) -> Result<bool> {
     let consensus = &service.consensus;
     if !consensus.leadership.is_leader() {
         return Ok(false);
@@ -119,21 +119,21 @@ async fn manage(service: &MembershipService, watch: &mut Liveness) -> Result<boo
     let seen = consensus.membership.current_membership().await?;
     service.promote_waiting().await?;
     let Some(policy) = seen.voter_policy() else {
-        watch.0.clear();
+        liveness.0.clear();
         return Ok(!waiting::candidates(&seen).is_empty());
     };
-    keep_voters_once(consensus, &policy, watch).await.map(|()| true)
+    keep_voters_once(consensus, &policy, liveness).await.map(|()| true)
 }
 
 /// Manages the voters until the node stops.
 pub(crate) fn start(service: &Arc<MembershipService>) {
     let weak = Arc::downgrade(service);
     env::spawn(async move {
-        let mut watch = Liveness::default();
+        let mut liveness = Liveness::default();
         while let Some(service) = weak.upgrade().filter(|it| it.replica.stopped().is_none()) {
             // Subscribe first, so that no change is missed.
             let mut leader_watch = service.consensus.leadership.watch_leader();
-            let polls = manage(&service, &mut watch).await.unwrap_or_else(|e| {
+            let polls = manage(&service, &mut liveness).await.unwrap_or_else(|e| {
                 tracing::debug!(error = %e, "the voters could not be adjusted");
                 true
             });
@@ -141,7 +141,7 @@ pub(crate) fn start(service: &Arc<MembershipService>) {
             if polls {
                 env::sleep(POLL_INTERVAL).await;
             } else {
-                watch.0.clear();
+                liveness.0.clear();
                 leader_watch.changed(env::now() + IDLE_INTERVAL).await;
             }
         }

@@ -1,5 +1,5 @@
-//! [`LeaderOptions`]: the options that decide how the cluster behaves while a node leads, and so must
-//! be alike on all voters. Members exchange short digests of them, and never the values.
+//! [`LeaderOptions`]: the options that decide how the cluster behaves while a node leads, and so
+//! must be alike on all voters. Members exchange short digests of them, and never the values.
 
 use std::collections::BTreeSet;
 

@@ -31,7 +31,8 @@ use crate::proto::{self, BackupReport, LeaderOptions, Method};
 use crate::replica::Replica;
 use quorumlite_consensus::{Consensus, MemberEntry};
 
-/// How long a test write to a disk is awaited. One that takes longer has made the disk count as slow.
+/// How long a test write to a disk is awaited. One that takes longer has made the disk count as
+/// slow.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pauses between the polls for its result.
 const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));

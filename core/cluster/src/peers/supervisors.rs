@@ -42,9 +42,10 @@ impl Supervisors {
 
     /// Adds the current reports to a ping response.
     pub(crate) fn add_to(&self, mut pong: proto::PingResponse) -> proto::PingResponse {
-        for (activity, _) in
-            self.0.lock().iter().filter(|report| env::since(*report.1) < REPORT_LIFETIME)
-        {
+        for (activity, reported) in self.0.lock().iter() {
+            if env::since(*reported) >= REPORT_LIFETIME {
+                continue;
+            }
             pong.has_supervisor = true;
             match activity {
                 Activity::Standby => {}

@@ -1,8 +1,8 @@
 //! [`Acknowledger`]: the last step of a write, which waits until no read lease allows a read that
 //! misses it.
 //!
-//! Normally the leader waits before it sends the result. A writer that finds on its own replica that its
-//! work is done asks the leader instead.
+//! Normally the leader waits before it sends the result. A writer that finds on its own replica
+//! that its work is done asks the leader instead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -66,8 +66,8 @@ impl Acknowledger {
         })
     }
 
-    /// Answers a dial-out replica. Only an index that this member has applied reaches the leader, so
-    /// that a device cannot fill the connection to it with requests that wait.
+    /// Answers a dial-out replica. Only an index that this member has applied reaches the leader,
+    /// so that a device cannot fill the connection to it with requests that wait.
     pub(crate) async fn relay(&self, body: Bytes) -> Result<Bytes> {
         let proto::AcknowledgeRequest { index, timeout_ms, .. } = codec::decode(body, "a write")?;
         let deadline = deadline(timeout_ms).min(env::now() + MAX_ATTEMPT);

@@ -1,5 +1,5 @@
-//! [`Failover`]: replaces a leader whose process has exited, or that has resigned, without waiting for
-//! its lease.
+//! [`Failover`]: replaces a leader whose process has exited, or that has resigned, without waiting
+//! for its lease.
 //!
 //! If the connection closes and nothing listens at the leader's address, the voters campaign in
 //! turn. Pre-vote makes a false alarm harmless, because the other voters still honor the lease.
@@ -72,8 +72,8 @@ impl Failover {
         });
     }
 
-    /// Starts a failover because `leader` has resigned in `term`. Its log is the longest, so it votes for
-    /// nobody, and election timeouts would take seconds to resolve a split vote.
+    /// Starts a failover because `leader` has resigned in `term`. Its log is the longest, so it
+    /// votes for nobody, and election timeouts would take seconds to resolve a split vote.
     pub(crate) fn resigned(self: &Arc<Self>, leader: String, term: u64, round_trip: Duration) {
         if self.consensus.status().term == term {
             let failover = self.clone();

@@ -5,8 +5,8 @@
 //!
 //! One task ([`monitor`]) notices an unusable database and slowness ([`comparison`]) by itself. The
 //! tasks that watch the disk space, the network and the system database report their faults to it.
-//! It then polls the other voters, and does what one pure function says ([`decision`]). None of this
-//! needs a write to the leader's disk, and safety does not depend on it.
+//! It then polls the other voters, and does what one pure function says ([`decision`]). None of
+//! this needs a write to the leader's disk, and safety does not depend on it.
 
 mod comparison;
 mod decision;

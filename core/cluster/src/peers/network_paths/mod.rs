@@ -1,12 +1,13 @@
 //! [`NetworkPaths`]: finds the members whose network passes small packets and loses large ones.
 //!
-//! In such a path MTU black hole (RFC 2923), heartbeats and the renewals of leases arrive, while entries
-//! and commits do not. A late answer alone proves nothing, since a disk, a lock or a large commit can
-//! cause it too. It only starts a round of probes ([`rounds`], [`probe`]).
+//! In such a path MTU black hole (RFC 2923), heartbeats and the renewals of leases arrive, while
+//! entries and commits do not. A late answer alone proves nothing, since a disk, a lock or a large
+//! commit can cause it too. It only starts a round of probes ([`rounds`], [`probe`]).
 //!
-//! A path is **broken** if the last probe from either end was lost. A node is **isolated** if it cannot
-//! reach a majority without its broken paths. Otherwise the member at the other end is **faulty**. A
-//! faulty member gets no write lock, and a faulty leader resigns. Safety depends on none of this.
+//! A path is **broken** if the last probe from either end was lost. A node is **isolated** if it
+//! cannot reach a majority without its broken paths. Otherwise the member at the other end is
+//! **faulty**. A faulty member gets no write lock, and a faulty leader resigns. Safety depends on
+//! none of this.
 
 mod probe;
 mod rounds;
@@ -106,12 +107,13 @@ impl NetworkPaths {
 
     /// Answers the report of another member with this node's own.
     ///
-    /// A lost probe of the sender counts only with this node's next round. Until that has tried the other
-    /// paths too, an isolated leader would take the write lock from the first member that tells it.
+    /// A lost probe of the sender counts only with this node's next round. Until that has tried the
+    /// other paths too, an isolated leader would take the write lock from the first member that
+    /// tells it.
     ///
     /// # Errors
-    /// `OUT_OF_RESOURCES` while this node accepts no connections. The sender would otherwise take the
-    /// unanswered handshake of its probe for a lost packet.
+    /// `OUT_OF_RESOURCES` while this node accepts no connections. The sender would otherwise take
+    /// the unanswered handshake of its probe for a lost packet.
     pub(crate) fn answer_report(&self, report: PathReport) -> Result<PathReport> {
         if self.replica.server.as_ref().is_some_and(Server::cannot_accept) {
             let message = "this node cannot accept connections: raise its limit on open files";

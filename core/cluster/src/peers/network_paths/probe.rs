@@ -19,7 +19,8 @@ use quorumlite_consensus::MemberEntry;
 const FRAME_BYTES: u32 = 1600;
 /// More than a jumbo frame holds.
 const JUMBO_FRAME_BYTES: u32 = 10_000;
-/// Jumbo frames are tried only if the others took less than this. On a slow link, they would delay heartbeats.
+/// Jumbo frames are tried only if the others took less than this. On a slow link, they would delay
+/// heartbeats.
 const FAST_PATH_TIME: Duration = Duration::from_millis(50);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before each small message.

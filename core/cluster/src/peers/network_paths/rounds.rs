@@ -1,8 +1,9 @@
 //! A round of probes, and the recording of its results.
 //!
-//! A round probes the suspects and all voters, because one path does not show which of its ends is at
-//! fault. If a probe is late, the other members are asked for a round too, so that all of them know the
-//! result at about the same time. A cluster whose requests are answered in time sends no probes.
+//! A round probes the suspects and all voters, because one path does not show which of its ends is
+//! at fault. If a probe is late, the other members are asked for a round too, so that all of them
+//! know the result at about the same time. A cluster whose requests are answered in time sends no
+//! probes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,8 +27,8 @@ impl NetworkPaths {
         self.has_request.notified().await;
     }
 
-    /// Runs a round if any member is `overdue` or otherwise suspect, and then returns the duration of
-    /// its fastest probe.
+    /// Runs a round if any member is `overdue` or otherwise suspect, and then returns the duration
+    /// of its fastest probe.
     pub(crate) async fn probe_suspects(&self, overdue: Vec<String>) -> Option<Duration> {
         // Only a node with its own evidence asks others, or they could keep asking each other.
         let mut own_suspects = self.members_with(|path| path.has_lost_probe);
@@ -52,8 +53,8 @@ impl NetworkPaths {
         }
     }
 
-    /// Probes the `suspects` and the voters, and records all results at once. Returns the duration of the
-    /// fastest successful probe, or zero.
+    /// Probes the `suspects` and the voters, and records all results at once. Returns the duration
+    /// of the fastest successful probe, or zero.
     async fn run_round(&self, suspects: &BTreeSet<String>, is_late: &Notify) -> Duration {
         let others: Vec<_> = self.replica.consensus.membership.others().collect();
         let mut connected = self.connected_members();
@@ -70,7 +71,8 @@ impl NetworkPaths {
         }
         let results = join_all(probes).await;
 
-        // A lost packet stalls its connection until that is closed, which must not count as a repair.
+        // A lost packet stalls its connection until that is closed, which must not count as a
+        // repair.
         connected.extend(self.connected_members());
         let mut durations = Vec::new();
         let mut paths = self.paths.lock();
@@ -90,8 +92,9 @@ impl NetworkPaths {
         durations.into_iter().min().unwrap_or_default()
     }
 
-    /// Exchanges reports before a probe. A lost grant of the write lock stalls the connection that they
-    /// use, so that only the other members can probe. A late report therefore counts as a late probe.
+    /// Exchanges reports before a probe. A lost grant of the write lock stalls the connection that
+    /// they use, so that only the other members can probe. A late report therefore counts as a late
+    /// probe.
     async fn first_report(&self, member: &MemberEntry, is_late: &Notify) -> Option<PathReport> {
         let notify_when_late = async {
             env::sleep(LATE_REPORT_TIME).await;
