@@ -1,15 +1,14 @@
-"""Reads the core's Rust types, which define the options, results and verbs for every language.
-
-The patterns rely on rustfmt's layout. An item that they cannot read stops the generator.
-"""
+"""Reads the core's Rust types, which define the options, results and verbs for every language."""
 
 import re
 import sys
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
-from pathlib import Path
+from functools import cache
 
-ROOT = Path(__file__).resolve().parents[2]
-TEMPLATES = Path(__file__).resolve().parent / "templates"
+import rust_syntax
+from paths import ROOT
+from rust_syntax import UNIT, RustType
 
 # Enums that are enums in Kotlin and Swift too.
 ENUM_FILES = {
@@ -55,13 +54,14 @@ OUTPUT_FILES = {
 }
 
 # Any other asynchronous method of `Node` is generated for every language, if its types allow that.
+VERB_FILES = "core/src/api/node/*.rs"
 OWN_VERBS = {"close", "load_warnings", "sync_database"}
 ARGUMENTS = {"&str", "bool", "Option<Duration>", "Option<Vec<String>>", "Rights"}
 
 # The supported Rust types. Each target has a table with one entry for each of these kinds.
 KINDS = {
     "String": "text",
-    "&'static str": "text",
+    "&str": "text",
     "PathBuf": "path",
     "bool": "bool",
     "u32": "u32",
@@ -75,12 +75,11 @@ KINDS = {
     **dict.fromkeys(INPUT_FILES | OUTPUT_FILES, "struct"),
 }
 
-# A doc comment (captured) and the attributes after it.
-DOC = r"((?:^ *///.*\n)+)(?: *#\[.*\n)* *"
-
 
 @dataclass
 class Field:
+    """A struct's field, an enum's variant, or a verb's result."""
+
     name: str
     doc: str
     type: str  # the Rust type, without Option or Vec
@@ -96,21 +95,25 @@ class Field:
     @property
     def choices(self) -> list[str]:
         """The possible strings: an enum's variants, or the list after "One of" in the doc."""
-        if self.type in ENUMS | LABELS:
-            return [variant.name for variant in (ENUMS | LABELS)[self.type].fields]
+        if enum := (ENUMS | LABELS).get(self.type):
+            return [variant.name for variant in enum.fields]
         return re.findall(r"`(\w+)`", self.doc.partition("One of ")[2])
 
     @property
     def default_note(self) -> str:
         """A sentence with the default, unless the doc already gives it."""
-        return f" Default: `{self.default}`." if self.default and "default" not in self.doc else ""
+        if self.default and "default" not in self.doc:
+            return f" Default: `{self.default}`."
+        return ""
 
     @property
     def check(self) -> str:
         """Names the check that a binding applies to this option's value."""
         if self.kind == "u64":
             return "index" if self.name.endswith(("index", "after")) else "bytes"
-        return "addresses" if self.repeated else "url" if self.name == "url" else self.kind
+        if self.repeated:
+            return "addresses"
+        return "url" if self.name == "url" else self.kind
 
 
 @dataclass
@@ -133,116 +136,140 @@ class Verb:
         """Cancellation stops a read. Any other verb runs to completion."""
         return bool(self.result and (self.result.repeated or self.result.optional))
 
+    @property
+    def returns_struct(self) -> bool:
+        return bool(self.result and self.result.kind == "struct")
+
 
 def snake(name: str) -> str:
     return re.sub(r"(?<=.)(?=[A-Z])", "_", name).lower()
 
 
-def paragraphs(comment: str) -> list[str]:
-    """The paragraphs of a doc comment, without links and examples."""
-    text = re.sub(r"(?s)```.*?```\n*", "", re.sub(r"(?m)^ */// ?", "", comment))
-    text = re.sub(r"\[([^]]+)\](\([^)]*\))?", r"\1", text)
-    return [" ".join(paragraph.split()) for paragraph in text.split("\n\n")]
+def paragraphs(doc: str) -> list[str]:
+    """The paragraphs of a doc comment, each on one line, without links and examples."""
+    without_examples = re.sub(r"(?s)```.*?```\n*", "", doc)
+    without_links = re.sub(r"\[([^]]+)\](\([^)]*\))?", r"\1", without_examples)
+    return [" ".join(paragraph.split()) for paragraph in without_links.split("\n\n")]
 
 
-def summary(comment: str) -> str:
+def summary(item: rust_syntax.Item) -> str:
     """The first paragraph. For a type or a field, the later ones are for Rust only."""
-    return paragraphs(comment)[0]
+    if not item.doc:
+        sys.exit(f"`{item.name}` has no doc comment")
+    return paragraphs(item.doc)[0]
 
 
-def block(file: str, head: str) -> tuple[str, str]:
-    """The summary and the body of the documented item that starts with `head`."""
-    source = (ROOT / "core" / file).read_text("utf-8")
-    found = re.search(rf"(?m){DOC}{head} {{\n((?:.*\n)*?)}}", source)
-    if not found:
-        sys.exit(f"core/{file} has no documented `{head}`: update {__file__}")
-    return summary(found[1]), found[2]
+@cache
+def core_module(file: str) -> rust_syntax.Module:
+    return rust_syntax.read(ROOT / "core" / file)
 
 
-def members(file: str, body: str, start: str, rest: str) -> list[tuple[str, ...]]:
-    """Parses every line that begins with `start`, so that none is dropped silently."""
-    found = re.findall(rf"(?m){DOC}{start}{rest}", body)
-    for name in set(re.findall(rf"(?m)^ {{4}}{start}", body)) - {item[1] for item in found}:
-        sys.exit(f"core/{file}: `{name}` has no doc comment or an unsupported form")
-    return found
+def find(blocks: dict[str, rust_syntax.Block], name: str, file: str) -> rust_syntax.Block:
+    if name not in blocks:
+        sys.exit(f"core/{file} does not define `{name}`: update {__file__}")
+    return blocks[name]
 
 
-def parse_field(comment: str, name: str, rust: str) -> Field:
-    rust = re.sub(r"impl Into<(\w+)>", r"\1", rust).replace("impl IntoIterator<Item = ", "Vec<")
-    inner = re.sub(r"^(?:Option|Vec)<(.*)>$", r"\1", rust)
+def make_field(name: str, doc: str, rust: RustType) -> Field:
+    # A setter takes `impl Into<T>` for a `T`, and `impl IntoIterator` for a `Vec`.
+    inner = str(rust.unwrap("Option", "Vec", "IntoIterator").unwrap("Into"))
     if inner not in KINDS:
         sys.exit(f"`{name}` has the type {rust}; the generator supports {', '.join(KINDS)}")
-    return Field(name, summary(comment), inner, rust.startswith("Option<"), rust.startswith("Vec<"))
+    is_repeated = rust.name in ("Vec", "IntoIterator")
+    return Field(name, doc, inner, optional=rust.name == "Option", repeated=is_repeated)
 
 
 def read_enum(name: str, file: str) -> Type:
-    doc, body = block(file, f"pub enum {name}")
-    variants = members(file, body, r"(\w+)", ",")
-    return Type(name, doc, [Field(snake(v), summary(comment), name) for comment, v in variants])
+    enum = find(core_module(file).enums, name, file)
+    variants = []
+    for variant in enum.members:
+        if variant.type:
+            sys.exit(f"`{name}::{variant.name}` has data, which the generator does not support")
+        variants.append(Field(snake(variant.name), summary(variant), name))
+    return Type(name, summary(enum), variants)
 
 
-def read_struct(name: str, file: str, omit=()) -> Type:
-    doc, body = block(file, f"pub struct {name}")
-    if name != "Config":
-        found = members(file, body, r"pub (\w+)", r": (.*),")
-    else:
-        _, setters = block(file, "impl Config")
-        found = [("The data directory. It is created if it does not exist.", "dir", "PathBuf")]
-        found += members(file, setters, r"pub fn (\w+)", r"\(mut self, \w+: (.*)\) -> Self")
-    return Type(name, doc, [parse_field(*item) for item in found if item[1] not in omit])
+def read_struct(name: str, file: str, omit: Collection[str] = ()) -> Type:
+    struct = find(core_module(file).structs, name, file)
+    if name == "Config":
+        return Type(name, summary(struct), list(read_config_options(file)))
+    members = [member for member in struct.members if member.is_public and member.name not in omit]
+    fields = [make_field(member.name, summary(member), member.type) for member in members]
+    return Type(name, summary(struct), fields)
+
+
+def read_config_options(file: str) -> Iterator[Field]:
+    """The fields of `Config` are private. Its options are the setters under "# Options"."""
+    yield Field("dir", "The data directory. It is created if it does not exist.", "PathBuf")
+    [options] = [impl for impl in core_module(file).impls if impl.doc.startswith("# Options")]
+    for setter in options.functions:
+        if not setter.is_public:
+            continue
+        if len(setter.parameters) != 1:
+            sys.exit(f"`Config::{setter.name}` must take one argument, like every option")
+        [argument] = setter.parameters.values()
+        yield make_field(setter.name, summary(setter), argument)
 
 
 def read_input(name: str, file: str) -> Type:
     """Reads a struct, and its defaults from its `new`."""
     struct = read_struct(name, file)
     struct.fields[0].required = True
-    new = (ROOT / "core" / file).read_text("utf-8").partition(f"impl {name} {{")[2]
-    for f in struct.fields:
-        if f.kind in ("bool", "enum"):
-            field = f.name.removeprefix("http_")  # these are fields of HttpOptions
-            default = re.search(rf"\b{field}: (?:{f.type}::(\w+)|(true|false)),", new)
-            if not default:
-                sys.exit(f"core/{file}: `{name}::new` must set `{f.name}` to a literal")
-            f.default = snake(default[1] or default[2])
+    [new] = [method for method in core_module(file).methods(name) if method.name == "new"]
+    for field in struct.fields:
+        if field.kind not in ("bool", "enum"):
+            continue
+        # The options with this prefix are fields of HttpOptions.
+        code = new.initializers.get(field.name.removeprefix("http_"), "")
+        field.default = snake(code.removeprefix(f"{field.type}::"))
+        if field.default not in (field.choices if field.kind == "enum" else ["true", "false"]):
+            sys.exit(f"core/{file}: `{name}::new` must set `{field.name}` to a literal")
     return struct
 
 
-def read_verbs():
-    source = "".join(p.read_text("utf-8") for p in sorted(ROOT.glob("core/src/api/node/*.rs")))
-    source = "".join(re.findall(r"(?ms)^impl Node {.*?^}", source))
-    head = r"(?<!hidden\)\]\n    )pub (?:async )?fn (\w+)[^(]*\(([^)]*)\)"
-    for comment, name, text, result in re.findall(rf"(?m){DOC}{head} -> (.*) {{", source):
-        parameters = dict(re.findall(r"(\w+): ([^,\n]+)", text.replace("&'a ", "&")))
-        is_async = "Future" in result or f"async fn {name}(" in source
-        found = re.search(
-            r"Result<((?:Vec<|Option<)?([\w()]+)>?)>$", result.removesuffix("> + Send")
-        )
-        is_supported = found and found[2] in ("()", "String", *OUTPUT_FILES)
-        if (
-            is_async
-            and is_supported
-            and {*parameters.values()} <= ARGUMENTS
-            and name not in OWN_VERBS
-        ):
-            doc, _, errors = "\n\n".join(paragraphs(comment)).partition("\n\n# Errors ")
-            # Unlike a timeout, a lifetime may exceed a day.
-            parameters |= {"expires": "lifetime"} if "expires" in parameters else {}
-            result = None if found[1] == "()" else parse_field("", "", found[1])
-            yield Verb(name, doc, errors.removeprefix("`Closed`."), parameters, result)
+def is_verb(method: rust_syntax.Function) -> bool:
+    is_hidden = "hidden" in method.attributes.get("doc", {})
+    if not method.is_public or is_hidden or method.name in OWN_VERBS:
+        return False
+    is_async = method.is_async or method.result.name == "Future"
+    outcome = method.result.unwrap("Future")
+    if not is_async or outcome.name != "Result":
+        return False
+    value = outcome.unwrap("Result").unwrap("Vec", "Option")
+    arguments = {str(rust) for rust in method.parameters.values()}
+    return str(value) in ("()", "String", *OUTPUT_FILES) and arguments <= ARGUMENTS
 
 
-def call_fields(options: str, signature: str) -> list[Field]:
+def read_verb(method: rust_syntax.Function) -> Verb:
+    doc, _, errors = "\n\n".join(paragraphs(method.doc)).partition("\n\n# Errors ")
+    parameters = {name: str(rust) for name, rust in method.parameters.items()}
+    if "expires" in parameters:
+        parameters["expires"] = "lifetime"  # Unlike a timeout, it may exceed a day.
+    value = method.result.unwrap("Future").unwrap("Result")
+    result = None if value == UNIT else make_field("", "", value)
+    return Verb(method.name, doc, errors.removeprefix("`Closed`."), parameters, result)
+
+
+def read_verbs() -> list[Verb]:
+    module = rust_syntax.read(*sorted(ROOT.glob(VERB_FILES)))
+    return [read_verb(method) for method in module.methods("Node") if is_verb(method)]
+
+
+def call_fields(options: str, method: str, parameters: Collection[str] = ()) -> list[Field]:
     """The options of a method. Some apply only to streams, and some only to files."""
-    unused = {"idle_timeout"} if re.match(r"query\b", signature) else set()
-    unused |= set() if "path" in signature else {"overwrite"}
-    return [f for f in CALLS[options].fields if f.name not in unused]
+    unused = set()
+    if method == "query":
+        unused.add("idle_timeout")
+    if "path" not in parameters:
+        unused.add("overwrite")
+    return [field for field in CALLS[options].fields if field.name not in unused]
 
 
 ENUMS = {name: read_enum(name, file) for name, file in ENUM_FILES.items()}
 LABELS = {name: read_enum(name, file) for name, file in LABEL_FILES.items()}
 INPUTS = {name: read_input(name, file) for name, file in INPUT_FILES.items()}
 OUTPUTS = {name: read_struct(name, file) for name, file in OUTPUT_FILES.items()}
-CALLS = {name: read_struct(name, *where) for name, where in CALL_FILES.items()}
-VERBS = [*read_verbs()]
+CALLS = {name: read_struct(name, file, omit) for name, (file, omit) in CALL_FILES.items()}
+VERBS = read_verbs()
 CONFIG = INPUTS["Config"]
 OPTIONS = CONFIG.fields[1:]

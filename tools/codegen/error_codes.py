@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from definitions import ROOT, summary
+from definitions import paragraphs
+from paths import ROOT
 
 DOC = "The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well."
 SOURCES = ["core/src", "core/*/src", "bindings-*/src", "bindings-python/python"]
@@ -28,7 +29,7 @@ def read() -> Iterator[Code]:
     for section in (ROOT / "docs/errors.md").read_text("utf-8").split("\n## "):
         for names, meaning in re.findall(r"(?m)^\| (`.*?) \| (.*?) \|", section):
             for name in re.findall(f"`{CODE}`", names):
-                yield Code(name, re.split(r"\W", section)[0], summary(meaning))
+                yield Code(name, re.split(r"\W", section)[0], paragraphs(meaning)[0])
 
 
 CODES = list(read())

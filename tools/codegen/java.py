@@ -6,12 +6,13 @@ that differ from Kotlin's; any other member gets the first paragraph of Kotlin's
 
 import re
 import sys
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import replace
+from functools import cache, partial
 
-from definitions import ROOT, TEMPLATES
 from kotlin import FOLDER
-from style import block_comment
+from kotlin_syntax import Member, Parameter, read_class
+from paths import ROOT, TEMPLATES
+from style import block_comment, lower_first
 
 HANDLES = ["Node", "Session", "Transaction", "Lock", "Feed", "QueuedWrite", "Outbox"]
 # Java has no named arguments. Each class holds the optional parameters of its first verb.
@@ -24,6 +25,7 @@ OPTIONS = {
     "LockOptions": ["lock", "tryLock"],
     "BackupOptions": ["backup"],
 }
+OPTIONS_BY_VERB = {verb: options for options, verbs in OPTIONS.items() for verb in verbs}
 KOTLIN_ONLY = {"withLock", "commits"}
 RENAMED = {"await": "result", "awaitLost": "lost"}
 PROPERTIES_AS_METHODS = {"inTransaction", "outbox"}
@@ -34,143 +36,192 @@ PROMISES = {
     "tryLock": "<AsyncLock?>(abandoned = { it?.release() })",
     "feed": "<AsyncFeed>(abandoned = { it.close() })",
 }
-MEMBER = re.compile(
-    r"^    /\*\*((?:(?!\*/).)*)\*/\n    (public|override) (suspend )?(fun|val) (<T> )?(\w+)"
-    r"(?:\((.*?)\)(?=: | \{| =))?(?:: ([\w<>?]+))?",
-    re.MULTILINE | re.DOTALL,
-)
+INDENT = "    "
+
+# In the template, each class begins with a comment that is not indented.
 IMPORTS, *CLASSES = re.split(r"(?m)^(?=/\*\*)", (TEMPLATES / "Async.kt").read_text("utf-8"))
-COMMENTS = dict(re.findall(r"## (\S+)\n\n((?:(?!## ).*\n)*)", (TEMPLATES / "Async.md").read_text()))
 
 
-@dataclass
-class Parameter:
-    name: str
-    type: str
-    default: str | None = None
-
-    def in_java(self) -> "Parameter":
-        if self.type == "suspend (Transaction) -> T":
-            return replace(self, type="Function<AsyncTransaction, out CompletionStage<T>>")
-        if callback := re.fullmatch(r"\((\w+)\) -> Unit", self.type):
-            return replace(self, type=f"Consumer<{callback[1]}>?", default="null")
-        return self
-
-    def to_kotlin(self, value: str) -> str:
-        if self.type.startswith("suspend"):
-            return f"{{ runWork(it, {value}) }}"
-        if "->" in self.type:
-            return f"{{ {value}?.accept(it) }}"
-        return f"{value}.toKotlin()" if self.type == "Duration?" else value
-
-    def __str__(self) -> str:
-        return f"{self.name}: {self.type}" + (f" = {self.default}" if self.default else "")
+def read_comments() -> dict[str, str]:
+    """The sections of templates/Async.md, by their titles such as "Node.execute"."""
+    comments = {}
+    for section in re.split(r"(?m)^## ", (TEMPLATES / "Async.md").read_text("utf-8"))[1:]:
+        title, _, text = section.partition("\n")
+        comments[title] = text.strip()
+    return comments
 
 
-def members(handle: str):
-    """The documented public members, without the overloads that take a `List` or a `Map`."""
-    source = (ROOT / FOLDER / f"{handle}.kt").read_text("utf-8")
-    body = re.search(rf"(?ms)^public class {handle}\b.*?^}}", source)[0]
-    if handle == "Node":
-        body = (ROOT / FOLDER / "Verbs.kt").read_text("utf-8") + body
-    for doc, *head, name, text, result in MEMBER.findall(body):
-        found = re.findall(r"(\w[\w ]*): (.+?)(?: = (.+?))?(?:,\s*(?=\w[\w ]*: |$)|$)", text)
-        parameters = [Parameter(*each) for each in found]
-        if name not in KOTLIN_ONLY and all(p.name != "params" for p in parameters):
-            yield re.sub(r"(?m)^ *\* ?", "", doc).strip(), head, name, parameters, result or "Unit"
+def is_for_java(member: Member) -> bool:
+    """Java gets the public members, without the overloads that take a `List` or a `Map`."""
+    if member.modifiers[:1] not in (["public"], ["override"]) or member.name in KOTLIN_ONLY:
+        return False
+    return all(each.is_vararg or each.name != "params" for each in member.parameters or [])
 
 
-def option_fields(options: str) -> tuple[str, list[Parameter]]:
-    doc, _, _, parameters, _ = next(m for m in members("Node") if m[2] == OPTIONS[options][0])
-    return doc, [p for p in parameters if p.default]
+@cache
+def members(handle: str) -> list[Member]:
+    classes = ["Verbs", "Node"] if handle == "Node" else [handle]
+    found = [
+        member for name in classes for member in read_class(ROOT / FOLDER / f"{name}.kt", name)
+    ]
+    return [member for member in found if is_for_java(member)]
 
 
-def signature(handle: str, name: str, parameters: list[Parameter]) -> tuple[list[Parameter], str]:
+def first_verb(options: str) -> Member:
+    return next(member for member in members("Node") if member.name == OPTIONS[options][0])
+
+
+def option_fields(options: str) -> list[Parameter]:
+    return [parameter for parameter in first_verb(options).parameters if parameter.default]
+
+
+def in_java(parameter: Parameter) -> Parameter:
+    if parameter.type == "suspend (Transaction) -> T":
+        return replace(parameter, type="Function<AsyncTransaction, out CompletionStage<T>>")
+    if callback := re.fullmatch(r"\((\w+)\) -> Unit", parameter.type):
+        return replace(parameter, type=f"Consumer<{callback[1]}>?", default="null")
+    return parameter
+
+
+def to_kotlin(parameter: Parameter, value: str) -> str:
+    if parameter.type.startswith("suspend"):
+        return f"{{ runWork(it, {value}) }}"
+    if "->" in parameter.type:
+        return f"{{ {value}?.accept(it) }}"
+    if parameter.type == "Duration?":
+        return f"{value}.toKotlin()"
+    return value
+
+
+def signature(handle: str, member: Member) -> tuple[list[Parameter], list[str]]:
     """The parameters in Java, and the arguments that they become in Kotlin."""
-    options = next((c for c, verbs in OPTIONS.items() if name in verbs and handle == "Node"), None)
-    declared, arguments = {}, []
-    for p in parameters:
-        if options and p.default:
-            declared["options"] = Parameter("options", options, f"{options}()")
-            is_field = p.name in [field.name for field in option_fields(options)[1]]
-            arguments.append(p.to_kotlin(f"options.{p.name}") if is_field else p.default)
+    options = OPTIONS_BY_VERB.get(member.name) if handle == "Node" else None
+    declared = {}
+    arguments = []
+    for parameter in member.parameters or []:
+        if not (options and parameter.default):
+            declared[parameter.name] = in_java(parameter)
+            arguments.append(to_kotlin(parameter, parameter.name))
+            continue
+        declared["options"] = Parameter("options", options, f"{options}()")
+        if any(field.name == parameter.name for field in option_fields(options)):
+            arguments.append(to_kotlin(parameter, f"options.{parameter.name}"))
         else:
-            declared[p.name] = p.in_java()
-            arguments.append(p.to_kotlin(p.name))
-    return [*declared.values()], ", ".join(arguments)
+            arguments.append(parameter.default)
+    return list(declared.values()), arguments
 
 
-def member(handle: str, comment: str, head: list[str], name: str, parameters, result: str):
-    visibility, suspends, keyword, generic = head
-    java, is_flow = RENAMED.get(name, name), result.startswith("Flow<")
-    if any(p.name == "vararg params" for p in parameters):
-        parameters = [Parameter("statement", "Statement"), *parameters[2:]]
-        if not is_flow:
-            future = f"CompletableFuture<{'Async' * (result in HANDLES)}{result}>"
-            yield f"\n{comment}"
-            yield f"    public fun {java}(sql: String, vararg params: Any?): {future} ="
-            yield f"        {java}(Statement(sql, params.asList()))"
-            comment = block_comment(
-                "Takes a [Statement], which may have named parameters.", " " * 4
-            )
-    declared, arguments = signature(handle, name, parameters)
-    call = f"{handle[0].lower()}{handle[1:]}.{name}" + f"({arguments})" * (keyword == "fun")
-    if (wrapped := result.rstrip("?")) in HANDLES:
-        scope = "" if wrapped == "Node" else ", calls"
-        call += f"{'?' * (wrapped != result)}.let {{ Async{wrapped}(it{scope}) }}"
+def delegate(handle: str, member: Member, comment: str):
+    """A member that calls Kotlin's."""
+    declared, arguments = signature(handle, member)
+    call = f"{lower_first(handle)}.{member.name}"
+    if member.parameters is not None:
+        call += f"({', '.join(arguments)})"
+
+    result = member.result
+    if (returned := result.removesuffix("?")) in HANDLES:
+        safe_call = "?" if result.endswith("?") else ""
+        scope = "" if returned == "Node" else ", calls"
+        call += f"{safe_call}.let {{ Async{returned}(it{scope}) }}"
         result = f"Async{result}"
+
+    is_flow = result.startswith("Flow<")
     if is_flow:
-        consumer, how = ("each", "streamTo") if result == "Flow<Row>" else ("listener", "deliverTo")
+        consumer = "each" if result == "Flow<Row>" else "listener"
+        send = "streamTo" if result == "Flow<Row>" else "deliverTo"
         declared.append(Parameter(consumer, result.replace("Flow", "Consumer")))
-        call, result = f"{call}.{how}({consumer})", "Unit"
-    if suspends or is_flow:
-        start = "completion" if result == "Unit" else "promise" + PROMISES.get(name, "")
-        call = f"calls.{start} {{ {call} }}"
-        result = f"CompletableFuture<{'Void?' if result == 'Unit' else result}>"
-    yield f"\n{comment}" + "\n    @JvmOverloads" * any(p.default for p in declared)
-    if keyword == "val" and name not in PROPERTIES_AS_METHODS:
-        yield f"    public val {java}: {result} get() = {call}"
+        call += f".{send}({consumer})"
+        result = "Unit"
+    if is_flow or "suspend" in member.modifiers:
+        if result == "Unit":
+            call = f"calls.completion {{ {call} }}"
+            result = "CompletableFuture<Void?>"
+        else:
+            call = f"calls.promise{PROMISES.get(member.name, '')} {{ {call} }}"
+            result = f"CompletableFuture<{result}>"
+
+    name = RENAMED.get(member.name, member.name)
+    yield f"\n{comment}"
+    if any(parameter.default for parameter in declared):
+        yield "    @JvmOverloads"
+    if member.parameters is None and member.name not in PROPERTIES_AS_METHODS:
+        yield f"    public val {name}: {result} get() = {call}"
     else:
-        yield f"    {visibility} fun {generic}{java}({', '.join(map(str, declared))}): {result} ="
+        parameters = ", ".join(map(str, declared))
+        yield f"    {member.modifiers[0]} fun {member.generics}{name}({parameters}): {result} ="
         yield f"        {call}"
+
+
+def sql_overloads(handle: str, member: Member, comment: str):
+    """In Java, nothing can follow a `vararg`, so the form with options takes a `Statement`."""
+    if not member.result.startswith("Flow<"):
+        result = f"Async{member.result}" if member.result in HANDLES else member.result
+        future = f"CompletableFuture<{result}>"
+        yield f"\n{comment}"
+        yield f"    public fun {member.name}(sql: String, vararg params: Any?): {future} ="
+        yield f"        {member.name}(Statement(sql, params.asList()))"
+        comment = block_comment("Takes a [Statement], which may have named parameters.", INDENT)
+    _sql, _params, *options = member.parameters
+    parameters = [Parameter("statement", "Statement"), *options]
+    yield from delegate(handle, replace(member, parameters=parameters), comment)
+
+
+def comment_for(handle: str, member: Member, written: str | None) -> str:
+    if written:
+        lines = [f"     * {line}".rstrip() for line in written.splitlines()]
+        return "\n".join(["    /**", *lines, "     */"])
+    summary = " ".join(member.doc.split("\n\n")[0].split())
+    return block_comment(f"{summary} See [{handle}.{member.name}].", INDENT)
 
 
 def async_class(handle: str):
     template = next(text for text in CLASSES if f"public class Async{handle}" in text)
-    header, rest = template.split(" {\n", 1)
-    comments = dict(COMMENTS)  # Only the first overload takes its entry.
+    header, own_members = template.split(" {\n", 1)
+    comments = read_comments()
     yield f"{IMPORTS}{header} {{"
-    for doc, head, name, parameters, result in members(handle):
-        if lines := comments.pop(f"{handle}.{name}", "").strip().splitlines():
-            comment = "\n".join(["    /**", *(f"     * {x}".rstrip() for x in lines), "     */"])
+    for member in members(handle):
+        # Only the first overload takes the written comment.
+        comment = comment_for(handle, member, comments.pop(f"{handle}.{member.name}", None))
+        if f"\n    public fun {member.name}(" in f"\n{own_members}":
+            continue
+        if any(parameter.is_vararg for parameter in member.parameters or []):
+            yield from sql_overloads(handle, member, comment)
         else:
-            summary = " ".join(doc.split("\n\n")[0].split())
-            comment = block_comment(f"{summary} See [{handle}.{name}].", "    ")
-        if not re.search(rf"(?m)^    public fun {name}\(", rest):
-            yield from member(handle, comment, head, name, parameters, result)
-    yield f"\n{rest}"
+            yield from delegate(handle, member, comment)
+    yield f"\n{own_members}"
+
+
+def option_doc(verb: Member, name: str) -> str:
+    found = re.search(rf"@param {name} (.*(?:\n  .*)*)", verb.doc)
+    if not found:
+        sys.exit(f"Node.kt: `{verb.name}` must document `@param {name}`")
+    # Links to methods lead to Java's.
+    return re.sub(r"\[(?=[a-z]\w*])", "[AsyncNode.", " ".join(found[1].split()))
+
+
+def option_class(name: str):
+    verb = first_verb(name)
+    fields = [in_java(parameter) for parameter in option_fields(name)]
+    yield f"/** Options for [AsyncNode.{verb.name}]. Each method returns a modified copy. */"
+    yield f"public class {name} private constructor("
+    for field in fields:
+        yield f"    internal val {field.name}: {field.type},"
+    yield ") {\n    /** The default options. */"
+    yield f"    public constructor() : this({', '.join(field.default for field in fields)})"
+    for field in fields:
+        values = [other.name for other in fields]
+        if field.type.startswith("List"):
+            values[fields.index(field)] += ".toList()"  # The caller may change its list later.
+        yield "\n" + block_comment(f"Sets `{field.name}`: {option_doc(verb, field.name)}", INDENT)
+        yield f"    public fun {field.name}({field.name}: {field.type.rstrip('?')}): {name} ="
+        yield f"        {name}({', '.join(values)})"
+    yield "}\n"
 
 
 def option_classes():
     yield IMPORTS
-    for name, verbs in OPTIONS.items():
-        doc, fields = option_fields(name)
-        fields = [p.in_java() for p in fields]
-        yield f"/** Options for [AsyncNode.{verbs[0]}]. Each method returns a modified copy. */"
-        yield f"public class {name} private constructor("
-        yield from (f"    internal val {p.name}: {p.type}," for p in fields)
-        yield ") {\n    /** The default options. */"
-        yield f"    public constructor() : this({', '.join(p.default for p in fields)})"
-        for p in fields:
-            if not (found := re.search(rf"@param {p.name} (.*(?:\n  .*)*)", doc)):
-                sys.exit(f"Node.kt: `{verbs[0]}` must document `@param {p.name}`")
-            text = re.sub(r"\[(?=[a-z]\w*])", "[AsyncNode.", " ".join(found[1].split()))
-            copy = ".toList()" * p.type.startswith("List")
-            values = ", ".join(other.name + copy * (other is p) for other in fields)
-            yield "\n" + block_comment(f"Sets `{p.name}`: {text}", "    ")
-            yield f"    public fun {p.name}({p.name}: {p.type.rstrip('?')}): {name} ="
-            yield f"        {name}({values})"
-        yield "}\n"
+    for name in OPTIONS:
+        yield from option_class(name)
 
 
 FILES = {f"{FOLDER}/future/Async{name}.kt": partial(async_class, name) for name in HANDLES}

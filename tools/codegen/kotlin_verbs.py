@@ -5,10 +5,13 @@ the same comment, and take SQL with its parameters, and each option by name.
 """
 
 import re
+from dataclasses import replace
 
-from definitions import CALLS, ROOT, VERBS, call_fields
-from kotlin import FFI, FOLDER, STYLE, type_of
-from style import block_comment, camel
+from definitions import CALLS, VERBS, Verb, call_fields
+from kotlin import FFI, FOLDER, INDENT, STYLE, result_type, to_public, type_of
+from kotlin_syntax import Member, Parameter, read_class
+from paths import ROOT
+from style import block_comment, camel, lower_first, rename_error_kinds
 
 HEAD = """
 import kotlin.time.Duration
@@ -27,67 +30,98 @@ ARGUMENTS = {
     "Option<Vec<String>>": ("List<String>? = null", '{0}?.let {{ addresses(it, "{0}") }}'),
     "Rights": ("Rights = Rights.READ", "{0}.toNative()"),
 }
-# What replaces a `Statement`, the argument that rebuilds it, and the overload's comment.
+# What follows `sql` in place of a `Statement`, its value in one, and the overload's comment.
 SQL_FORMS = [
-    ("vararg params: Any?", "params.asList()", None),
-    ("params: List<Any?>", "params", "    /** Takes the positional parameters as a list. */\n"),
-    ("params: Map<String, Any?>", "params", "    /** Takes named parameters. */\n"),
+    (Parameter("params", "Any?", is_vararg=True), "params.asList()", None),
+    (
+        Parameter("params", "List<Any?>"),
+        "params",
+        "/** Takes the positional parameters as a list. */",
+    ),
+    (Parameter("params", "Map<String, Any?>"), "params", "/** Takes named parameters. */"),
 ]
-OVERRIDE = (
-    r"(?ms)^(    /\*\*(?:(?!\*/).)*\*/\n)    internal override (.*?(\w+))\((.*?)\): ([\w<>]+)"
-)
 
 
-def simple_verbs():
-    for verb in VERBS:
-        given = {camel(name): ARGUMENTS[rust] for name, rust in verb.parameters.items()}
-        declared = ", ".join(f"{name}: {kotlin}" for name, (kotlin, _) in given.items())
-        f, convert = verb.result, ""
-        if f and f.kind == "struct":
-            convert = ".map { it.toPublic() }" if f.repeated else "?" * f.optional + ".toPublic()"
-        result = type_of(f) + "?" * f.optional if f else "Unit"
-        errors = re.sub(r"`([A-Z][a-z]+)`", r"[QuorumliteException.\1]", STYLE.text(verb.errors))
-        throws = f"\n\n@throws QuorumliteException {errors}" * bool(errors)
-        yield f"\n{block_comment(STYLE.doc(verb) + throws, '    ')}"
-        yield f"    public suspend fun {camel(verb.name)}({declared}): {result} {{"
-        yield from (f"        val _{name} = {it[1].format(name)}" for name, it in given.items())
-        arguments = ", ".join(f"_{name}" for name in given)
-        yield f"        return call {{ it.{camel(verb.name)}({arguments}) }}{convert}\n    }}"
+def simple_verb(verb: Verb):
+    doc = STYLE.doc(verb)
+    if verb.errors:
+        errors = STYLE.text(verb.errors)
+        errors = rename_error_kinds(errors, lambda kind: f"[QuorumliteException.{kind}]")
+        doc += f"\n\n@throws QuorumliteException {errors}"
+    name = camel(verb.name)
+    given = {camel(parameter): ARGUMENTS[rust] for parameter, rust in verb.parameters.items()}
+    declared = ", ".join(f"{parameter}: {kotlin}" for parameter, (kotlin, _) in given.items())
+    result = result_type(verb.result) if verb.result else "Unit"
+    yield f"\n{block_comment(doc, INDENT)}"
+    yield f"    public suspend fun {name}({declared}): {result} {{"
+    for parameter, (_, check) in given.items():
+        yield f"        val _{parameter} = {check.format(parameter)}"
+    arguments = ", ".join(f"_{parameter}" for parameter in given)
+    conversion = to_public(verb.result) if verb.result else ""
+    yield f"        return call {{ it.{name}({arguments}) }}{conversion}\n    }}"
 
 
-def overloads(comment: str, head: str, name: str, text: str, result: str):
-    declared, passed, notes = [], [], ""
-    for parameter in re.split(r",\s+", text.strip(", \n")):
-        key, kotlin = parameter.split(": ", 1)
-        if kotlin not in CALLS:
-            declared.append(parameter + " = {}" * kotlin.endswith("-> Unit"))
-            passed.append(key)
+def signature(member: Member, parameters: list[Parameter]) -> str:
+    keywords = "suspend fun" if "suspend" in member.modifiers else "fun"
+    declared = ", ".join(map(str, parameters))
+    return f"{keywords} {member.generics}{member.name}({declared}): {member.result}"
+
+
+def forward(visibility: str, member: Member, parameters: list[Parameter], arguments: list[str]):
+    yield f"    {visibility} {signature(member, parameters)} ="
+    yield f"        {member.name}({', '.join(arguments)})"
+
+
+def overloads(member: Member):
+    declared = []
+    arguments = []
+    notes = ""
+    for parameter in member.parameters:
+        if parameter.type not in CALLS:
+            is_listener = parameter.type.endswith("-> Unit")
+            declared.append(replace(parameter, default="{}") if is_listener else parameter)
+            arguments.append(parameter.name)
             continue
-        fields = {camel(f.name): f for f in call_fields(kotlin, f"{name}({text})")}
-        for key, f in fields.items():
-            declared.append(f"{key}: {type_of(f)}{' = false' if f.kind == 'bool' else '? = null'}")
-            notes += f"     * @param {key} {STYLE.doc(f)}\n"
-        passed.append(f"{kotlin[0].lower()}{kotlin[1:]}({', '.join(f'{k} = {k}' for k in fields)})")
-    comment = re.sub(r"(?m)^(?=     \*( @throws|/))", lambda _: notes, comment, count=1)
-    signature, call = f"{head}({', '.join(declared)}): {result}", f"{name}({', '.join(passed)})"
-    yield f"\n    internal abstract {head}({text}): {result}\n"
-    if passed[0] != "s":
-        yield f"{comment}    public {signature} =\n        {call}"
+        named = []
+        names = [each.name for each in member.parameters]
+        for field in call_fields(parameter.type, member.name, names):
+            name = camel(field.name)
+            if field.kind == "bool":
+                declared.append(Parameter(name, type_of(field), "false"))
+            else:
+                declared.append(Parameter(name, f"{type_of(field)}?", "null"))
+            named.append(f"{name} = {name}")
+            notes += f"     * @param {name} {STYLE.doc(field)}\n"
+        arguments.append(f"{lower_first(parameter.type)}({', '.join(named)})")
+    # The options are documented before the errors, or else at the end.
+    comment = re.sub(r"(?m)^(?=     \*( @throws|/))", lambda _: notes, member.comment, count=1)
+
+    yield f"\n    internal abstract {signature(member, member.parameters)}\n"
+    if declared[0].type != "Statement":
+        yield f"    {comment}"
+        yield from forward("public", member, declared, arguments)
         return
     if notes:  # Java calls this one.
-        yield f"    internal {re.sub(r' = (null|false)', '', signature)} =\n        {call}\n"
-    for parameter, argument, brief in SQL_FORMS:
-        public = signature.replace("s: Statement", f"sql: String, {parameter}", 1)
-        yield f"{brief or comment}    public {public} ="
-        yield f"        {call.replace('(s', f'(Statement(sql, {argument})', 1)}\n"
+        without_defaults = [replace(parameter, default=None) for parameter in declared]
+        yield from forward("internal", member, without_defaults, arguments)
+        yield ""
+    for params, value, brief_comment in SQL_FORMS:
+        parameters = [Parameter("sql", "String"), params, *declared[1:]]
+        yield f"    {brief_comment or comment}"
+        yield from forward(
+            "public", member, parameters, [f"Statement(sql, {value})", *arguments[1:]]
+        )
+        yield ""
 
 
 def verbs():
     yield "package io.quorumlite\n"
     yield "\n".join(f"import {FFI}.{name}" for name in CALLS) + HEAD
-    for found in re.findall(OVERRIDE, (ROOT / FOLDER / "Node.kt").read_text("utf-8")):
-        yield from overloads(*found)
-    yield from simple_verbs()
+    for member in read_class(ROOT / FOLDER / "Node.kt", "Node"):
+        if member.modifiers[:2] == ["internal", "override"]:
+            yield from overloads(member)
+    for verb in VERBS:
+        yield from simple_verb(verb)
     yield "}"
 
 

@@ -1,7 +1,5 @@
 """Python: records, option classes, the signature of `open`, verbs, and `ErrorCode`."""
 
-import re
-
 import error_codes
 from definitions import (
     CALLS,
@@ -12,14 +10,22 @@ from definitions import (
     OUTPUTS,
     VERBS,
     Field,
+    Type,
+    Verb,
     call_fields,
     snake,
 )
-from style import Style, wrap
+from style import Style, rename_error_kinds, wrap
 
 STYLE = Style(lambda name: name, "None", "seconds", config="")
-TYPES = {"text": "str", "path": "Path", "duration": "float", "time": "datetime"}
-TYPES |= {"u32": "int", "u64": "int", "i64": "int", "map": "Mapping[str, str]"}
+TYPES = {
+    "text": "str",
+    "path": "Path",
+    "duration": "float",
+    "time": "datetime",
+    "map": "Mapping[str, str]",
+    **dict.fromkeys(["u32", "u64", "i64"], "int"),
+}
 
 IMPORTS = """\
 from __future__ import annotations
@@ -91,6 +97,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
     """A base class of ``AsyncNode``."""
 
     __slots__ = ()'''
+# By the core's type: a verb's parameter.
 ARGUMENTS = {
     "&str": "{}: str",
     "bool": "*, {}: bool = False",
@@ -105,106 +112,157 @@ def docstring(text: str, indent: str = "    ") -> str:
     return wrap(f'"""{text}"""'.replace("`", "``"), indent)
 
 
-def arguments(fields: list[Field], title: str = "Args") -> str:
-    lines = [
-        wrap(f"{f.name}: {STYLE.doc(f)}".replace("`", "``"), " " * 8, " " * 12) for f in fields
-    ]
-    return "\n".join([f"    {title}:", *lines])
+def arguments_section(fields: list[Field], title: str = "Args") -> str:
+    lines = [f"    {title}:"]
+    for field in fields:
+        text = f"{field.name}: {STYLE.doc(field)}".replace("`", "``")
+        lines.append(wrap(text, " " * 8, " " * 12))
+    return "\n".join(lines)
 
 
-def option_type(f: Field) -> str:
-    name = "Path" if f.check == "url" else TYPES.get(f.kind, f.type)
-    name = f"Sequence[{name}]" if f.repeated else name
-    return name if f.required or f.default else f"{name} | None"
+def attribute(field: Field, annotation: str) -> str:
+    return f"    {field.name}: {annotation}\n{docstring(STYLE.doc(field))}"
 
 
-def parameters(fields: list[Field]) -> str:
-    def parameter(f: Field) -> str:
-        default = f'"{f.default}"' if f.kind == "enum" else str(f.default).title()
-        return f"{f.name}: {option_type(f)}" + ("" if f.required else f" = {default}")
+def option_type(option: Field) -> str:
+    name = "Path" if option.check == "url" else TYPES.get(option.kind, option.type)
+    if option.repeated:
+        name = f"Sequence[{name}]"
+    return name if option.required or option.default else f"{name} | None"
 
-    first, *rest = map(parameter, fields)
-    return "\n".join(f"        {line}," for line in [first, "*", *rest])
+
+def result_type(field: Field) -> str:
+    name = TYPES.get(field.kind, field.type)
+    if field.kind == "text" and field.choices:
+        name = f"Literal{field.choices}"
+    if field.repeated:
+        return f"list[{name}]"
+    return f"{name} | None" if field.optional else name
+
+
+def parameter(option: Field) -> str:
+    declared = f"{option.name}: {option_type(option)}"
+    if option.required:
+        return declared
+    if option.kind == "enum":
+        return f'{declared} = "{option.default}"'
+    return f"{declared} = {str(option.default).title()}"
+
+
+def parameters(options: list[Field]) -> str:
+    first, *keywords = map(parameter, options)
+    return "\n".join(f"        {line}," for line in [first, "*", *keywords])
+
+
+def enum_alias(enum: Type):
+    # A union of literals, because stubtest compares it with the object at run time.
+    literals = [f'Literal["{variant.name}"]' for variant in enum.fields]
+    yield f"\n{enum.name}: TypeAlias = {' | '.join(literals)}"
+    yield docstring(STYLE.doc(enum), "")
+
+
+def open_options():
+    yield '\n\nclass Options(TypedDict, total=False):\n    """The options of ``open``."""\n'
+    for option in OPTIONS:
+        yield attribute(option, option_type(option))
+    yield EXPAND_OPTIONS.format(
+        arguments=arguments_section(CONFIG.fields),
+        parameters=parameters(CONFIG.fields),
+        keywords="\n".join(f"            {option.name}={option.name}," for option in OPTIONS),
+    )
+
+
+def call_options(name: str, options: list[Field]):
+    # Only `run_in_transaction` retries.
+    options = [option for option in options if option.name != "retries"]
+    yield f"\n\nclass {name}(TypedDict, total=False):"
+    for option in options:
+        if option.optional or option.kind == "duration":
+            yield attribute(option, option_type(option))
+        else:
+            yield attribute(option, TYPES.get(option.kind, option.type))
+    section = arguments_section(options, "Keyword Args")
+    yield f'\n\n_KEYWORDS["Unpack[core.{name}]"] = """\n{section}\n"""'
+
+
+def input_class(struct: Type):
+    yield f"\n\n@final\nclass {struct.name}:"
+    yield docstring(STYLE.doc(struct)).removesuffix('"""')
+    yield f'\n{arguments_section(struct.fields)}\n    """\n'
+    yield f"    def __init__(\n        self,\n{parameters(struct.fields)}\n    ) -> None:"
+    for field in struct.fields:
+        copies = {"url": f"os.fspath({field.name})", "map": f"dict({field.name} or {{}})"}
+        yield f"        self.{field.name} = {copies.get(field.check, field.name)}"
+
+
+def record_class(struct: Type):
+    bases = "Record, Ready" if struct.name == "Status" else "Record"
+    yield f"\n\nclass {struct.name}({bases}):\n{docstring(STYLE.doc(struct))}\n"
+    for field in struct.fields:
+        yield attribute(field, result_type(field))
+    yield f"\n\ndef make_{snake(struct.name)}(fields: dict[str, Any]) -> {struct.name}:"
+    yield f"    return {struct.name}("
+    for field in struct.fields:
+        value = f'fields["{field.name}"]'
+        if field.kind == "struct":
+            make = f"make_{snake(field.type)}"
+            value = f"[*map({make}, {value})]" if field.repeated else f"{value} and {make}({value})"
+        yield f"        {value},"
+    yield "    )"
 
 
 def types():
     yield IMPORTS
-    for name, enum in ENUMS.items():
-        # A union of literals, because stubtest compares it with the object at run time.
-        yield f"\n{name}: TypeAlias = " + " | ".join(f'Literal["{f.name}"]' for f in enum.fields)
-        yield docstring(STYLE.doc(enum), "")
-
-    yield '\n\nclass Options(TypedDict, total=False):\n    """The options of ``open``."""\n'
-    for f in OPTIONS:
-        yield f"    {f.name}: {option_type(f)}\n{docstring(STYLE.doc(f))}"
-    yield EXPAND_OPTIONS.format(
-        arguments=arguments(CONFIG.fields),
-        parameters=parameters(CONFIG.fields),
-        keywords="\n".join(f"            {f.name}={f.name}," for f in OPTIONS),
-    )
+    for enum in ENUMS.values():
+        yield from enum_alias(enum)
+    yield from open_options()
     yield "\n\n_KEYWORDS: dict[str, str] = {}"
-    calls = {name: struct.fields for name, struct in CALLS.items()}
-    for name, fields in (calls | {"QueryOptions": call_fields("ReadOptions", "query")}).items():
-        fields = [f for f in fields if f.name != "retries"]  # Only `run_in_transaction` retries.
-        yield f"\n\nclass {name}(TypedDict, total=False):"
-        for f in fields:
-            python = (
-                option_type(f) if f.optional or f.kind == "duration" else TYPES.get(f.kind, f.type)
-            )
-            yield f"    {f.name}: {python}\n{docstring(STYLE.doc(f))}"
-        text = arguments(fields, "Keyword Args")
-        yield f'\n\n_KEYWORDS["Unpack[core.{name}]"] = """\n{text}\n"""'
-    for struct in (struct for struct in INPUTS.values() if struct is not CONFIG):
-        yield f"\n\n@final\nclass {struct.name}:\n{docstring(STYLE.doc(struct))[:-3]}\n"
-        yield f'{arguments(struct.fields)}\n    """\n'
-        yield f"    def __init__(\n        self,\n{parameters(struct.fields)}\n    ) -> None:"
-        for f in struct.fields:
-            copies = {"url": f"os.fspath({f.name})", "map": f"dict({f.name} or {{}})"}
-            yield f"        self.{f.name} = {copies.get(f.check, f.name)}"
+    for struct in CALLS.values():
+        yield from call_options(struct.name, struct.fields)
+    yield from call_options("QueryOptions", call_fields("ReadOptions", "query"))
+    for struct in INPUTS.values():
+        if struct is not CONFIG:
+            yield from input_class(struct)
+    for struct in OUTPUTS.values():
+        yield from record_class(struct)
 
-    for name, struct in OUTPUTS.items():
-        yield f"\n\nclass {name}(Record{', Ready' if name == 'Status' else ''}):"
-        yield docstring(STYLE.doc(struct)) + "\n"
-        for f in struct.fields:
-            python = TYPES.get(f.kind, f.type)
-            python = f"Literal{f.choices}" if f.kind == "text" and f.choices else python
-            python = f"list[{python}]" if f.repeated else python + " | None" * f.optional
-            yield f"    {f.name}: {python}\n{docstring(STYLE.doc(f))}"
-        yield f"\n\ndef make_{snake(name)}(fields: dict[str, Any]) -> {name}:\n    return {name}("
-        for f in struct.fields:
-            value, make = f'fields["{f.name}"]', f"make_{snake(f.type)}"
-            if f.kind == "struct":
-                value = f"[*map({make}, {value})]" if f.repeated else f"{value} and {make}({value})"
-            yield f"        {value},"
-        yield "    )"
+
+def converted(result: Field) -> str:
+    """The public form of the variable `result`, which the native module has returned."""
+    if result.kind != "struct":
+        return f'cast("{result_type(result)}", result)'
+    make = f"_generated.make_{snake(result.type)}"
+    if result.repeated:
+        return f"[*map({make}, result)]"
+    if result.optional:
+        return f"None if result is None else {make}(result)"
+    return f"{make}(result)"
+
+
+def method(verb: Verb):
+    declared = [ARGUMENTS[rust].format(name) for name, rust in verb.parameters.items()]
+    result = result_type(verb.result) if verb.result else "None"
+    yield f"\n    async def {verb.name}({', '.join(['self', *declared])}) -> {result}:"
+
+    doc = wrap(STYLE.doc(verb), " " * 8).lstrip()
+    if verb.errors:
+        errors = rename_error_kinds(STYLE.text(verb.errors), lambda kind: f"`{kind}Error`")
+        doc += f"\n\n        Raises:\n{wrap(f'Error: {errors}', ' ' * 12, ' ' * 16)}"
+    yield f'        """{doc}\n        """'.replace("`", "``")
+
+    arguments = ", ".join([f"_quorumlite.{verb.name}", "self._native", *verb.parameters])
+    if verb.result:
+        yield f"        result = await run({arguments})"
+        yield f"        return {converted(verb.result)}"
+    else:
+        yield f"        await run({arguments})"
 
 
 def verbs():
-    structs = sorted({v.result.type for v in VERBS if v.result and v.result.kind == "struct"})
+    structs = sorted({verb.result.type for verb in VERBS if verb.returns_struct})
     yield VERBS_HEAD.format(names=", ".join([*structs, "Rights"]))
     for verb in VERBS:
-        declared = "".join(
-            ", " + ARGUMENTS[it].format(name) for name, it in verb.parameters.items()
-        )
-        arguments = ", ".join([f"_quorumlite.{verb.name}", "self._native", *verb.parameters])
-        f, python, value = verb.result, "None", "result"
-        if f:
-            python, make = TYPES.get(f.kind, f.type), f"_generated.make_{snake(f.type)}"
-            python = f"list[{python}]" if f.repeated else python + " | None" * f.optional
-            each = (
-                f"None if result is None else {make}(result)" if f.optional else f"{make}(result)"
-            )
-            value = f"[*map({make}, result)]" if f.repeated else each
-            value = value if f.kind == "struct" else f'cast("{python}", result)'
-        text = wrap(STYLE.doc(verb), " " * 8).lstrip()
-        if errors := re.sub(r"`([A-Z][a-z]+)`", r"`\1Error`", STYLE.text(verb.errors)):
-            text += f"\n\n        Raises:\n{wrap(f'Error: {errors}', ' ' * 12, ' ' * 16)}"
-        yield f"\n    async def {verb.name}(self{declared}) -> {python}:"
-        yield f'        """{text}\n        """'.replace("`", "``")
-        yield (
-            f"        {'result = ' * bool(f)}await run({arguments})"
-            + f"\n        return {value}" * bool(f)
-        )
+        yield from method(verb)
 
 
 def codes():

@@ -1,6 +1,6 @@
 """Markdown: the reference page for options and status."""
 
-from definitions import INPUTS, OUTPUTS
+from definitions import INPUTS, OUTPUTS, Field
 from style import Style
 
 STYLE = Style(lambda name: name, "None")
@@ -16,16 +16,25 @@ Durations are seconds in Python, Swift and on the command line, milliseconds in 
 (`timeoutMs`), and a `Duration` in Rust, Kotlin and Java."""
 
 
+def type_of(field: Field) -> str:
+    if field.kind == "struct":
+        name = f"[{field.type}](#{field.type.lower()})"
+    elif field.kind == "enum":
+        name = ", ".join(f"`{choice}`" for choice in field.choices)
+    elif field.kind in ("u32", "u64", "i64"):
+        name = "integer"
+    else:
+        name = field.kind
+    return f"list of {name}" if field.repeated else name
+
+
 def page():
     yield INTRODUCTION
-    for name, struct in (INPUTS | OUTPUTS).items():
-        yield f"\n## {name}\n\n{STYLE.doc(struct)}\n\n| name | type | description |\n|---|---|---|"
-        for f in struct.fields:
-            kind = f"[{f.type}](#{f.type.lower()})" if f.kind == "struct" else f.kind
-            kind = ", ".join(f"`{choice}`" for choice in f.choices) if f.kind == "enum" else kind
-            kind = "integer" if kind in ("u32", "u64", "i64") else kind
-            doc = STYLE.doc(f) + f.default_note
-            yield f"| `{f.name}` | {'list of ' * f.repeated}{kind} | {doc} |"
+    for struct in (INPUTS | OUTPUTS).values():
+        yield f"\n## {struct.name}\n\n{STYLE.doc(struct)}\n"
+        yield "| name | type | description |\n|---|---|---|"
+        for field in struct.fields:
+            yield f"| `{field.name}` | {type_of(field)} | {STYLE.doc(field)}{field.default_note} |"
 
 
 FILES = {"docs/reference.md": page}

@@ -1,4 +1,4 @@
-"""Translates names and doc comments from Rust's conventions to another language's."""
+"""Translates names, types and doc comments from Rust's conventions to another language's."""
 
 import re
 import textwrap
@@ -6,8 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from definitions import CALLS, ENUMS, INPUTS, LABELS, OUTPUTS, Field, Type, Verb, snake
+from rust_syntax import UNIT, RustType
 
-FIELDS = {f.name: f for struct in (CALLS | OUTPUTS | INPUTS).values() for f in struct.fields}
+# The names that a doc comment can refer to.
+FIELDS = {
+    field.name: field for struct in (CALLS | OUTPUTS | INPUTS).values() for field in struct.fields
+}
 FIELDS["expires"] = Field("expires", "", "Duration")
 
 
@@ -15,8 +19,25 @@ def camel(name: str) -> str:
     return re.sub(r"_(.)", lambda letter: letter[1].upper(), name)
 
 
+def lower_first(name: str) -> str:
+    return name[0].lower() + name[1:]
+
+
+def translate(rust: RustType, templates: dict[str, str]) -> str:
+    """Spells a type with `templates`, which have {} for its arguments. Others keep their name."""
+    if rust == UNIT:
+        return templates["unit"]
+    if rust.name == "&":
+        return translate(rust.unwrap("&"), templates)
+    arguments = ", ".join(translate(argument, templates) for argument in rust.arguments)
+    # An omitted argument is `()`, as in `Call`.
+    return templates.get(rust.name, rust.name).format(arguments or templates["unit"])
+
+
 def wrap(text: str, first: str, rest: str | None = None, width: int = 96) -> str:
-    rest = first if rest is None else rest
+    """Wraps paragraphs. Their first lines begin with `first`, and the others with `rest`."""
+    if rest is None:
+        rest = first
     wrapper = textwrap.TextWrapper(width, first, rest, break_on_hyphens=False)
     return f"\n{rest.rstrip()}\n".join(map(wrapper.fill, text.split("\n\n")))
 
@@ -27,16 +48,22 @@ def block_comment(text: str, indent: str = "") -> str:
     return f"{indent}/**\n{wrap(text, f'{indent} * ')}\n{indent} */"
 
 
+def rename_error_kinds(text: str, rename: Callable[[str], str]) -> str:
+    """Replaces each name such as `Timeout`, with its backticks, in a list of errors."""
+    return re.sub(r"`((?:[A-Z][a-z]+)+)`", lambda kind: rename(kind[1]), text)
+
+
 @dataclass
 class Style:
-    rename: Callable[[str], str]
+    rename: Callable[[str], str]  # spells a field
     null: str
     unit: str | None = None  # of durations, if the language passes them as numbers
     config: str = "Config."  # what precedes the name of an option of `open`
     variant: Callable[[str], str] = str  # spells a variant of an enum
 
     def text(self, text: str) -> str:
-        return re.sub(r"`(?:(\w+)::)?(\w+)`", self._reference, text)
+        """Respells the names that `text` has in backticks."""
+        return re.sub(r"`(?:(\w+)::)?(\w+)`", lambda path: f"`{self._name(*path.groups())}`", text)
 
     def doc(self, item: Field | Type | Verb) -> str:
         text = self.text(item.doc)
@@ -48,10 +75,15 @@ class Style:
             text += f" One of {', '.join(f'`{choice}`' for choice in item.choices)}."
         return text
 
-    def _reference(self, found: re.Match[str]) -> str:
-        owner, name = found.groups()
-        if owner in LABELS | ENUMS:
-            return f"`{self.variant(snake(name)) if owner in ENUMS else snake(name)}`"
+    def _name(self, owner: str | None, name: str) -> str:
+        if owner in ENUMS:
+            return self.variant(snake(name))
+        if owner in LABELS:
+            return snake(name)
+        if owner == "Config":
+            return self.config + self.rename(name)
         if owner:
-            return f"`{self.config if owner == 'Config' else f'{owner}.'}{self.rename(name)}`"
-        return f"`{self.null if name == 'None' else self.rename(name) if name in FIELDS else name}`"
+            return f"{owner}.{self.rename(name)}"
+        if name == "None":
+            return self.null
+        return self.rename(name) if name in FIELDS else name

@@ -4,10 +4,19 @@ import error_codes
 from definitions import ENUMS, INPUTS, OUTPUTS, Field, Type
 from style import Style, camel, wrap
 
-TYPES = {"text": "String", "path": "String", "bool": "Bool", "map": "[String: String]"}
-TYPES |= {"u32": "UInt32", "u64": "UInt64", "i64": "Int64"}
-TYPES |= {"duration": "TimeInterval", "time": "Date"}
+TYPES = {
+    "text": "String",
+    "path": "String",
+    "bool": "Bool",
+    "map": "[String: String]",
+    "u32": "UInt32",
+    "u64": "UInt64",
+    "i64": "Int64",
+    "duration": "TimeInterval",
+    "time": "Date",
+}
 TO_NATIVE = {"enum": ".native", "struct": "?.native", "time": "?.timeIntervalSince1970"}
+EMPTY = {"addresses": "[]", "map": "[:]"}
 
 
 def rename(name: str) -> str:
@@ -21,52 +30,85 @@ def doc(item: Field | Type) -> str:
     return wrap(STYLE.doc(item), "    /// " if isinstance(item, Field) else "/// ")
 
 
-def default(f: Field) -> str:
-    value = f".{camel(f.default)}" if f.kind == "enum" else f.default
-    value = value or {"addresses": "[]", "map": "[:]"}.get(f.check, "nil")
-    return "" if f.required else f" = {value}"
+def default(option: Field) -> str | None:
+    if option.required:
+        return None
+    if option.kind == "enum":
+        return f".{camel(option.default)}"
+    return option.default or EMPTY.get(option.check, "nil")
 
 
-def declaration(f: Field, optional: bool) -> str:
-    name = TYPES.get(f.kind, f.type)
-    return f"{rename(f.name)}: {f'[{name}]' if f.repeated else name}{'?' * optional}"
+def type_of(field: Field, optional: bool) -> str:
+    name = TYPES.get(field.kind, field.type)
+    if field.repeated:
+        name = f"[{name}]"
+    return f"{name}?" if optional else name
+
+
+def declaration(field: Field, optional: bool) -> str:
+    return f"{rename(field.name)}: {type_of(field, optional)}"
+
+
+def public_enum(enum: Type):
+    yield f"\n{doc(enum)}\npublic enum {enum.name}: String, Sendable, Hashable, CaseIterable {{"
+    cases = ""
+    for variant in enum.fields:
+        name = camel(variant.name)
+        yield f"{doc(variant)}\n    case {name}"
+        cases += f"        case .{name}: .{name}\n"
+    yield f"\n    var native: QuorumliteFFI.{enum.name} {{"
+    yield f"        switch self {{\n{cases}        }}\n    }}"
+    yield f"\n    init(_ native: QuorumliteFFI.{enum.name}) {{"
+    yield f"        self = switch native {{\n{cases}        }}\n    }}\n}}"
+
+
+def input_struct(struct: Type):
+    parameters = []
+    arguments = []
+    yield f"\n{doc(struct)}\npublic struct {struct.name}: Sendable, Hashable {{"
+    for field in struct.fields:
+        declared = declaration(field, optional=default(field) == "nil")
+        yield f"{doc(field)}\n    public var {declared}"
+        parameters.append(declared if field.required else f"{declared} = {default(field)}")
+        value = rename(field.name) + TO_NATIVE.get(field.kind, "")
+        arguments.append(f"{camel(field.name)}: {value}")
+    yield "\n    public init("
+    yield ",\n".join(f"        {parameter}" for parameter in parameters)
+    yield "    ) {"
+    for field in struct.fields:
+        yield f"        self.{rename(field.name)} = {rename(field.name)}"
+    yield f"    }}\n\n    var native: QuorumliteFFI.{struct.name} {{\n        .init("
+    yield ",\n".join(f"            {argument}" for argument in arguments)
+    yield "        )\n    }\n}"
+
+
+def from_native(field: Field) -> str:
+    value = f"native.{camel(field.name)}"
+    if field.kind not in ("enum", "struct"):
+        return value
+    if field.optional or field.repeated:
+        return f"{value}.map {{ {field.type}($0) }}"
+    return f"{field.type}({value})"
+
+
+def output_struct(struct: Type):
+    yield f"\n{doc(struct)}\npublic struct {struct.name}: Sendable, Hashable {{"
+    for field in struct.fields:
+        yield f"{doc(field)}\n    public let {declaration(field, field.optional)}"
+    yield f"}}\n\nextension {struct.name} {{\n    init(_ native: QuorumliteFFI.{struct.name}) {{"
+    for field in struct.fields:
+        yield f"        {rename(field.name)} = {from_native(field)}"
+    yield "    }\n}"
 
 
 def types():
     yield "import Foundation\ninternal import QuorumliteFFI"
-    for name, enum in ENUMS.items():
-        yield f"\n{doc(enum)}\npublic enum {name}: String, Sendable, Hashable, CaseIterable {{"
-        yield from (f"{doc(f)}\n    case {camel(f.name)}" for f in enum.fields)
-        cases = "".join(f"        case .{camel(f.name)}: .{camel(f.name)}\n" for f in enum.fields)
-        yield f"\n    var native: QuorumliteFFI.{name} {{"
-        yield f"        switch self {{\n{cases}        }}\n    }}"
-        yield f"\n    init(_ native: QuorumliteFFI.{name}) {{"
-        yield f"        self = switch native {{\n{cases}        }}\n    }}\n}}"
-    for name, struct in INPUTS.items():
-        options = [(f, declaration(f, default(f) == " = nil")) for f in struct.fields]
-        yield f"\n{doc(struct)}\npublic struct {name}: Sendable, Hashable {{"
-        yield from (f"{doc(f)}\n    public var {declared}" for f, declared in options)
-        yield "\n    public init("
-        yield ",\n".join(f"        {declared}{default(f)}" for f, declared in options)
-        yield "    ) {"
-        yield from (f"        self.{rename(f.name)} = {rename(f.name)}" for f in struct.fields)
-        yield f"    }}\n\n    var native: QuorumliteFFI.{name} {{\n        .init("
-        yield ",\n".join(
-            f"            {camel(f.name)}: {rename(f.name)}{TO_NATIVE.get(f.kind, '')}"
-            for f in struct.fields
-        )
-        yield "        )\n    }\n}"
-    for name, struct in OUTPUTS.items():
-        yield f"\n{doc(struct)}\npublic struct {name}: Sendable, Hashable {{"
-        yield from (f"{doc(f)}\n    public let {declaration(f, f.optional)}" for f in struct.fields)
-        yield f"}}\n\nextension {name} {{\n    init(_ native: QuorumliteFFI.{name}) {{"
-        for f in struct.fields:
-            value = f"native.{camel(f.name)}"
-            if f.kind in ("enum", "struct"):
-                wrapped = f.optional or f.repeated
-                value = f"{value}.map {{ {f.type}($0) }}" if wrapped else f"{f.type}({value})"
-            yield f"        {rename(f.name)} = {value}"
-        yield "    }\n}"
+    for enum in ENUMS.values():
+        yield from public_enum(enum)
+    for struct in INPUTS.values():
+        yield from input_struct(struct)
+    for struct in OUTPUTS.values():
+        yield from output_struct(struct)
 
 
 def codes():

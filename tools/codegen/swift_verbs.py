@@ -4,12 +4,11 @@ A documented internal method in Node.swift takes a struct of options. Its public
 comment, and takes each option by name, and SQL with its parameters instead of a `Statement`.
 """
 
-import re
-
-from declarations import split
-from definitions import ROOT, VERBS, call_fields
-from style import camel, wrap
-from swift import FOLDER, STYLE, declaration
+from definitions import VERBS, Field, Verb, call_fields
+from paths import ROOT
+from style import camel, lower_first, rename_error_kinds, wrap
+from swift import FOLDER, STYLE, declaration, type_of
+from swift_syntax import Method, read_internal_methods
 
 # By the core's type: a verb's parameter.
 ARGUMENTS = {
@@ -20,67 +19,109 @@ ARGUMENTS = {
     "Option<Vec<String>>": "{}: [String]? = nil",
     "Rights": "{}: Rights = .read",
 }
-INTERNAL = r"(?m)((?:^    ///.*\n)+)(    @.*\n)?    func ((\w+)[^(]*)\(((?s:.*?))\)( [^{\n]*)\{$"
 
 
-def simple_verbs():
-    for verb in VERBS:
-        given = {camel(name): rust for name, rust in verb.parameters.items()}
-        declared = ", ".join(ARGUMENTS[rust].format(name) for name, rust in given.items())
-        declared = declared.replace("_", "to") if verb.name.startswith("transfer") else declared
-        passed = ", ".join(
-            f"{key}: {key}{'.native' * (it == 'Rights')}" for key, it in given.items()
-        )
-        name, f = camel(verb.name), verb.result
-        call = f"try await detachable({{ [native] in try await native.{name}({passed}) }})"
-        if f and f.kind == "struct":
-            call = f"{call}.map {{ {f.type}($0) }}" if verb.is_read else f"{f.type}({call})"
-        errors = re.sub(r"`[A-Z][a-z]+`", lambda kind: kind[0].lower(), STYLE.text(verb.errors))
-        yield "\n" + wrap(STYLE.doc(verb) + f"\n\n- Throws: {errors}" * bool(errors), "    /// ")
-        if name.startswith("wait"):
-            yield "    @discardableResult"
-        result = " ->" + declaration(f, f.optional).partition(":")[2] if f else ""
-        yield f"    public func {name}({declared}) async throws{result} {{\n        {call}\n    }}"
+def simple_verb(verb: Verb):
+    name = camel(verb.name)
+    declared = []
+    arguments = []
+    for parameter, rust in verb.parameters.items():
+        label = camel(parameter)
+        declared.append(ARGUMENTS[rust].format(label))
+        arguments.append(f"{label}: {label}.native" if rust == "Rights" else f"{label}: {label}")
+    if name.startswith("transfer"):
+        declared[0] = declared[0].replace("_", "to")
+
+    call = (
+        f"try await detachable({{ [native] in try await native.{name}({', '.join(arguments)}) }})"
+    )
+    if verb.returns_struct and verb.is_read:
+        call += f".map {{ {verb.result.type}($0) }}"
+    elif verb.returns_struct:
+        call = f"{verb.result.type}({call})"
+
+    doc = STYLE.doc(verb)
+    if verb.errors:
+        errors = rename_error_kinds(STYLE.text(verb.errors), lambda kind: f"`{lower_first(kind)}`")
+        doc += f"\n\n- Throws: {errors}"
+    yield "\n" + wrap(doc, "    /// ")
+    if name.startswith("wait"):
+        yield "    @discardableResult"
+    result = f" -> {type_of(verb.result, verb.result.optional)}" if verb.result else ""
+    yield f"    public func {name}({', '.join(declared)}) async throws{result} {{"
+    yield f"        {call}\n    }}"
 
 
-def public(
-    has_level: bool, comment: str, attribute: str, head: str, name: str, text: str, tail: str
-):
+def option_parameter(field: Field) -> str:
+    if field.type == "Consistency":
+        return declaration(field, optional=False)
+    if field.kind == "bool":
+        return f"{declaration(field, optional=False)} = false"
+    return f"{declaration(field, optional=True)} = nil"
+
+
+def option_argument(field: Field) -> str:
+    name = camel(field.name)
+    if field.type == "Consistency":
+        return f"{name}: {name}.native"
+    if field.kind == "enum":
+        return f"{name}: {name}?.native"
+    return f"{name}: {name}"
+
+
+def option_note(field: Field) -> str:
+    note = f"- Parameter {camel(field.name)}: {STYLE.doc(field)}"
+    return wrap(note, "    /// ", "    ///   ") + "\n"
+
+
+def public_form(method: Method, has_level: bool):
     """The level has its own overload, because `.none` would otherwise mean `Optional.none`."""
-    declared, passed, notes = [], [], ""
-    for parameter in split(text.replace("->", "→")):
-        label, key, swift = re.match(r"(?:(\w+) )?(\w+): (.*)", parameter).groups()
-        if swift == "Statement":
-            parameter, key = "_ sql: String, _ params: Params = []", "Statement(sql, params)"
-        elif key == "options":
-            fields = call_fields(swift, f"{name}({text})")
-            fields = [f for f in fields if has_level or f.type != "Consistency"]
-            options, values = [], []
-            for f in fields:
-                default = {"Consistency": "", "bool": " = false"}.get(f.type, "? = nil")
-                options.append(declaration(f, False) + default)
-                native = "?" * ("?" in default) + ".native" if f.kind == "enum" else ""
-                values.append(f"{camel(f.name)}: {camel(f.name)}{native}")
-                notes += (
-                    wrap(f"- Parameter {camel(f.name)}: {STYLE.doc(f)}", "    /// ", "    ///   ")
-                    + "\n"
-                )
-            label, parameter, key = key, ", ".join(options), f"{swift}({', '.join(values)})"
-        declared.append(parameter.replace("→", "->"))
-        passed.append(key if label == "_" else f"{label or key}: {key}")
+    declared = []
+    arguments = []
+    notes = ""
+    for parameter in method.parameters:
+        if parameter.type == "Statement":
+            declared.append("_ sql: String, _ params: Params = []")
+            value = "Statement(sql, params)"
+        elif parameter.name == "options":
+            names = [each.name for each in method.parameters]
+            fields = call_fields(parameter.type, method.name, names)
+            fields = [field for field in fields if has_level or field.type != "Consistency"]
+            declared.extend(map(option_parameter, fields))
+            notes = "".join(map(option_note, fields))
+            value = f"{parameter.type}({', '.join(map(option_argument, fields))})"
+        else:
+            declared.append(parameter.code)
+            value = parameter.name
+        arguments.append(value if parameter.label == "_" else f"{parameter.label}: {value}")
+
+    comment = "".join(f"    {line}\n" for line in method.comment)
     before, throws, after = comment.partition("    /// - Throws")
-    prefix = "try " * ("throws" in tail) + "await " * ("async" in tail)
-    yield f"\n{before}{notes}{throws}{after}{attribute}".rstrip()
-    yield f"    public func {head}({', '.join(declared)}){tail}{{"
-    yield f"        {prefix}{name}({', '.join(passed)})\n    }}"
+    yield f"\n{before}{notes}{throws}{after}".rstrip()
+    for attribute in method.attributes:
+        yield f"    {attribute}"
+    effects = "".join(f" {effect}" for effect in method.effects)
+    result = f" -> {method.result}" if method.result else ""
+    head = f"public func {method.name}{method.generics}"
+    yield f"    {head}({', '.join(declared)}){effects}{result} {{"
+    call = f"{method.name}({', '.join(arguments)})"
+    if "async" in method.effects:
+        call = f"await {call}"
+    if "throws" in method.effects:
+        call = f"try {call}"
+    yield f"        {call}\n    }}"
 
 
 def verbs():
     yield "import Foundation\ninternal import QuorumliteFFI\n\nextension Node {"
-    for found in re.findall(INTERNAL, (ROOT / FOLDER / "Node.swift").read_text("utf-8")):
-        # The two forms are equal if the options have no level.
-        yield from dict.fromkeys("\n".join(public(it, *found)) for it in (False, True))
-    yield from simple_verbs()
+    for method in read_internal_methods(ROOT / FOLDER / "Node.swift"):
+        without_level = list(public_form(method, has_level=False))
+        with_level = list(public_form(method, has_level=True))
+        yield from without_level
+        if with_level != without_level:
+            yield from with_level
+    for verb in VERBS:
+        yield from simple_verb(verb)
     yield "}"
 
 

@@ -1,15 +1,30 @@
 """TypeScript: interfaces, the table of options for ts/arguments.ts, verbs and `ErrorCode`."""
 
 import error_codes
-from definitions import CALLS, CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, VERBS, Field
+from definitions import (
+    CALLS,
+    CONFIG,
+    ENUMS,
+    INPUTS,
+    LABELS,
+    OPTIONS,
+    OUTPUTS,
+    VERBS,
+    Field,
+    Type,
+    Verb,
+)
 from style import FIELDS, Style, block_comment, camel
 
-TYPES = {"text": "string", "path": "string | URL", "bool": "boolean", "time": "Date"}
-TYPES |= dict.fromkeys(["u32", "u64", "i64", "duration"], "number")
-TYPES |= {"map": "Readonly<Record<string, string>>"}
-
-
-# By the core's type: the type of a verb's argument, and its check.
+TYPES = {
+    "text": "string",
+    "path": "string | URL",
+    "bool": "boolean",
+    "time": "Date",
+    "map": "Readonly<Record<string, string>>",
+    **dict.fromkeys(["u32", "u64", "i64", "duration"], "number"),
+}
+# By the core's type: the type of a verb's argument, and its check. Only strings are positional.
 ARGUMENTS = {
     "&str": ("string", 'check.text({0}, "{0}")'),
     "bool": ("boolean", 'check.optional(o.{0}, "{0}", check.boolean) ?? false'),
@@ -34,7 +49,8 @@ export class Verbs {
 
 
 def rename(name: str) -> str:
-    return camel(name) + ("Ms" if name in FIELDS and FIELDS[name].kind == "duration" else "")
+    is_duration = name in FIELDS and FIELDS[name].kind == "duration"
+    return f"{camel(name)}Ms" if is_duration else camel(name)
 
 
 STYLE = Style(rename, "null", "milliseconds", config="")
@@ -44,77 +60,113 @@ def union(choices: list[str]) -> str:
     return " | ".join(f'"{choice}"' for choice in choices)
 
 
-def member(f: Field, is_option: bool) -> str:
-    name = TYPES.get("path" if f.check == "url" else f.kind, f.type)
-    if f.choices:
-        name = f.type if f.type in ENUMS | LABELS else union(f.choices)
-    if f.repeated:
-        name = f"readonly {name}[]" if is_option else f"{name}[]"
-    if is_option and not f.required:
-        return f"{rename(f.name)}?: {name} | undefined"
-    return f"{rename(f.name)}: {name}" + " | null" * f.optional
+def element_type(field: Field) -> str:
+    if field.type in ENUMS | LABELS:
+        return field.type
+    if field.choices:
+        return union(field.choices)
+    return TYPES.get("path" if field.check == "url" else field.kind, field.type)
+
+
+def result_type(field: Field) -> str:
+    if field.repeated:
+        return f"{element_type(field)}[]"
+    return f"{element_type(field)} | null" if field.optional else element_type(field)
+
+
+def option_member(option: Field) -> str:
+    name = rename(option.name)
+    element = element_type(option)
+    declared = f"readonly {element}[]" if option.repeated else element
+    return f"{name}: {declared}" if option.required else f"{name}?: {declared} | undefined"
+
+
+def fields_of(struct: Type) -> list[Field]:
+    """The directory is an argument of `open`, and not one of its options."""
+    return OPTIONS if struct is CONFIG else struct.fields
+
+
+def interface(struct: Type):
+    yield block_comment(STYLE.doc(struct))
+    yield f"export interface {'NodeOptions' if struct is CONFIG else struct.name} {{"
+    for field in fields_of(struct):
+        yield block_comment(STYLE.doc(field) + field.default_note, "  ")
+        if struct.name in OUTPUTS:
+            yield f"  {rename(field.name)}: {result_type(field)};"
+        else:
+            yield f"  {option_member(field)};"
+    yield "}\n"
 
 
 def types():
-    for name, enum in (ENUMS | LABELS).items():
+    for enum in (ENUMS | LABELS).values():
         yield block_comment(STYLE.doc(enum))
-        yield f"export type {name} = {union([f.name for f in enum.fields])};\n"
-    yield from interfaces(INPUTS | OUTPUTS)
+        yield f"export type {enum.name} = {union([variant.name for variant in enum.fields])};\n"
+    for struct in (INPUTS | OUTPUTS).values():
+        yield from interface(struct)
 
 
 def calls():
-    used = sorted({f.type for it in CALLS.values() for f in it.fields if f.kind == "enum"})
-    yield f'import type {{ {", ".join(used)} }} from "./types.js";\n'
-    yield from interfaces(CALLS)
-
-
-def interfaces(structs):
-    for name, struct in structs.items():
-        yield block_comment(STYLE.doc(struct))
-        yield f"export interface {'NodeOptions' if struct is CONFIG else name} {{"
-        for f in OPTIONS if struct is CONFIG else struct.fields:
-            yield block_comment(STYLE.doc(f) + f.default_note, "  ")
-            yield f"  {member(f, name not in OUTPUTS)};"
-        yield "}\n"
+    fields = [field for struct in CALLS.values() for field in struct.fields]
+    enums = sorted({field.type for field in fields if field.kind == "enum"})
+    yield f'import type {{ {", ".join(enums)} }} from "./types.js";\n'
+    for struct in CALLS.values():
+        yield from interface(struct)
 
 
 def options():
     yield "/** For each option: its public name, its name in the native addon, and its check. */"
     yield "export const OPTIONS = {"
-    for name, struct in (INPUTS | CALLS).items():
-        yield f"  {name}: ["
-        for f in OPTIONS if struct is CONFIG else struct.fields:
-            check = f.type if f.kind == "struct" else f.check
-            public = camel(f.name) + "Ms" * (f.kind == "duration")
-            yield f'    ["{public}", "{camel(f.name)}", "{check}"],'
+    for struct in (INPUTS | CALLS).values():
+        yield f"  {struct.name}: ["
+        for field in fields_of(struct):
+            native = camel(field.name)
+            public = f"{native}Ms" if field.kind == "duration" else native
+            check = field.type if field.kind == "struct" else field.check
+            yield f'    ["{public}", "{native}", "{check}"],'
         yield "  ],"
     yield "} as const;"
+
+
+def options_type(named: dict[str, str]) -> str:
+    """The type of a verb's last argument, given the type of each option by its name."""
+    common = "types.CallOptions" if "timeoutMs" in named else "types.SignalOptions"
+    own = [f"{name}?: {named[name]} | undefined; " for name in named if name != "timeoutMs"]
+    return f"{common} & {{ {''.join(own)}}}" if own else common
+
+
+def method(verb: Verb):
+    positional = ""
+    named = {}
+    arguments = ""
+    for parameter, rust in verb.parameters.items():
+        declared, check = ARGUMENTS[rust]
+        if declared == "string":
+            positional += f"{rename(parameter)}: string, "
+        else:
+            named[rename(parameter)] = declared
+        arguments += f"{check.format(rename(parameter))}, "
+
+    result = result_type(verb.result) if verb.result else "void"
+    if verb.returns_struct:
+        result = f"types.{result}"
+    doc = STYLE.text(verb.doc)
+    if verb.errors:
+        doc += f"\n\n@throws {{@link QuorumliteError}} {STYLE.text(verb.errors)}"
+
+    name = camel(verb.name)
+    yield f"\n{block_comment(doc, '  ')}"
+    yield f"  async {name}({positional}options?: {options_type(named)}): Promise<{result}> {{"
+    yield f'    const o = check.options(options, "{name}", {[*named, "signal"]});'
+    yield f"    const given = [this.#native, {arguments}] as const;"
+    yield f"    return call(check.signal(o.signal), (cancel) => native.{name}(...given, cancel));"
+    yield "  }"
 
 
 def verbs():
     yield VERBS_HEAD
     for verb in VERBS:
-        given = {rename(name): ARGUMENTS[rust] for name, rust in verb.parameters.items()}
-        named = [name for name, (_, check) in given.items() if "(o." in check]
-        declared = "".join(f"{name}: string, " for name in given if name not in named)
-        own = "".join(
-            f"{name}?: {given[name][0]} | undefined; " for name in named if name != "timeoutMs"
-        )
-        common = "types.CallOptions" if "timeoutMs" in named else "types.SignalOptions"
-        result = member(verb.result, False).partition(": ")[2] if verb.result else "void"
-        result = "types." * result[0].isupper() + result
-        throws = f"\n\n@throws {{@link QuorumliteError}} {STYLE.text(verb.errors)}" * bool(
-            verb.errors
-        )
-        arguments = "".join(f"{check.format(name)}, " for name, (_, check) in given.items())
-        name = camel(verb.name)
-        yield f"\n{block_comment(STYLE.text(verb.doc) + throws, '  ')}"
-        common += f" & {{ {own}}}" * bool(own)
-        yield f"  async {name}({declared}options?: {common}): Promise<{result}> {{"
-        yield f'    const o = check.options(options, "{name}", {[*named, "signal"]});'
-        yield f"    const given = [this.#native, {arguments}] as const;"
-        start = f"(cancel) => native.{name}(...given, cancel)"
-        yield f"    return call(check.signal(o.signal), {start});\n  }}"
+        yield from method(verb)
     yield "}"
 
 

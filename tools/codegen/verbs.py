@@ -1,42 +1,70 @@
 """The native functions of the verbs whose arguments and results need only conversions."""
 
+from collections.abc import Callable
+from dataclasses import dataclass
+
 from definitions import VERBS, Verb
 
-# By the core's type: the type that UniFFI takes and its conversion, and the conversion in Python.
+
+@dataclass
+class Argument:
+    """How the native modules take an argument. In a conversion, {0} stands for its name."""
+
+    type: str  # in UniFFI and Node.js
+    conversion: str  # from that type
+    python_conversion: str
+
+
+# By the core's type.
 ARGUMENTS = {
-    "&str": ("String", "", 'convert::required_text("{0}", {0})?'),
-    "bool": ("bool", "", 'convert::boolean("{0}", {0})?'),
-    "Option<Duration>": ("Option<f64>", 'seconds("{0}", {0})?', 'convert::seconds("{0}", {0})?'),
-    "lifetime": ("Option<f64>", 'seconds("{0}", {0})?', "convert::lifetime({0})?"),
-    "Option<Vec<String>>": ("Option<Vec<String>>", "", "{0}.extract()?"),
-    "Rights": ("Rights", "{0}.into()", 'options::parsed("{0}", {0})?'),
+    "&str": Argument("String", "{0}", 'convert::required_text("{0}", {0})?'),
+    "bool": Argument("bool", "{0}", 'convert::boolean("{0}", {0})?'),
+    "Option<Duration>": Argument(
+        "Option<f64>", 'seconds("{0}", {0})?', 'convert::seconds("{0}", {0})?'
+    ),
+    "lifetime": Argument("Option<f64>", 'seconds("{0}", {0})?', "convert::lifetime({0})?"),
+    "Option<Vec<String>>": Argument("Option<Vec<String>>", "{0}", "{0}.extract()?"),
+    "Rights": Argument("Rights", "{0}.into()", 'options::parsed("{0}", {0})?'),
 }
 
 
-def result(verb: Verb, repeated="Vec<{}>", optional="Option<{}>") -> str:
-    if not (f := verb.result):
+def result_type(verb: Verb) -> str:
+    if not verb.result:
         return "()"
-    return (repeated if f.repeated else optional if f.optional else "{}").format(f.type)
+    if verb.result.repeated:
+        return f"Vec<{verb.result.type}>"
+    return f"Option<{verb.result.type}>" if verb.result.optional else verb.result.type
+
+
+def result_conversion(verb: Verb) -> str:
+    if not verb.returns_struct:
+        return ""
+    convert = f"{verb.result.type}::from"
+    if verb.result.repeated:
+        return f".map(|all| Vec::from_iter(all.into_iter().map({convert})))"
+    return f".map(|found| found.map({convert}))" if verb.result.optional else f".map({convert})"
 
 
 def declared(verb: Verb) -> str:
-    return "".join(f"{name}: {ARGUMENTS[rust][0]}, " for name, rust in verb.parameters.items())
+    return "".join(f"{name}: {ARGUMENTS[rust].type}, " for name, rust in verb.parameters.items())
 
 
-def work(verb: Verb, conversion, wrap: str = "") -> str:
+def work(verb: Verb, convert: Callable[[str, str], str], finish: str = "") -> str:
     """The future that converts the arguments, calls the core on `node` and converts the result."""
-    arguments = [
-        "&" * (it == "&str") + conversion(name, it) for name, it in verb.parameters.items()
-    ]
-    if verb.result and verb.result.kind == "struct":
-        each = "|all| Vec::from_iter(all.into_iter().map({}::from))"
-        convert = result(verb, each, "|found| found.map({}::from)")
-        wrap = f".map({convert}{'::from' * convert.isalpha()}){wrap}"
-    return f"async move {{ node.{verb.name}({', '.join(arguments)}).await{wrap} }}"
+    arguments = []
+    for name, rust in verb.parameters.items():
+        argument = convert(name, rust)
+        arguments.append(f"&{argument}" if rust == "&str" else argument)
+    call = f"node.{verb.name}({', '.join(arguments)}).await"
+    return f"async move {{ {call}{result_conversion(verb)}{finish} }}"
 
 
 def from_uniffi(name: str, rust: str) -> str:
-    return ARGUMENTS[rust][1].format(name) or name
+    return ARGUMENTS[rust].conversion.format(name)
+
+
+def from_node(name: str, rust: str) -> str:
+    return f"{name}.parse()?" if rust == "Rights" else from_uniffi(name, rust)
 
 
 def uniffi():
@@ -46,23 +74,21 @@ def uniffi():
     yield "\n#[uniffi::export] impl NativeNode {"
     for verb in VERBS:
         run = "cancellable" if verb.is_read else "detachable"
-        yield f"pub async fn {verb.name}(&self, {declared(verb)}) -> Result<{result(verb)}> {{"
+        yield f"pub async fn {verb.name}(&self, {declared(verb)})"
+        yield f"-> Result<{result_type(verb)}> {{"
         yield f"let node = self.node.clone(); {run}({work(verb, from_uniffi)}).await }}\n"
     yield "}"
 
 
 def node():
-    def conversion(name: str, rust: str) -> str:
-        return f"{name}.parse()?" if rust == "Rights" else from_uniffi(name, rust)
-
     yield "use napi_derive::napi;\n\nuse crate::config::seconds;\nuse crate::generated::*;"
     yield "use crate::node::NativeNode;\nuse crate::operation::{Call, Cancel};"
     for verb in VERBS:
         parameters = declared(verb).replace(": Rights", ": String")
         run = "abandoned" if verb.is_read else "detached"
         yield f"\n#[napi] pub fn {verb.name}(node: &NativeNode, {parameters}cancel: Cancel<'_>)"
-        yield f"-> Call<{result(verb)}> {{ let node = node.node.clone();"
-        yield f"Call::{run}(cancel, {work(verb, conversion)}) }}"
+        yield f"-> Call<{result_type(verb)}> {{ let node = node.node.clone();"
+        yield f"Call::{run}(cancel, {work(verb, from_node)}) }}"
 
 
 def python():
@@ -74,13 +100,18 @@ def python():
         yield f"node: &NativeNode{parameters}) -> PyResult<Operation> {{"
         yield "let (call, node) = node.begin(py)?;"
         for name, rust in verb.parameters.items():
-            yield f"let {name} = {ARGUMENTS[rust][2].format(name)};"
-        wrap = ".map(Success::new)" if verb.result else ".map(|()| Success::Done)"
+            yield f"let {name} = {ARGUMENTS[rust].python_conversion.format(name)};"
+        finish = ".map(Success::new)" if verb.result else ".map(|()| Success::Done)"
         start = "start_inline" if verb.is_read else "start_detached"
-        yield f"Operation::{start}(py, &call, {work(verb, lambda name, _: name, wrap)}) }}"
+        yield f"Operation::{start}(py, &call, {work(verb, lambda name, _: name, finish)}) }}"
     yield "\npub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {"
-    yield from (f"module.add_function(wrap_pyfunction!({v.name}, module)?)?;" for v in VERBS)
+    for verb in VERBS:
+        yield f"module.add_function(wrap_pyfunction!({verb.name}, module)?)?;"
     yield "Ok(()) }"
 
 
-FILES = {f"bindings-{target.__name__}/src/verbs.rs": target for target in (uniffi, node, python)}
+FILES = {
+    "bindings-uniffi/src/verbs.rs": uniffi,
+    "bindings-node/src/verbs.rs": node,
+    "bindings-python/src/verbs.rs": python,
+}
