@@ -33,7 +33,7 @@ test("a transaction with a key commits once", async (t) => {
   const node = await table(t);
   const add = () => node.transaction((tx) => tx.execute(INSERT, [1]), { key: "k" });
   await add();
-  await assert.rejects(add(), { kind: "Config", code: "CONFIG_KEY_COMMITTED" });
+  await assert.rejects(add(), { kind: "AlreadyCommitted", code: "ALREADY_COMMITTED" });
   assert.equal((await node.query("SELECT * FROM t")).length, 1);
 });
 

@@ -7,6 +7,7 @@ export type ErrorKind =
   | "Sql"
   | "Constraint"
   | "Conflict"
+  | "AlreadyCommitted"
   | "Unavailable"
   | "Timeout"
   | "Busy"

@@ -330,7 +330,7 @@ export class Node extends Verbs {
    * - `Conflict` if the last attempt also conflicted. Nothing was applied.
    * - `Timeout` if the deadline passed. The error code says whether the commit may still be
    *   applied.
-   * - `Config` if a transaction with this `key` has already committed (`CONFIG_KEY_COMMITTED`).
+   * - `AlreadyCommitted` if a transaction with this `key` has already committed.
    * @example
    * ```ts
    * const paid = await node.transaction(async (tx) => {

@@ -300,6 +300,7 @@ def test_hierarchy() -> None:
         quorumlite.ClosedError: (quorumlite.InterfaceError,),
         quorumlite.DatabaseError: (quorumlite.Error,),
         quorumlite.DataError: (quorumlite.DatabaseError,),
+        quorumlite.AlreadyCommittedError: (quorumlite.DatabaseError,),
         quorumlite.OperationalError: (quorumlite.DatabaseError,),
         quorumlite.ConflictError: (quorumlite.OperationalError,),
         quorumlite.UnavailableError: (quorumlite.OperationalError,),

@@ -32,10 +32,10 @@ def test_a_transaction_with_a_key_commits_once(node: quorumlite.Node) -> None:
         tx.execute(INSERT, [1])
 
     node.run_in_transaction(work, key="k")
-    with pytest.raises(quorumlite.ConfigError) as e:
+    with pytest.raises(quorumlite.AlreadyCommittedError) as e:
         node.run_in_transaction(work, key="k")
-    assert e.value.code == "CONFIG_KEY_COMMITTED"
-    with pytest.raises(quorumlite.ConfigError), node.transaction(key="k") as tx:
+    assert e.value.code == "ALREADY_COMMITTED"
+    with pytest.raises(quorumlite.AlreadyCommittedError), node.transaction(key="k") as tx:
         tx.execute(INSERT, [2])
     assert len(node.query("SELECT * FROM t")) == 1
 

@@ -99,7 +99,7 @@ def test_a_keyed_transaction_runs_once(member: Node, device: Node) -> None:
         runs.append(tx.execute(INSERT))
 
     device.run_in_transaction(work, key="k")
-    assert refusal(device.run_in_transaction, work, key="k") == "CONFIG_KEY_COMMITTED"
+    assert refusal(device.run_in_transaction, work, key="k") == "ALREADY_COMMITTED"
     assert len(runs) == len(member.query("SELECT * FROM t")) == 1
 
 

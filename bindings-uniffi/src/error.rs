@@ -69,6 +69,8 @@ native_error! {
     Constraint,
     /// A concurrent write conflicted: retry the transaction.
     Conflict,
+    /// An earlier attempt with the same idempotency key has committed: treat the call as done.
+    AlreadyCommitted,
     /// There is no leader or no quorum now, or this node has stopped.
     Unavailable,
     /// The deadline passed.

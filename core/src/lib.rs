@@ -125,6 +125,7 @@ struct GettingStarted;
 #[doc(hidden)]
 pub mod simulation {
     pub use quorumlite_base::env::simulation::*;
+    pub use quorumlite_base::error::ConflictCause;
 
     /// The components of an open node in this process, for the calls that other processes make.
     pub fn core(node: &crate::Node) -> Option<std::sync::Arc<quorumlite_cluster::ClusterCore>> {

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import error_codes
+import errors_page
 import java
 import kotlin
 import kotlin_verbs
@@ -17,7 +18,6 @@ import python
 import python_declarations
 import reference
 import rust_bindings
-import rust_codes
 import rust_core
 import swift
 import swift_verbs
@@ -40,7 +40,6 @@ HEADERS = {
 
 # The declarations read what `verbs` writes, and `java` what `kotlin_verbs` writes.
 TARGETS = [
-    rust_codes,
     rust_core,
     rust_bindings,
     verbs,
@@ -70,6 +69,7 @@ def generated_files():
     for target in TARGETS:
         for name, lines in target.FILES.items():
             yield name, render(ROOT / name, lines())
+    yield errors_page.PAGE, errors_page.updated()
 
 
 def main() -> None:

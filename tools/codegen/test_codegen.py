@@ -10,6 +10,8 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 STATUS = "core/base/src/status.rs", "pub struct Status {\n"
 CONFIG = "core/cluster/src/config/mod.rs", "/// # Options\nimpl Config {\n"
+NO_SECTION = "locks.md#naps"
+BUSY_CODES = "core/base/src/error/code.rs", "    Busy {\n"
 
 
 @pytest.fixture
@@ -115,6 +117,9 @@ def test_a_new_method_reaches_java_and_the_declarations(copy):
     [
         (STATUS, "pub bare: u64,", "`bare` has no doc comment"),
         (STATUS, "/// Odd.\n    pub odd: char,", "`odd` has the type char"),
+        (STATUS, "pub pub", "core/base/src/status.rs:"),
+        (BUSY_CODES, '/// It naps.\nNaps = "NAPS",', "NAPS needs two paragraphs"),
+        (BUSY_CODES, f'/// A.\n///\n/// `docs/{NO_SECTION}`\nA = "A",', f"{NO_SECTION} does not"),
     ],
 )
 def test_an_invalid_definition_is_reported(copy, place, text, message):
@@ -124,7 +129,28 @@ def test_an_invalid_definition_is_reported(copy, place, text, message):
     assert message in result.stderr
 
 
-def test_an_error_code_that_no_source_uses_is_reported(copy):
-    with (copy / "docs/errors.md").open("a", encoding="utf-8") as page:
-        page.write("| `NEVER_RAISED` | Nothing. | Nothing. |\n")
-    assert "no source uses NEVER_RAISED" in generate(copy, "--check").stderr
+def test_a_new_error_code_reaches_every_language(copy):
+    doc = "/// It naps.\n///\n/// Wake it. See `docs/locks.md#losing-a-lock`."
+    insert(copy, BUSY_CODES, f'{doc}\nBusyNapping = "BUSY_NAPPING",')
+    result = generate(copy)
+    assert "no source uses BUSY_NAPPING" in result.stderr
+    written = [line.removeprefix("wrote ") for line in result.stdout.splitlines()]
+    text = "".join((copy / name).read_text("utf-8") for name in written)
+    for expected in [
+        'BUSY_NAPPING: Final = "BUSY_NAPPING"\n    """It naps."""',
+        '/** It naps. */\n  BUSY_NAPPING: "BUSY_NAPPING",',
+        'const val BUSY_NAPPING: String = "BUSY_NAPPING"',
+        'let `busyNapping` = "BUSY_NAPPING"',
+    ]:
+        assert expected in text
+    page = (copy / "docs/errors.md").read_text("utf-8")
+    section = page.partition("\n## Busy\n")[2].partition("\n#")[0]
+    link = "[Losing a lock](locks.md#losing-a-lock)"
+    assert f"| `BUSY_NAPPING` | It naps. | Wake it. See {link}. |" in section
+
+
+def test_the_layout_of_a_definition_does_not_matter(copy):
+    field = "/// Naps.\n#[allow(\n    unused,\n)]\n// }\npub nap_count:\n    Option<\n u64 >,"
+    insert(copy, STATUS, field)
+    assert generate(copy).returncode == 0
+    assert "| `nap_count` | integer | Naps. |" in (copy / "docs/reference.md").read_text("utf-8")

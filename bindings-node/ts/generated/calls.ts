@@ -69,7 +69,7 @@ export interface TransactionOptions {
   totalTimeoutMs?: number | undefined;
   /**
    * An idempotency key, as for a single write. If it has already committed, the first statement
-   * or the commit fails with `CONFIG_KEY_COMMITTED`.
+   * or the commit fails with `ALREADY_COMMITTED`.
    */
   key?: string | undefined;
 }

@@ -15,18 +15,14 @@ export const ErrorCode = {
   /** A TEXT value in the result is not UTF-8. */
   SQL_INVALID_UTF8: "SQL_INVALID_UTF8",
   /**
-   * The write was not applied: the disks are full, `max_database_bytes` is reached, or a table
-   * has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks space to
-   * open or for a temporary file, or the leader is waiting for space.
-   */
-  SQLITE_FULL: "SQLITE_FULL",
-  /** Two data directories with one `node_id` are joining at the same time. */
-  MEMBER_REPLACED: "MEMBER_REPLACED",
-  /**
-   * A concurrent write changed a result that the transaction had read, its node lost the write
-   * lock while unreachable, or the process that owned the node stopped; nothing was applied.
+   * The transaction could not continue or commit, and nothing was applied. A concurrent write
+   * changed a result that it had read; it lost the write lock or its snapshot in a failover or
+   * a repair; it built on a commit that then failed; or the process that owned the node
+   * stopped.
    */
   CONFLICT: "CONFLICT",
+  /** Two data directories with one `node_id` are joining at the same time. */
+  MEMBER_REPLACED: "MEMBER_REPLACED",
   /**
    * A feed consumer is not the active one or was inactive for a while, or a transaction
    * acknowledged a position twice.
@@ -39,21 +35,15 @@ export const ErrorCode = {
   OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
   /** A write in the outbox reached the log before the previous one had an outcome. */
   OUTBOX_ORDER: "OUTBOX_ORDER",
-  /**
-   * A transaction lost the write lock in a failover, or built on a commit that then failed.
-   * Nothing was applied.
-   */
-  COMMIT_CONFLICT: "COMMIT_CONFLICT",
-  /** The connection was lost during a write, which was not applied and never will be. */
-  NOT_APPLIED: "NOT_APPLIED",
-  /**
-   * A transaction could not continue to read after its file was repaired or its commit failed.
-   */
-  SNAPSHOT_LOST: "SNAPSHOT_LOST",
   /** The database was deleted, renamed or replaced after this connection had opened it. */
   DATABASE_REPLACED: "DATABASE_REPLACED",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
+  /**
+   * A transaction with this idempotency key has already committed, at the log index in the
+   * message. This attempt changed nothing.
+   */
+  ALREADY_COMMITTED: "ALREADY_COMMITTED",
   /**
    * No leader was elected before the deadline; a majority of the voters must be running and
    * connected.
@@ -135,6 +125,20 @@ export const ErrorCode = {
   /** A node failed unexpectedly, or could not start. */
   INTERNAL: "INTERNAL",
   /**
+   * The server has reached a limit (503), or the client has sent too many wrong passwords
+   * (429). The request did not run.
+   */
+  HTTP_OVERLOADED: "HTTP_OVERLOADED",
+  /** The process was forked after `open`. */
+  FORKED: "FORKED",
+  /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
+  NO_EVENT_LOOP: "NO_EVENT_LOOP",
+  /**
+   * A bug in Quorumlite ended the call, or other code in the process closed all file
+   * descriptors. A write may have been applied.
+   */
+  INTERNAL_PANIC: "INTERNAL_PANIC",
+  /**
    * A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
    * effect.
    */
@@ -155,6 +159,8 @@ export const ErrorCode = {
    * retried and queued writes, and many large results at once.
    */
   RESULT_DROPPED: "RESULT_DROPPED",
+  /** The request's body arrived too slowly (408). */
+  HTTP_TIMEOUT: "HTTP_TIMEOUT",
   /**
    * A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing was
    * written.
@@ -172,11 +178,6 @@ export const ErrorCode = {
    * `idle_timeout` (5 minutes), and lost its snapshot.
    */
   BUSY_TRANSACTION_TIME: "BUSY_TRANSACTION_TIME",
-  /**
-   * "database is locked": the write lock did not become free in time, and nothing was applied.
-   * `status().write_lock_holder` names the node that holds it.
-   */
-  SQLITE_BUSY: "SQLITE_BUSY",
   /**
    * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
    * while others waited. Nothing was applied.
@@ -227,11 +228,6 @@ export const ErrorCode = {
    * write was not applied.
    */
   CONFIG_KEY_REUSED: "CONFIG_KEY_REUSED",
-  /**
-   * A transaction with this idempotency key has already committed, at the log index in the
-   * message.
-   */
-  CONFIG_KEY_COMMITTED: "CONFIG_KEY_COMMITTED",
   /** A transaction or one of its streams was used after the commit or rollback. */
   CONFIG_TRANSACTION_OVER: "CONFIG_TRANSACTION_OVER",
   /**
@@ -277,6 +273,12 @@ export const ErrorCode = {
    * longer supports.
    */
   FORMAT_TOO_OLD: "FORMAT_TOO_OLD",
+  /** The request is malformed (400). */
+  HTTP_BAD_REQUEST: "HTTP_BAD_REQUEST",
+  /** The request's path is unknown, or names something that does not exist (404). */
+  HTTP_NOT_FOUND: "HTTP_NOT_FOUND",
+  /** The request's body is too large (413). */
+  HTTP_TOO_LARGE: "HTTP_TOO_LARGE",
   /**
    * The directory's identity file or a write in its outbox is damaged, or its files were copied
    * or restored without each other.
@@ -349,30 +351,21 @@ export const ErrorCode = {
    * `none` and `session` still work.
    */
   FORBIDDEN_VERSION: "FORBIDDEN_VERSION",
+  /** The credentials are missing or wrong, or the user lacks a permission (401). */
+  HTTP_UNAUTHORIZED: "HTTP_UNAUTHORIZED",
+  /** The request's origin or host name is not allowed (403). */
+  HTTP_FORBIDDEN: "HTTP_FORBIDDEN",
   /** The node was closed. */
   CLOSED: "CLOSED",
   /**
-   * The request is malformed (400), has an unknown path (404), arrived too slowly (408) or is
-   * too large (413).
+   * The write was not applied: the disks are full, `max_database_bytes` is reached, or a table
+   * has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks space to
+   * open or for a temporary file, or the leader is waiting for space.
    */
-  HTTP_BAD_REQUEST: "HTTP_BAD_REQUEST",
+  SQLITE_FULL: "SQLITE_FULL",
   /**
-   * The credentials are missing or wrong, or the user lacks a permission (401); or the origin
-   * or the host name is not allowed (403).
+   * "database is locked": the write lock did not become free in time, and nothing was applied.
+   * `status().write_lock_holder` names the node that holds it.
    */
-  HTTP_UNAUTHORIZED: "HTTP_UNAUTHORIZED",
-  /**
-   * The server has reached a limit (503), or the client has sent too many wrong passwords
-   * (429). The request did not run.
-   */
-  HTTP_OVERLOADED: "HTTP_OVERLOADED",
-  /** The process was forked after `open`. */
-  FORKED: "FORKED",
-  /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
-  NO_EVENT_LOOP: "NO_EVENT_LOOP",
-  /**
-   * A bug in Quorumlite ended the call, or other code in the process closed all file
-   * descriptors. A write may have been applied.
-   */
-  INTERNAL_PANIC: "INTERNAL_PANIC",
+  SQLITE_BUSY: "SQLITE_BUSY",
 } as const;

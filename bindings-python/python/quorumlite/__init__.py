@@ -24,6 +24,7 @@ from ._changes import Change, Commit, Webhook
 from ._directory import check, recover_lost_quorum
 from ._error_code import ErrorCode
 from ._errors import (
+    AlreadyCommittedError,
     BusyError,
     ClosedError,
     ConfigError,
@@ -82,6 +83,7 @@ from ._sync.transaction import Transaction
 from ._types import Params, Path, Statement, Value
 
 __all__ = [
+    "AlreadyCommittedError",
     "BackupFormat",
     "BackupProgress",
     "BackupSummary",

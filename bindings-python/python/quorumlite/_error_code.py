@@ -18,16 +18,13 @@ class ErrorCode:
     """The number or names of the parameters do not match the statement."""
     SQL_INVALID_UTF8: Final = "SQL_INVALID_UTF8"
     """A TEXT value in the result is not UTF-8."""
-    SQLITE_FULL: Final = "SQLITE_FULL"
-    """The write was not applied: the disks are full, ``max_database_bytes`` is reached, or a
-    table has no AUTOINCREMENT rowids left. The kind is ``Unavailable`` if this node lacks space
-    to open or for a temporary file, or the leader is waiting for space."""
+    CONFLICT: Final = "CONFLICT"
+    """The transaction could not continue or commit, and nothing was applied. A concurrent write
+    changed a result that it had read; it lost the write lock or its snapshot in a failover or a
+    repair; it built on a commit that then failed; or the process that owned the node
+    stopped."""
     MEMBER_REPLACED: Final = "MEMBER_REPLACED"
     """Two data directories with one ``node_id`` are joining at the same time."""
-    CONFLICT: Final = "CONFLICT"
-    """A concurrent write changed a result that the transaction had read, its node lost the
-    write lock while unreachable, or the process that owned the node stopped; nothing was
-    applied."""
     CONFLICT_FEED: Final = "CONFLICT_FEED"
     """A feed consumer is not the active one or was inactive for a while, or a transaction
     acknowledged a position twice."""
@@ -36,18 +33,13 @@ class ErrorCode:
     under another device's token, or comes from a very old backup."""
     OUTBOX_ORDER: Final = "OUTBOX_ORDER"
     """A write in the outbox reached the log before the previous one had an outcome."""
-    COMMIT_CONFLICT: Final = "COMMIT_CONFLICT"
-    """A transaction lost the write lock in a failover, or built on a commit that then failed.
-    Nothing was applied."""
-    NOT_APPLIED: Final = "NOT_APPLIED"
-    """The connection was lost during a write, which was not applied and never will be."""
-    SNAPSHOT_LOST: Final = "SNAPSHOT_LOST"
-    """A transaction could not continue to read after its file was repaired or its commit
-    failed."""
     DATABASE_REPLACED: Final = "DATABASE_REPLACED"
     """The database was deleted, renamed or replaced after this connection had opened it."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
+    ALREADY_COMMITTED: Final = "ALREADY_COMMITTED"
+    """A transaction with this idempotency key has already committed, at the log index in the
+    message. This attempt changed nothing."""
     NO_LEADER: Final = "NO_LEADER"
     """No leader was elected before the deadline; a majority of the voters must be running and
     connected."""
@@ -106,6 +98,16 @@ class ErrorCode:
     affected has stopped."""
     INTERNAL: Final = "INTERNAL"
     """A node failed unexpectedly, or could not start."""
+    HTTP_OVERLOADED: Final = "HTTP_OVERLOADED"
+    """The server has reached a limit (503), or the client has sent too many wrong passwords
+    (429). The request did not run."""
+    FORKED: Final = "FORKED"
+    """The process was forked after ``open``."""
+    NO_EVENT_LOOP: Final = "NO_EVENT_LOOP"
+    """``quorumlite.aio`` was called outside asyncio and trio; nothing was done."""
+    INTERNAL_PANIC: Final = "INTERNAL_PANIC"
+    """A bug in Quorumlite ended the call, or other code in the process closed all file
+    descriptors. A write may have been applied."""
     TIMEOUT: Final = "TIMEOUT"
     """A read, a lock or ``flush`` timed out, or a write timed out before it was sent and has no
     effect."""
@@ -122,6 +124,8 @@ class ErrorCode:
     RESULT_DROPPED: Final = "RESULT_DROPPED"
     """The write was applied once, but its returned rows were too large to keep; this affects
     retried and queued writes, and many large results at once."""
+    HTTP_TIMEOUT: Final = "HTTP_TIMEOUT"
+    """The request's body arrived too slowly (408)."""
     BUSY_RESULT_TOO_LARGE: Final = "BUSY_RESULT_TOO_LARGE"
     """A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing was
     written."""
@@ -133,9 +137,6 @@ class ErrorCode:
     BUSY_TRANSACTION_TIME: Final = "BUSY_TRANSACTION_TIME"
     """A transaction exceeded its ``idle_timeout`` (5 s) or ``total_timeout`` (60 s), or a
     stream its ``idle_timeout`` (5 minutes), and lost its snapshot."""
-    SQLITE_BUSY: Final = "SQLITE_BUSY"
-    """"database is locked": the write lock did not become free in time, and nothing was
-    applied. ``status().write_lock_holder`` names the node that holds it."""
     BUSY_WRITE_LOCK_LOST: Final = "BUSY_WRITE_LOCK_LOST"
     """A transaction lost the write lock: it exceeded its ``total_timeout``, or its
     ``idle_timeout`` while others waited. Nothing was applied."""
@@ -173,9 +174,6 @@ class ErrorCode:
     CONFIG_KEY_REUSED: Final = "CONFIG_KEY_REUSED"
     """The idempotency key belongs to an applied write with different SQL or parameters; this
     write was not applied."""
-    CONFIG_KEY_COMMITTED: Final = "CONFIG_KEY_COMMITTED"
-    """A transaction with this idempotency key has already committed, at the log index in the
-    message."""
     CONFIG_TRANSACTION_OVER: Final = "CONFIG_TRANSACTION_OVER"
     """A transaction or one of its streams was used after the commit or rollback."""
     CONFIG_RESTORE: Final = "CONFIG_RESTORE"
@@ -205,6 +203,12 @@ class ErrorCode:
     FORMAT_TOO_OLD: Final = "FORMAT_TOO_OLD"
     """The directory or backup is from version 0.2, or uses a feature version that this release
     no longer supports."""
+    HTTP_BAD_REQUEST: Final = "HTTP_BAD_REQUEST"
+    """The request is malformed (400)."""
+    HTTP_NOT_FOUND: Final = "HTTP_NOT_FOUND"
+    """The request's path is unknown, or names something that does not exist (404)."""
+    HTTP_TOO_LARGE: Final = "HTTP_TOO_LARGE"
+    """The request's body is too large (413)."""
     CORRUPTION_DIRECTORY: Final = "CORRUPTION_DIRECTORY"
     """The directory's identity file or a write in its outbox is damaged, or its files were
     copied or restored without each other."""
@@ -256,21 +260,16 @@ class ErrorCode:
     FORBIDDEN_VERSION: Final = "FORBIDDEN_VERSION"
     """A node does not support the cluster's feature version, so it does not replicate; reads at
     ``none`` and ``session`` still work."""
+    HTTP_UNAUTHORIZED: Final = "HTTP_UNAUTHORIZED"
+    """The credentials are missing or wrong, or the user lacks a permission (401)."""
+    HTTP_FORBIDDEN: Final = "HTTP_FORBIDDEN"
+    """The request's origin or host name is not allowed (403)."""
     CLOSED: Final = "CLOSED"
     """The node was closed."""
-    HTTP_BAD_REQUEST: Final = "HTTP_BAD_REQUEST"
-    """The request is malformed (400), has an unknown path (404), arrived too slowly (408) or is
-    too large (413)."""
-    HTTP_UNAUTHORIZED: Final = "HTTP_UNAUTHORIZED"
-    """The credentials are missing or wrong, or the user lacks a permission (401); or the origin
-    or the host name is not allowed (403)."""
-    HTTP_OVERLOADED: Final = "HTTP_OVERLOADED"
-    """The server has reached a limit (503), or the client has sent too many wrong passwords
-    (429). The request did not run."""
-    FORKED: Final = "FORKED"
-    """The process was forked after ``open``."""
-    NO_EVENT_LOOP: Final = "NO_EVENT_LOOP"
-    """``quorumlite.aio`` was called outside asyncio and trio; nothing was done."""
-    INTERNAL_PANIC: Final = "INTERNAL_PANIC"
-    """A bug in Quorumlite ended the call, or other code in the process closed all file
-    descriptors. A write may have been applied."""
+    SQLITE_FULL: Final = "SQLITE_FULL"
+    """The write was not applied: the disks are full, ``max_database_bytes`` is reached, or a
+    table has no AUTOINCREMENT rowids left. The kind is ``Unavailable`` if this node lacks space
+    to open or for a temporary file, or the leader is waiting for space."""
+    SQLITE_BUSY: Final = "SQLITE_BUSY"
+    """"database is locked": the write lock did not become free in time, and nothing was
+    applied. ``status().write_lock_holder`` names the node that holds it."""

@@ -17,8 +17,8 @@ class Error(standard.Error):
 
     kind: str
     """The category of the error, the same in every language: ``Sql``, ``Constraint``,
-    ``Conflict``, ``Unavailable``, ``Timeout``, ``Busy``, ``Config``, ``Corruption``, ``Closed``,
-    ``Forbidden``."""
+    ``Conflict``, ``AlreadyCommitted``, ``Unavailable``, ``Timeout``, ``Busy``, ``Config``,
+    ``Corruption``, ``Closed``, ``Forbidden``."""
 
     code: str
     """A stable code, such as ``SQLITE_CONSTRAINT_UNIQUE`` or ``NO_LEADER``."""
@@ -60,6 +60,10 @@ class ClosedError(InterfaceError):
 
 class DatabaseError(Error, standard.DatabaseError):
     """An error of the database or its cluster."""
+
+
+class AlreadyCommittedError(DatabaseError):
+    """An earlier attempt with the same idempotency key has committed: treat the call as done."""
 
 
 class OperationalError(DatabaseError, standard.OperationalError):
@@ -120,6 +124,7 @@ _BY_KIND: dict[str, type[Error]] = {
     "Sql": ProgrammingError,
     "Constraint": IntegrityError,
     "Conflict": ConflictError,
+    "AlreadyCommitted": AlreadyCommittedError,
     "Unavailable": UnavailableError,
     "Timeout": TimeoutError,
     "Busy": BusyError,

@@ -497,7 +497,7 @@ class TransactionOptions(TypedDict, total=False):
     """The time limit, counted from the first statement; 60 s by default. Given in seconds."""
     key: str | None
     """An idempotency key, as for a single write. If it has already committed, the first
-    statement or the commit fails with ``CONFIG_KEY_COMMITTED``."""
+    statement or the commit fails with ``ALREADY_COMMITTED``."""
 
 
 _KEYWORDS["Unpack[core.TransactionOptions]"] = """
@@ -513,7 +513,7 @@ _KEYWORDS["Unpack[core.TransactionOptions]"] = """
         total_timeout: The time limit, counted from the first statement; 60 s by default. Given
             in seconds.
         key: An idempotency key, as for a single write. If it has already committed, the first
-            statement or the commit fails with ``CONFIG_KEY_COMMITTED``.
+            statement or the commit fails with ``ALREADY_COMMITTED``.
 """
 
 

@@ -30,7 +30,7 @@ impl ApiError {
 
     /// 404: there is no such path or resource.
     pub fn not_found(message: impl Into<String>) -> ApiError {
-        ApiError::new(StatusCode::NOT_FOUND, ErrorCode::HttpBadRequest, message)
+        ApiError::new(StatusCode::NOT_FOUND, ErrorCode::HttpNotFound, message)
     }
 
     /// 503: nothing was applied, and the client may resend the request.
@@ -44,7 +44,9 @@ impl From<Error> for ApiError {
         let status = match error.kind() {
             _ if error.maybe_applied() => StatusCode::CONFLICT,
             ErrorKind::Sql | ErrorKind::Config | ErrorKind::Forbidden => StatusCode::BAD_REQUEST,
-            ErrorKind::Constraint | ErrorKind::Conflict => StatusCode::CONFLICT,
+            ErrorKind::Constraint | ErrorKind::Conflict | ErrorKind::AlreadyCommitted => {
+                StatusCode::CONFLICT
+            }
             ErrorKind::Busy if !error.retryable() => StatusCode::BAD_REQUEST,
             ErrorKind::Corruption => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::SERVICE_UNAVAILABLE,
@@ -75,5 +77,10 @@ mod tests {
         assert_eq!(status(ErrorCode::Timeout), 503);
         assert_eq!(status(ErrorCode::PeerTimeout), 409);
         assert_eq!(status(ErrorCode::ResultDropped), 409);
+    }
+
+    #[test]
+    fn a_committed_key_does_not_make_a_client_resend() {
+        assert_eq!(ApiError::from(Error::new(ErrorCode::AlreadyCommitted, "")).status, 409);
     }
 }

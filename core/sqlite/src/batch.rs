@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{ConflictCause, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::ffi;
 
@@ -214,11 +214,7 @@ impl Connection {
 fn is_local(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Closed)
         && error.code() != ErrorCode::SQLITE_FULL
-        || matches!(
-            error.code(),
-            ErrorCode::CommitConflict
-                | ErrorCode::SnapshotLost
-                | ErrorCode::DatabaseReplaced
-                | ErrorCode::CorruptionPages
-        )
+        || matches!(error.code(), ErrorCode::DatabaseReplaced | ErrorCode::CorruptionPages)
+        || error.has_cause(ConflictCause::StaleBase)
+        || error.has_cause(ConflictCause::SnapshotLost)
 }

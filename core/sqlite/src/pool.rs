@@ -10,7 +10,7 @@ use foldhash::fast::FixedState;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{ConflictCause, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
@@ -221,12 +221,8 @@ impl Pool {
                         env::block_for(DESCRIPTOR_WAIT);
                     }
                     Err(error)
-                        if matches!(
-                            error.code(),
-                            ErrorCode::DatabaseReplaced
-                                | ErrorCode::SnapshotLost
-                                | ErrorCode::OutOfResources
-                        ) && attempts < MAX_ATTEMPTS
+                        if is_worth_repeating(&error)
+                            && attempts < MAX_ATTEMPTS
                             && env::now() < limits.deadline => {}
                     result => return result,
                 }
@@ -442,4 +438,10 @@ fn busy(code: ErrorCode, limit: usize, advice: &str) -> Error {
         code,
         format!("the call timed out, because this process is at its limit of {limit} {advice}"),
     )
+}
+
+/// Whether a read that has failed with `error` may succeed on another connection.
+fn is_worth_repeating(error: &Error) -> bool {
+    matches!(error.code(), ErrorCode::DatabaseReplaced | ErrorCode::OutOfResources)
+        || error.has_cause(ConflictCause::SnapshotLost)
 }

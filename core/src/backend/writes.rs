@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_cluster::{Caller, RequestId, Write, log_index};
 use quorumlite_sqlite::{Step, first_keyword};
@@ -154,7 +154,7 @@ impl Backend {
         };
         let index = log_index(&outcome);
         match outcome {
-            Err(error) if error.code() == ErrorCode::NotApplied => Ok(None),
+            Err(error) if error.has_cause(ConflictCause::NotApplied) => Ok(None),
             outcome => outcome.map(|_| Some(index)),
         }
     }

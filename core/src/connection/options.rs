@@ -49,7 +49,7 @@ pub struct TransactionOptions {
     /// The time limit, counted from the first statement; 60 s by default.
     pub total_timeout: Duration,
     /// An idempotency key, as for a single write. If it has already committed, the first statement or
-    /// the commit fails with `CONFIG_KEY_COMMITTED`.
+    /// the commit fails with `ALREADY_COMMITTED`.
     ///
     /// So after a `Timeout` or restart, repeat the transaction with the same key: it either commits
     /// now, or that error gives the earlier commit's [index](crate::Error::index).

@@ -6,7 +6,7 @@ use std::time::Instant;
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Error, ErrorCode, Result};
 use quorumlite_base::params;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
@@ -331,7 +331,7 @@ impl State {
     }
 
     /// # Errors
-    /// `COMMIT_CONFLICT` if the transaction has seen a commit that failed.
+    /// `CONFLICT` if the transaction has seen a commit that failed.
     pub(crate) fn roll_back(&mut self) -> Result<()> {
         let result = self.opened().map_or(Ok(()), Connection::roll_back);
         self.end_transaction();
@@ -413,7 +413,7 @@ impl State {
         let has_transaction = self.connection()?.in_transaction();
         match (&result, &mut self.open) {
             (Err(error), Some(_))
-                if !has_transaction || error.code() == ErrorCode::CommitConflict =>
+                if !has_transaction || error.has_cause(ConflictCause::StaleBase) =>
             {
                 self.abort(rolled_back(error))
             }

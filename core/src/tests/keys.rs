@@ -90,10 +90,13 @@ async fn a_key_prevents_repeating_a_committed_transaction() {
     };
     assert_eq!(add().await.unwrap(), 1);
     let again = add().await.unwrap_err();
-    assert_eq!((again.kind(), again.code().as_str()), (ErrorKind::Config, "CONFIG_KEY_COMMITTED"));
+    assert_eq!(
+        (again.kind(), again.code().as_str()),
+        (ErrorKind::AlreadyCommitted, "ALREADY_COMMITTED")
+    );
     assert!(again.index().is_some());
     // It had begun before the first one committed.
-    assert_eq!(late.commit().await.unwrap_err().code().as_str(), "CONFIG_KEY_COMMITTED");
+    assert_eq!(late.commit().await.unwrap_err().code().as_str(), "ALREADY_COMMITTED");
     assert_eq!(sum(&node).await, 1);
     node.close().await.unwrap();
 }

@@ -1,11 +1,12 @@
 //! Commits that reach the leader late, or twice.
 
+use quorumlite_base::error::ConflictCause;
 use quorumlite_cluster::proto::CommitRequest;
 use quorumlite_pages::proto::{Change, State};
 use quorumlite_pages::{ChangeEncoder, Shape};
 
 use super::TEST_TIMEOUT;
-use crate::{Config, ErrorCode, Node};
+use crate::{Config, Node};
 
 fn creation(node: &Node, database: &str) -> CommitRequest {
     let shape = Shape { page_size: 4096, page_count: 1 };
@@ -83,7 +84,7 @@ async fn it_does_not_succeed_either_once_the_log_has_purged_that_base() {
     let term = node.status().unwrap().term;
     let decider = &node.core_for_test().databases.decider;
     let undecided = decider.handle(inherited_in(term - 1)).await.unwrap_err();
-    assert_eq!(undecided.code(), ErrorCode::CommitConflict);
+    assert_eq!(undecided.conflict_cause(), Some(ConflictCause::StaleBase));
     assert!(is_accepted(&node, &inherited_in(term)).await);
     node.close().await.unwrap();
 }

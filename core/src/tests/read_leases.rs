@@ -151,7 +151,7 @@ async fn a_repeated_key_waits_as_long_as_its_first_write() {
         let (first, ()) = tokio::join!(write(leader), async {
             until(async || count_locally(follower, Consistency::None) == Some(1)).await;
             let code = write(follower).await.err().map(|error| error.code().as_str().to_owned());
-            assert_eq!(code.as_deref(), is_transaction.then_some("CONFIG_KEY_COMMITTED"));
+            assert_eq!(code.as_deref(), is_transaction.then_some("ALREADY_COMMITTED"));
             assert_eq!(count_locally(holder, Acknowledged), None);
         });
         first.unwrap();

@@ -4,26 +4,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::error::ConflictCause;
 use quorumlite_base::testing::free_address;
 use quorumlite_consensus::MemberChange;
 
 use super::{TEST_TIMEOUT, at, close, cluster, member};
-use crate::{Config, Consistency, Error, ErrorCode, Node, Statement, TransactionOptions};
+use crate::{Config, Consistency, Error, Node, Statement, TransactionOptions};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_whose_connection_fails_runs_at_most_ten_times() {
     let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
-    for (failures, expected) in [(9, Ok(())), (10, Err("SNAPSHOT_LOST"))] {
+    for (failures, expected) in [(9, Ok(())), (10, Err(Some(ConflictCause::SnapshotLost)))] {
         let attempts = Arc::new(AtomicU32::new(0));
         let counted = attempts.clone();
         let read = node.backend.inspect(move |_, _| {
             if counted.fetch_add(1, Ordering::Relaxed) < failures {
-                return Err(Error::new(ErrorCode::SnapshotLost, "injected by a test"));
+                return Err(Error::conflict(ConflictCause::SnapshotLost, "injected by a test"));
             }
             Ok(())
         });
         let result = read.await;
-        assert_eq!(result.as_ref().copied().map_err(|error| error.code().as_str()), expected);
+        assert_eq!(result.map_err(|error| error.conflict_cause()), expected);
         assert_eq!(attempts.load(Ordering::Relaxed), 10);
     }
     node.close().await.unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorumlite_base::error::ConflictCause;
 use tokio::time::sleep;
 
 use super::{TEST_TIMEOUT, close, cluster};
@@ -31,7 +32,7 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
         );
         drop(paused);
         written.unwrap();
-        assert_eq!(later.map(drop).unwrap_err().code().as_str(), "COMMIT_CONFLICT");
+        assert_eq!(later.map(drop).unwrap_err().conflict_cause(), Some(ConflictCause::StaleBase));
     };
     tokio::join!(first.execute("COMMIT", ()), others).0.unwrap();
     let rows = leader.query("SELECT group_concat(a) FROM t", ()).await.unwrap();

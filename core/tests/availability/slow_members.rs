@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Node, SessionOptions};
+use quorumlite_base::error::WireError;
 use rustix::process::Signal;
 
 use crate::support::freezable_disk::FreezableDisk;
@@ -56,7 +57,8 @@ fn child_node() {
                 runtime.block_on(node.members()).unwrap();
                 return node.status().unwrap().can_stop.to_string();
             }
-            "fail" => return runtime.block_on(fails(&session, &sql)).code().as_str().to_owned(),
+            // The encoded code also tells the cause of a conflict.
+            "fail" => return WireError::from(&runtime.block_on(fails(&session, &sql))).code,
             "execute" => _ = runtime.block_on(node.execute(sql, ())).unwrap(),
             "run" => runtime.block_on(run(&session, &sql)),
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumlite::{Consistency, LockOptions, Node, SessionOptions};
+use quorumlite_base::error::WireError;
 use rustix::process::Signal;
 
 use crate::support::process::{self, Processes};
@@ -231,7 +232,8 @@ fn child_node() {
             "state" => return node.status().unwrap().state.to_owned(),
             "applied" => return node.status().unwrap().applied_index.to_string(),
             "read" => return runtime.block_on(text(&session, &sql)),
-            "fail" => return runtime.block_on(fails(&session, &sql)).code().as_str().to_owned(),
+            // The encoded code also tells the cause of a conflict.
+            "fail" => return WireError::from(&runtime.block_on(fails(&session, &sql))).code,
             "run" => runtime.block_on(run(&session, &sql)),
             "wait" => task = Some(runtime.block_on(spawn_waiter(&node, &sql))),
             "large" => {

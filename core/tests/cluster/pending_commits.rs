@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorumlite::pages::SQLITE_IOERR_COMMIT_UNKNOWN;
 use quorumlite::{Config, Consistency, Node};
+use quorumlite_base::error::ConflictCause;
 use rusqlite::Connection;
 use tokio::task::spawn_blocking;
 
@@ -32,7 +33,10 @@ async fn insert_after_a_commit_that_a_failover_loses(begin: Option<&str>) {
             run(&second, begin).await;
             if second.in_transaction() {
                 // It has run on the pending row, so its transaction cannot go on.
-                assert_eq!(fails(&second, sql).await.code().as_str(), "COMMIT_CONFLICT");
+                assert_eq!(
+                    fails(&second, sql).await.conflict_cause(),
+                    Some(ConflictCause::StaleBase)
+                );
                 _ = second.execute("ROLLBACK", ()).await;
             }
             run(&second, sql).await;
@@ -44,7 +48,8 @@ async fn insert_after_a_commit_that_a_failover_loses(begin: Option<&str>) {
             cluster.heal();
         };
         let (_, error, _) = tokio::join!(biased; failover, fails(&first, "COMMIT"), insert);
-        assert_eq!(error.code().as_str(), "COMMIT_CONFLICT");
+        assert_eq!(error.code().as_str(), "CONFLICT");
+        assert_eq!(error.conflict_cause(), Some(ConflictCause::StaleBase));
     }
     assert_eq!(number(&second, "SELECT sum(v = 'second') FROM t").await, 1);
     cluster.close().await;

@@ -349,10 +349,7 @@ async fn a_batch_of_any_size_is_atomic_and_applied_once() {
         let results = write(rows).await.unwrap();
         assert!(results.iter().map(|result| result.last_insert_rowid).eq(1..=rows));
         let e = write(rows).await.unwrap_err();
-        assert_eq!(
-            (e.code().as_str(), e.index()),
-            ("CONFIG_KEY_COMMITTED", Some(results[0].index))
-        );
+        assert_eq!((e.code().as_str(), e.index()), ("ALREADY_COMMITTED", Some(results[0].index)));
         assert_intact(&session, rows).await;
     }
 }

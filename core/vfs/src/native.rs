@@ -116,7 +116,7 @@ impl Native {
     /// Waits for the outcome of the pending commits that the transaction has read.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if one has failed.
+    /// `CONFLICT` if one has failed.
     pub fn settle(&mut self) -> Result<()> {
         self.connection().settle()
     }

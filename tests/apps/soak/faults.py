@@ -221,7 +221,7 @@ def flipped_bit(run, victim):
     """Flips a bit of one value in the database file, and reads that row until it is repaired."""
     # docs/runbooks/damaged-replica.md
     run.allow([victim], "", ["SQLITE_IOERR_DATA", "CORRUPTION_PAGES"])
-    run.allow([victim], "django", ["SQLITE_IOERR"])  # A driver's form of SNAPSHOT_LOST.
+    run.allow([victim], "django", ["SQLITE_IOERR"])  # The transaction has lost its snapshot.
     number = random.randint(1, run.deployment.rows)
     reference, path = f"old-{number:09}", victim.directory / DATABASE
 

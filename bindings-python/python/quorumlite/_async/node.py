@@ -258,8 +258,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
             ConflictError: The last attempt also conflicted. Nothing was applied.
             TimeoutError: The deadline passed. The error code says whether the commit may still be
                 applied.
-            ConfigError: A transaction with this ``key`` has already committed
-                (``CONFIG_KEY_COMMITTED``).
+            AlreadyCommittedError: A transaction with this ``key`` has already committed.
 
         Examples:
             >>> async def withdraw(tx):

@@ -252,8 +252,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
             ConflictError: The last attempt also conflicted. Nothing was applied.
             TimeoutError: The deadline passed. The error code says whether the commit may still be
                 applied.
-            ConfigError: A transaction with this ``key`` has already committed
-                (``CONFIG_KEY_COMMITTED``).
+            AlreadyCommittedError: A transaction with this ``key`` has already committed.
 
         Examples:
             >>> def withdraw(tx):

@@ -13,16 +13,13 @@ public enum ErrorCode {
     public static let `sqlParameters` = "SQL_PARAMETERS"
     /// A TEXT value in the result is not UTF-8.
     public static let `sqlInvalidUtf8` = "SQL_INVALID_UTF8"
-    /// The write was not applied: the disks are full, `max_database_bytes` is reached, or a
-    /// table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
-    /// space to open or for a temporary file, or the leader is waiting for space.
-    public static let `sqliteFull` = "SQLITE_FULL"
+    /// The transaction could not continue or commit, and nothing was applied. A concurrent
+    /// write changed a result that it had read; it lost the write lock or its snapshot in a
+    /// failover or a repair; it built on a commit that then failed; or the process that owned
+    /// the node stopped.
+    public static let `conflict` = "CONFLICT"
     /// Two data directories with one `node_id` are joining at the same time.
     public static let `memberReplaced` = "MEMBER_REPLACED"
-    /// A concurrent write changed a result that the transaction had read, its node lost the
-    /// write lock while unreachable, or the process that owned the node stopped; nothing was
-    /// applied.
-    public static let `conflict` = "CONFLICT"
     /// A feed consumer is not the active one or was inactive for a while, or a transaction
     /// acknowledged a position twice.
     public static let `conflictFeed` = "CONFLICT_FEED"
@@ -31,18 +28,13 @@ public enum ErrorCode {
     public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
     /// A write in the outbox reached the log before the previous one had an outcome.
     public static let `outboxOrder` = "OUTBOX_ORDER"
-    /// A transaction lost the write lock in a failover, or built on a commit that then failed.
-    /// Nothing was applied.
-    public static let `commitConflict` = "COMMIT_CONFLICT"
-    /// The connection was lost during a write, which was not applied and never will be.
-    public static let `notApplied` = "NOT_APPLIED"
-    /// A transaction could not continue to read after its file was repaired or its commit
-    /// failed.
-    public static let `snapshotLost` = "SNAPSHOT_LOST"
     /// The database was deleted, renamed or replaced after this connection had opened it.
     public static let `databaseReplaced` = "DATABASE_REPLACED"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
+    /// A transaction with this idempotency key has already committed, at the log index in the
+    /// message. This attempt changed nothing.
+    public static let `alreadyCommitted` = "ALREADY_COMMITTED"
     /// No leader was elected before the deadline; a majority of the voters must be running and
     /// connected.
     public static let `noLeader` = "NO_LEADER"
@@ -101,6 +93,16 @@ public enum ErrorCode {
     public static let `outOfResources` = "OUT_OF_RESOURCES"
     /// A node failed unexpectedly, or could not start.
     public static let `internal` = "INTERNAL"
+    /// The server has reached a limit (503), or the client has sent too many wrong passwords
+    /// (429). The request did not run.
+    public static let `httpOverloaded` = "HTTP_OVERLOADED"
+    /// The process was forked after `open`.
+    public static let `forked` = "FORKED"
+    /// `quorumlite.aio` was called outside asyncio and trio; nothing was done.
+    public static let `noEventLoop` = "NO_EVENT_LOOP"
+    /// A bug in Quorumlite ended the call, or other code in the process closed all file
+    /// descriptors. A write may have been applied.
+    public static let `internalPanic` = "INTERNAL_PANIC"
     /// A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
     /// effect.
     public static let `timeout` = "TIMEOUT"
@@ -116,6 +118,8 @@ public enum ErrorCode {
     /// The write was applied once, but its returned rows were too large to keep; this affects
     /// retried and queued writes, and many large results at once.
     public static let `resultDropped` = "RESULT_DROPPED"
+    /// The request's body arrived too slowly (408).
+    public static let `httpTimeout` = "HTTP_TIMEOUT"
     /// A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing
     /// was written.
     public static let `busyResultTooLarge` = "BUSY_RESULT_TOO_LARGE"
@@ -127,9 +131,6 @@ public enum ErrorCode {
     /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
     /// its `idle_timeout` (5 minutes), and lost its snapshot.
     public static let `busyTransactionTime` = "BUSY_TRANSACTION_TIME"
-    /// "database is locked": the write lock did not become free in time, and nothing was
-    /// applied. `status().write_lock_holder` names the node that holds it.
-    public static let `sqliteBusy` = "SQLITE_BUSY"
     /// A transaction lost the write lock: it exceeded its `total_timeout`, or its
     /// `idle_timeout` while others waited. Nothing was applied.
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
@@ -167,9 +168,6 @@ public enum ErrorCode {
     /// The idempotency key belongs to an applied write with different SQL or parameters; this
     /// write was not applied.
     public static let `configKeyReused` = "CONFIG_KEY_REUSED"
-    /// A transaction with this idempotency key has already committed, at the log index in the
-    /// message.
-    public static let `configKeyCommitted` = "CONFIG_KEY_COMMITTED"
     /// A transaction or one of its streams was used after the commit or rollback.
     public static let `configTransactionOver` = "CONFIG_TRANSACTION_OVER"
     /// The store has no backup, none for that index or time, or backups of several clusters or
@@ -199,6 +197,12 @@ public enum ErrorCode {
     /// The directory or backup is from version 0.2, or uses a feature version that this release
     /// no longer supports.
     public static let `formatTooOld` = "FORMAT_TOO_OLD"
+    /// The request is malformed (400).
+    public static let `httpBadRequest` = "HTTP_BAD_REQUEST"
+    /// The request's path is unknown, or names something that does not exist (404).
+    public static let `httpNotFound` = "HTTP_NOT_FOUND"
+    /// The request's body is too large (413).
+    public static let `httpTooLarge` = "HTTP_TOO_LARGE"
     /// The directory's identity file or a write in its outbox is damaged, or its files were
     /// copied or restored without each other.
     public static let `corruptionDirectory` = "CORRUPTION_DIRECTORY"
@@ -249,22 +253,17 @@ public enum ErrorCode {
     /// A node does not support the cluster's feature version, so it does not replicate; reads
     /// at `none` and `session` still work.
     public static let `forbiddenVersion` = "FORBIDDEN_VERSION"
+    /// The credentials are missing or wrong, or the user lacks a permission (401).
+    public static let `httpUnauthorized` = "HTTP_UNAUTHORIZED"
+    /// The request's origin or host name is not allowed (403).
+    public static let `httpForbidden` = "HTTP_FORBIDDEN"
     /// The node was closed.
     public static let `closed` = "CLOSED"
-    /// The request is malformed (400), has an unknown path (404), arrived too slowly (408) or
-    /// is too large (413).
-    public static let `httpBadRequest` = "HTTP_BAD_REQUEST"
-    /// The credentials are missing or wrong, or the user lacks a permission (401); or the
-    /// origin or the host name is not allowed (403).
-    public static let `httpUnauthorized` = "HTTP_UNAUTHORIZED"
-    /// The server has reached a limit (503), or the client has sent too many wrong passwords
-    /// (429). The request did not run.
-    public static let `httpOverloaded` = "HTTP_OVERLOADED"
-    /// The process was forked after `open`.
-    public static let `forked` = "FORKED"
-    /// `quorumlite.aio` was called outside asyncio and trio; nothing was done.
-    public static let `noEventLoop` = "NO_EVENT_LOOP"
-    /// A bug in Quorumlite ended the call, or other code in the process closed all file
-    /// descriptors. A write may have been applied.
-    public static let `internalPanic` = "INTERNAL_PANIC"
+    /// The write was not applied: the disks are full, `max_database_bytes` is reached, or a
+    /// table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
+    /// space to open or for a temporary file, or the leader is waiting for space.
+    public static let `sqliteFull` = "SQLITE_FULL"
+    /// "database is locked": the write lock did not become free in time, and nothing was
+    /// applied. `status().write_lock_holder` names the node that holds it.
+    public static let `sqliteBusy` = "SQLITE_BUSY"
 }

@@ -206,8 +206,7 @@ public final class Node: Sendable {
     ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
     ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
     ///     applied.
-    ///   - `config` if a transaction with this `key` has already committed
-    ///     (`CONFIG_KEY_COMMITTED`).
+    ///   - `alreadyCommitted` if a transaction with this `key` has already committed.
     func transaction<T: Sendable>(
         options: TransactionOptions,
         isolation: isolated (any Actor)? = #isolation,

@@ -9,6 +9,8 @@ public enum QuorumliteError: Error, Sendable, Hashable {
     case constraint(Details)
     /// A concurrent write conflicted: retry the transaction.
     case conflict(Details)
+    /// An earlier attempt with the same idempotency key has committed: treat the call as done.
+    case alreadyCommitted(Details)
     /// There is no leader or no quorum now, or this node has stopped: retry later.
     case unavailable(Details)
     /// The deadline passed. The code says whether the write may still be applied.
@@ -62,6 +64,7 @@ extension QuorumliteError {
         case .sql(let d): ("Sql", d)
         case .constraint(let d): ("Constraint", d)
         case .conflict(let d): ("Conflict", d)
+        case .alreadyCommitted(let d): ("AlreadyCommitted", d)
         case .unavailable(let d): ("Unavailable", d)
         case .timeout(let d): ("Timeout", d)
         case .busy(let d): ("Busy", d)
@@ -86,6 +89,7 @@ extension QuorumliteError {
             case .Sql(let info): .sql(Details(info))
             case .Constraint(let info): .constraint(Details(info))
             case .Conflict(let info): .conflict(Details(info))
+            case .AlreadyCommitted(let info): .alreadyCommitted(Details(info))
             case .Unavailable(let info): .unavailable(Details(info))
             case .Timeout(let info): .timeout(Details(info))
             case .Busy(let info): .busy(Details(info))

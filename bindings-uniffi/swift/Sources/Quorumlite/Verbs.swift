@@ -200,13 +200,12 @@ extension Node {
     /// - Parameter totalTimeout: The time limit, counted from the first statement; 60 s by
     ///   default. Given in seconds.
     /// - Parameter key: An idempotency key, as for a single write. If it has already committed,
-    ///   the first statement or the commit fails with `CONFIG_KEY_COMMITTED`.
+    ///   the first statement or the commit fails with `ALREADY_COMMITTED`.
     /// - Throws: `QuorumliteError`:
     ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
     ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
     ///     applied.
-    ///   - `config` if a transaction with this `key` has already committed
-    ///     (`CONFIG_KEY_COMMITTED`).
+    ///   - `alreadyCommitted` if a transaction with this `key` has already committed.
     public func transaction<T: Sendable>(retries: UInt32? = nil, readOnly: Bool = false, mode: TransactionMode? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, _ body: (Transaction) async throws -> T) async throws -> T {
         try await transaction(options: TransactionOptions(retries: retries, readOnly: readOnly, mode: mode?.native, timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, key: key), isolation: isolation, body)
     }
@@ -237,13 +236,12 @@ extension Node {
     /// - Parameter totalTimeout: The time limit, counted from the first statement; 60 s by
     ///   default. Given in seconds.
     /// - Parameter key: An idempotency key, as for a single write. If it has already committed,
-    ///   the first statement or the commit fails with `CONFIG_KEY_COMMITTED`.
+    ///   the first statement or the commit fails with `ALREADY_COMMITTED`.
     /// - Throws: `QuorumliteError`:
     ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
     ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
     ///     applied.
-    ///   - `config` if a transaction with this `key` has already committed
-    ///     (`CONFIG_KEY_COMMITTED`).
+    ///   - `alreadyCommitted` if a transaction with this `key` has already committed.
     public func transaction<T: Sendable>(retries: UInt32? = nil, readOnly: Bool = false, consistency: Consistency, mode: TransactionMode? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, _ body: (Transaction) async throws -> T) async throws -> T {
         try await transaction(options: TransactionOptions(retries: retries, readOnly: readOnly, consistency: consistency.native, mode: mode?.native, timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, key: key), isolation: isolation, body)
     }

@@ -39,7 +39,7 @@ final class ExactlyOnceTests: NodeTestCase {
             try await node.transaction(key: "k") { tx in _ = try await tx.execute(insert, [1]) }
             XCTFail("it has committed before")
         } catch let error as QuorumliteError {
-            XCTAssertEqual(error.code, "CONFIG_KEY_COMMITTED")
+            XCTAssertEqual(error.code, "ALREADY_COMMITTED")
         }
         let rows = try await node.query("SELECT * FROM t")
         XCTAssertEqual(rows.count, 1)

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorumlite_base::env::{self, InjectedBug, TaskGroup};
-use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, Result};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change, Commit, Condition};
 use quorumlite_system::Fence;
 use quorumlite_system::proto::{Receipt, Receipts};
@@ -79,7 +79,7 @@ impl Databases {
     /// Queues a commit of the holder of `ticket`, who may then release the lock.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if the change does not continue the pending commits; `SQLITE_FULL`.
+    /// `CONFLICT` if the change does not continue the pending commits; `SQLITE_FULL`.
     pub(super) fn submit(
         self: &Arc<Self>,
         ticket: &Ticket,
@@ -467,7 +467,7 @@ impl Databases {
 
 fn is_conflict(response: &CommitResponse) -> bool {
     let refusal = response.refusal.clone().map(Error::from);
-    refusal.is_some_and(|error| error.code() == ErrorCode::CommitConflict)
+    refusal.is_some_and(|error| error.has_cause(ConflictCause::StaleBase))
 }
 
 /// How long a caller with that `timeout` waits for `commit`.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::{self, InjectedBug, blocking};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Error, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_changes::TableMap;
 use quorumlite_pages::proto::{Change, Condition, State};
@@ -112,7 +112,7 @@ impl Decider {
                     let index = self.confirm(term).await?;
                     // A conflict has no cause that the caller could read.
                     let is_complete =
-                        refusal.code() == ErrorCode::CommitConflict || refusal.index().is_some();
+                        refusal.has_cause(ConflictCause::StaleBase) || refusal.index().is_some();
                     let refusal = if is_complete { refusal } else { refusal.with_index(index) };
                     Ok(CommitResponse { index, refusal: Some((&refusal).into()) })
                 }
@@ -296,7 +296,7 @@ impl Decider {
     /// Whether the entry of `base` is the one that the leader of `term` has appended, and no later copy.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if the log no longer shows it. That is no refusal, because the next leader's may.
+    /// `CONFLICT` if the log no longer shows it. That is no refusal, because the next leader's may.
     fn was_appended_in(&self, base: State, term: u64) -> Result<bool> {
         self.replica.consensus.is_from_term(base.index, term).ok_or_else(conflict)
     }
@@ -305,7 +305,7 @@ impl Decider {
     /// creation would bring back a database that was dropped after the log index `after`.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if the log no longer shows it. That is no refusal, because the next leader's may.
+    /// `CONFLICT` if the log no longer shows it. That is no refusal, because the next leader's may.
     async fn has_existed(&self, database: &str, after: u64) -> Result<bool> {
         let consensus = self.replica.consensus.clone();
         let database = database.to_owned();
@@ -393,5 +393,5 @@ fn follow(base: State, database: &str, changes: &[Change]) -> Option<State> {
 pub(super) fn conflict() -> Error {
     let message = "the transaction was not committed, because it has lost the write lock or a commit \
                    before it has failed: run it again";
-    Error::new(ErrorCode::CommitConflict, message)
+    Error::conflict(ConflictCause::StaleBase, message)
 }

@@ -5,7 +5,7 @@
 //! a writer sees their pages, and a result that depends on them waits for their outcome.
 //!
 //! The next leader may lack them. That is safe, because every commit names the version on which it has built,
-//! and a leader refuses a version that is not the last in its log. The transactions get `COMMIT_CONFLICT`.
+//! and a leader refuses a version that is not the last in its log. The transactions get `CONFLICT`.
 //!
 //! That refusal must be final, although the last holder may send its commits again. So a commit also names their
 //! term, and a delayed copy of it cannot succeed on the entry of a later leader.

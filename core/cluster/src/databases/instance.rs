@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, Result};
 use quorumlite_pages::proto::Supervise;
 use quorumlite_system::Fence;
 
@@ -71,8 +71,7 @@ fn has_fence(runners: &[Supervise], fence: Fence) -> bool {
 
 /// Whether a commit has failed with `error` through no fault of its own, rather than been refused.
 fn is_lost(error: &Error) -> bool {
-    match error.code() {
-        ErrorCode::InstanceReplaced | ErrorCode::NodeStopped | ErrorCode::CommitConflict => true,
-        _ => error.effect() == Effect::Unknown,
-    }
+    matches!(error.code(), ErrorCode::InstanceReplaced | ErrorCode::NodeStopped)
+        || error.has_cause(ConflictCause::StaleBase)
+        || error.effect() == Effect::Unknown
 }

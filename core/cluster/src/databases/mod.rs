@@ -237,7 +237,7 @@ impl Databases {
     /// `acknowledged` then includes that transaction.
     ///
     /// # Errors
-    /// `CONFIG_KEY_COMMITTED` or `CONFIG_KEY_REUSED`, with the log index; `TIMEOUT_MAYBE_APPLIED`.
+    /// `ALREADY_COMMITTED` or `CONFIG_KEY_REUSED`, with the log index; `TIMEOUT_MAYBE_APPLIED`.
     pub async fn check_key(&self, database: &str, key: Key, deadline: Instant) -> Result<()> {
         let token = self.replica.identity.token();
         let key = token.map_or(key, |it| Key { name: scoped_id(it.device_id, &key.name), ..key });

@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, blocking};
-use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::{Change, Commit, Grant, Resume};
 
@@ -139,7 +139,7 @@ impl Databases {
                 Err(error) if is_own && is_refusal(&error, &chain.commit) => refusal = Some(error),
                 // The earlier owner's copy may have arrived first.
                 Err(error)
-                    if error.code() == ErrorCode::CommitConflict && env::now() < deadline => {}
+                    if error.has_cause(ConflictCause::StaleBase) && env::now() < deadline => {}
                 Err(error) if is_own => return Err(error),
                 Err(error) if error.index().is_some() => refusal = Some(conflict()),
                 Err(error) => return Err(conflict().with_advice(error.message())),
@@ -232,9 +232,10 @@ impl Databases {
 fn is_refusal(error: &Error, commit: &Commit) -> bool {
     // The cause of a conflict can then be a repeated request ID, or a missing chunk.
     let has_other_cause = |change: &Change| change.state.is_none() || change.chunks > 0;
-    match error.code() {
-        ErrorCode::CommitConflict => commit.change.as_ref().is_some_and(has_other_cause),
-        _ => error.index().is_some(),
+    if error.has_cause(ConflictCause::StaleBase) {
+        commit.change.as_ref().is_some_and(has_other_cause)
+    } else {
+        error.index().is_some()
     }
 }
 

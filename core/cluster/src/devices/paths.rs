@@ -25,8 +25,11 @@ pub(crate) fn hide_paths(method: u32, answer: Result<Bytes>) -> Result<Bytes> {
 
 pub(crate) fn without_paths(error: Error) -> Error {
     // These quote only the device's own SQL, and the database that it can read.
-    let is_about_sql = error.kind() == ErrorKind::Constraint
-        || matches!(error.code(), ErrorCode::SQLITE_ERROR | ErrorCode::Conflict);
+    let is_about_sql = match error.code() {
+        ErrorCode::SQLITE_ERROR => true,
+        ErrorCode::Conflict => error.conflict_cause().is_none(),
+        _ => error.kind() == ErrorKind::Constraint,
+    };
     if is_about_sql || !has_absolute_path(error.message()) {
         return error;
     }

@@ -138,7 +138,7 @@ impl Executor {
                 ErrorKind::Busy => !is_first || has_key,
                 // Little time is left for a commit. Without it, a sender of several copies reports an unknown outcome.
                 ErrorKind::Timeout => has_key || is_copy,
-                kind => kind == ErrorKind::Config,
+                kind => matches!(kind, ErrorKind::Config | ErrorKind::AlreadyCommitted),
             };
             if must_record {
                 let receipts = rest.iter().map(|write| write.receipt.clone()).collect();

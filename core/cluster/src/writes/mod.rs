@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
@@ -166,7 +166,7 @@ impl Writes {
     /// Returns the outcome of the write or transaction `id`. If it has none, it will never commit.
     ///
     /// # Errors
-    /// Its own; `Conflict` (`NOT_APPLIED`) if it had no outcome; otherwise as [`Writes::execute`].
+    /// Its own; a conflict (`NotApplied`) if it had no outcome; otherwise as [`Writes::execute`].
     pub async fn resolve(&self, id: ExternalId, deadline: Instant) -> CommandResult {
         let caller = Caller { id: Some(ExternalId { resent: true, ..id }), fence: None };
         self.command(not_applied(), caller, deadline).await
@@ -289,5 +289,5 @@ impl Writes {
 pub(crate) fn not_applied() -> Action {
     let message =
         "the write was not applied before its connection was lost, and never will be: run it again";
-    Action::Refuse((&Error::new(ErrorCode::NotApplied, message)).into())
+    Action::Refuse((&Error::conflict(ConflictCause::NotApplied, message)).into())
 }

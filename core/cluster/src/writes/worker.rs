@@ -18,7 +18,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::simulation::{self, Stage};
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_sqlite::{Connection, Request};
 use quorumlite_system::proto::Receipts;
@@ -274,8 +274,9 @@ fn ending_of(error: Error) -> Ending {
         _ if error.effect() == Effect::Unknown => Ending::Fails(error),
         // The decider has refused a condition or a receipt. The next lookup finds the latter.
         _ if error.index().is_some() => Ending::Rejects(error),
-        (ErrorCode::CommitConflict | ErrorCode::SnapshotLost | ErrorCode::DatabaseReplaced, _)
-        | (_, ErrorKind::Busy) => Ending::Retry(error),
+        _ if error.has_cause(ConflictCause::StaleBase) => Ending::Retry(error),
+        _ if error.has_cause(ConflictCause::SnapshotLost) => Ending::Retry(error),
+        (ErrorCode::DatabaseReplaced, _) | (_, ErrorKind::Busy) => Ending::Retry(error),
         // A write that deletes data may fit without the others.
         (ErrorCode::SQLITE_FULL, ErrorKind::Sql) => Ending::Blames(error),
         (_, ErrorKind::Constraint) => Ending::Rejects(error),

@@ -62,7 +62,7 @@ impl BrowserPolicy {
             "requests from {} are not allowed: add that origin to http_origins",
             origin.unwrap_or("another web site")
         );
-        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpUnauthorized, message))
+        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpForbidden, message))
     }
 
     fn is_own(&self, origin: &str, headers: &HeaderMap) -> bool {
@@ -90,7 +90,7 @@ impl BrowserPolicy {
             return Ok(());
         }
         let message = format!("the host name {name:?} is not allowed: add it to http_hosts");
-        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpUnauthorized, message))
+        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpForbidden, message))
     }
 
     /// The CORS headers for the response, if the request's origin is listed.

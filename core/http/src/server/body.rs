@@ -40,7 +40,7 @@ impl Budget {
     pub async fn read(&self, body: Body, limit: usize) -> Result<(Vec<u8>, Reservation), ApiError> {
         let too_large = || {
             let message = format!("the request body exceeds {limit} bytes: send less at once");
-            ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::HttpBadRequest, message)
+            ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::HttpTooLarge, message)
         };
         if body.size_hint().lower() > limit as u64 {
             return Err(too_large());
@@ -111,7 +111,7 @@ impl Reader {
                 self.allowance = self.allowance.saturating_sub(started.elapsed());
                 next.map_err(|_| {
                     let message = "the request body arrived too slowly";
-                    ApiError::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::HttpBadRequest, message)
+                    ApiError::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::HttpTimeout, message)
                 })?
             }
         };

@@ -87,6 +87,7 @@ async fn a_loopback_server_accepts_only_addresses_and_known_names() {
         let origin = format!("http://{host}");
         let reply = write(&server, &[("host", host), ("origin", origin.as_str())]).await;
         assert!(reply.status == 403 && reply.text().contains("http_hosts"), "{host}");
+        assert_eq!(reply.header("x-quorumlite-code"), Some("HTTP_FORBIDDEN"));
     }
     server.close().await;
 }

@@ -19,7 +19,9 @@ async fn files_are_compressed_cached_and_restricted_by_a_policy() {
     assert_eq!(cached.status, 304);
 
     assert!(server.get("/console/licenses.txt").await.text().contains("preact"));
-    assert_eq!(server.get("/console/missing.js").await.status, 404);
+    let missing = server.get("/console/missing.js").await;
+    assert_eq!(missing.status, 404);
+    assert_eq!(missing.header("x-quorumlite-code"), Some("HTTP_NOT_FOUND"));
     server.close().await;
 }
 

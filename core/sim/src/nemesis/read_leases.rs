@@ -139,7 +139,7 @@ fn repeat_with_key(holder: usize, writer: usize) {
             match transaction.execute(counter::INCREMENT, ()).await {
                 Ok(result) => _ = seen.send(workloads::numbers(result.rows())[0]),
                 Err(error) => {
-                    return (error.code() == ErrorCode::ConfigKeyCommitted).then_some(None);
+                    return (error.code() == ErrorCode::AlreadyCommitted).then_some(None);
                 }
             }
             // Only the first attempt commits, so that the key belongs to the value that it has seen.

@@ -1,10 +1,10 @@
 //! On a healthy cluster every IMMEDIATE transaction gets the write lock and commits. A holder that
 //! is unreachable loses the lock within 3 s, and a write that runs away loses it at its timeout (`docs/transactions.md`).
 
-use quorumlite::ErrorCode;
 use std::thread::scope;
 use std::time::Duration;
 
+use quorumlite::simulation::ConflictCause;
 use tokio::time::sleep;
 
 use super::liveness::{self, BOUND};
@@ -85,8 +85,8 @@ fn check_commits_on(machine: usize) {
     // That workload makes commits fail on purpose, and so those of the lock's next holders.
     let may_conflict =
         world().plan.workloads.contains(&Workload::Unique) && !world().is_quiescing();
-    if let Some(error) =
-        result.err().filter(|error| !may_conflict || error.code() != ErrorCode::CommitConflict)
+    if let Err(error) = result
+        && !(may_conflict && error.has_cause(ConflictCause::StaleBase))
     {
         broken!("a transaction on {} fails with {}: {error}", name(machine), error.code())
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite::pages::Options;
-use quorumlite::{Cancel, Consistency, Error, ErrorCode, Result, simulation};
+use quorumlite::simulation::ConflictCause;
+use quorumlite::{Cancel, Consistency, Error, Result, simulation};
 use quorumlite_cluster::{ClusterCore, ExternalId, transaction_receipt};
 use quorumlite_pages::MAIN;
 use quorumlite_sqlite::{Connection, Limits};
@@ -52,7 +53,7 @@ pub async fn commit(
 /// Whether the commit `id` has succeeded. If not, it never will.
 pub async fn resolve(client: &Client, id: ExternalId) -> Result<bool> {
     match core(client)?.writes.resolve(id, deadline()).await {
-        Err(error) if error.code() == ErrorCode::NotApplied => Ok(false),
+        Err(error) if error.has_cause(ConflictCause::NotApplied) => Ok(false),
         outcome => outcome.map(|_| true),
     }
 }

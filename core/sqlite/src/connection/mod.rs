@@ -267,7 +267,7 @@ impl Connection {
     /// Ends the transaction and the cursors, if there are any.
     ///
     /// # Errors
-    /// `COMMIT_CONFLICT` if the transaction has seen a commit that failed. It has ended anyway.
+    /// `CONFLICT` if the transaction has seen a commit that failed. It has ended anyway.
     pub fn roll_back(&mut self) -> Result<()> {
         self.cursors.clear();
         if !self.in_transaction() {

@@ -54,8 +54,8 @@ impl Node {
     /// Like [`Node::transaction`], with options.
     ///
     /// # Errors
-    /// As [`Node::transaction`], and `Config` (`CONFIG_KEY_COMMITTED`) if a transaction with the
-    /// same idempotency key has already committed.
+    /// As [`Node::transaction`], and `AlreadyCommitted` if a transaction with the same idempotency
+    /// key has already committed.
     pub async fn transaction_with<T, F, Fut>(
         &self,
         options: TransactionOptions,

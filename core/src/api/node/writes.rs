@@ -85,7 +85,7 @@ impl Node {
     ///
     /// A batch may have any size. Beyond 16 MiB or 100,000 statements it runs as a transaction that
     /// holds the write lock, and has no default time limit. Repeating such a batch with its
-    /// idempotency key fails with `CONFIG_KEY_COMMITTED` instead of returning the first results.
+    /// idempotency key fails with `ALREADY_COMMITTED` instead of returning the first results.
     ///
     /// ```
     /// # use quorumlite::*;

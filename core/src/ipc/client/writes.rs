@@ -36,7 +36,7 @@ impl RemoteNode {
         self.dialer().claims.track(&action, delivery.send_one(Call::Command(command))).await
     }
 
-    /// The outcome of a commit that a lost owner may have received. Fails with `NOT_APPLIED` if it has
+    /// The outcome of a commit that a lost owner may have received. Fails with `CONFLICT` if it has
     /// none. If no owner answers in time, the error's effect is unknown.
     pub(crate) async fn resolve(&self, request: &RequestId, deadline: Instant) -> CommandResult {
         Delivery { node: self, deadline, in_doubt: true }

@@ -226,5 +226,5 @@ fn committed(index: u64) -> Error {
         "the transaction with this idempotency key has already committed, at log index {index}: \
          this attempt changed nothing"
     );
-    Error::new(ErrorCode::ConfigKeyCommitted, message).with_index(index)
+    Error::new(ErrorCode::AlreadyCommitted, message).with_index(index)
 }

@@ -53,7 +53,7 @@ fn a_transaction_whose_key_has_committed_is_not_applied_again() {
     let mut r = Replica::new();
     let key = Key::of_transaction("k").unwrap();
     let mut commit = || r.write(Receipt { key: key.to_bytes(), ..r.receipt() });
-    assert_eq!([code(commit()), code(commit())], ["ok", "CONFIG_KEY_COMMITTED"]);
+    assert_eq!([code(commit()), code(commit())], ["ok", "ALREADY_COMMITTED"]);
     assert_eq!(r.database.used_key(r.name, &key, 1).unwrap().unwrap().index(), Some(1));
     assert_eq!(code(r.write(keyed(&r, "k", "INSERT"))), "CONFIG_KEY_REUSED");
 }

@@ -1,6 +1,6 @@
 //! Request IDs: a retry gets the first result, and never runs.
 
-use quorumlite_base::error::{Error, ErrorCode};
+use quorumlite_base::error::{ConflictCause, Error, ErrorCode};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
 
@@ -78,12 +78,13 @@ fn the_least_recently_used_client_is_evicted() {
 fn a_refusal_settles_only_a_request_without_an_outcome() {
     let mut r = Replica::new();
     r.write(request(1, 1, 0)).unwrap();
-    let action = Some(Action::Refuse((&Error::new(ErrorCode::NotApplied, "")).into()));
-    for (sequence, outcome) in [(1, "ok"), (2, "NOT_APPLIED")] {
+    let action = Some(Action::Refuse((&Error::conflict(ConflictCause::NotApplied, "")).into()));
+    for (sequence, outcome) in [(1, "ok"), (2, "CONFLICT")] {
         let receipt = request(1, sequence, 0);
         let refusal = Command { id: receipt.id, action: action.clone(), ..Command::default() };
         assert_eq!([code(r.command_with(refusal)), code(r.write(receipt))], [outcome; 2]);
     }
+    assert!(r.write(request(1, 2, 0)).unwrap_err().has_cause(ConflictCause::NotApplied));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Effect, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Effect, ErrorCode, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Change, Commit, Condition, Empty, Reply, Resume, State};
 use quorumlite_pages::{ChangeEncoder, Pages, Shape};
@@ -215,7 +215,7 @@ impl Connection {
         let commit = Commit { keeps_lock: true, continues: true, ..self.confirmation() };
         if let Err(error) = self.call(Call::Commit(commit)) {
             _ = self.end_write();
-            let may_retry = is_node_gone(&error) || error.code() == ErrorCode::CommitConflict;
+            let may_retry = is_node_gone(&error) || error.has_cause(ConflictCause::StaleBase);
             return if may_retry { Ok(Err(Refusal::Stale)) } else { Err(error) };
         }
         self.snapshot.is_settled = true;

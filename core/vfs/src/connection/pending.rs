@@ -5,7 +5,7 @@
 //! taken the lock early, but only reads, waits before it sees such a page.
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Error, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Commit, Empty, Resume};
 
@@ -65,5 +65,5 @@ fn ran_after_failed_commit(cause: &Error) -> Error {
          errors may be wrong: run it again. That commit failed with: {}",
         cause.message()
     );
-    Error::new(ErrorCode::CommitConflict, message)
+    Error::conflict(ConflictCause::StaleBase, message)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Error, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::{Pages, Shape, SharedMemory};
 
@@ -250,5 +250,8 @@ impl Connection {
 }
 
 fn snapshot_lost() -> Error {
-    Error::new(ErrorCode::SnapshotLost, "the transaction has lost its snapshot: run it again")
+    Error::conflict(
+        ConflictCause::SnapshotLost,
+        "the transaction has lost its snapshot: run it again",
+    )
 }

@@ -170,6 +170,7 @@ impl Run {
 fn is_fatal(step: SentStatement, error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Sql | ErrorKind::Constraint | ErrorKind::Forbidden | ErrorKind::Config => false,
+        ErrorKind::AlreadyCommitted => false,
         ErrorKind::Busy => error.retryable(),
         ErrorKind::Timeout => step.may_write() && error.code() != ErrorCode::ResultDropped,
         _ => true,

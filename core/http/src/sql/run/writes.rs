@@ -96,6 +96,6 @@ fn statements(steps: &[(SentStatement, Statement)]) -> Vec<Statement> {
 
 /// Whether a command was certainly not applied, because of its own content.
 fn is_rejection(error: &Error) -> bool {
-    let was_applied = error.code() == ErrorCode::ConfigKeyCommitted;
+    let was_applied = error.code() == ErrorCode::AlreadyCommitted;
     !(was_applied || error.maybe_applied() || is_fatal(SentStatement::WRITES, error))
 }

@@ -17,19 +17,14 @@ public object ErrorCode {
     /** A TEXT value in the result is not UTF-8. */
     public const val SQL_INVALID_UTF8: String = "SQL_INVALID_UTF8"
     /**
-     * The write was not applied: the disks are full, `max_database_bytes` is reached, or a
-     * table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
-     * space to open or for a temporary file, or the leader is waiting for space.
-     */
-    public const val SQLITE_FULL: String = "SQLITE_FULL"
-    /** Two data directories with one `node_id` are joining at the same time. */
-    public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
-    /**
-     * A concurrent write changed a result that the transaction had read, its node lost the
-     * write lock while unreachable, or the process that owned the node stopped; nothing was
-     * applied.
+     * The transaction could not continue or commit, and nothing was applied. A concurrent write
+     * changed a result that it had read; it lost the write lock or its snapshot in a failover
+     * or a repair; it built on a commit that then failed; or the process that owned the node
+     * stopped.
      */
     public const val CONFLICT: String = "CONFLICT"
+    /** Two data directories with one `node_id` are joining at the same time. */
+    public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
     /**
      * A feed consumer is not the active one or was inactive for a while, or a transaction
      * acknowledged a position twice.
@@ -42,22 +37,15 @@ public object ErrorCode {
     public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
     /** A write in the outbox reached the log before the previous one had an outcome. */
     public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
-    /**
-     * A transaction lost the write lock in a failover, or built on a commit that then failed.
-     * Nothing was applied.
-     */
-    public const val COMMIT_CONFLICT: String = "COMMIT_CONFLICT"
-    /** The connection was lost during a write, which was not applied and never will be. */
-    public const val NOT_APPLIED: String = "NOT_APPLIED"
-    /**
-     * A transaction could not continue to read after its file was repaired or its commit
-     * failed.
-     */
-    public const val SNAPSHOT_LOST: String = "SNAPSHOT_LOST"
     /** The database was deleted, renamed or replaced after this connection had opened it. */
     public const val DATABASE_REPLACED: String = "DATABASE_REPLACED"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
+    /**
+     * A transaction with this idempotency key has already committed, at the log index in the
+     * message. This attempt changed nothing.
+     */
+    public const val ALREADY_COMMITTED: String = "ALREADY_COMMITTED"
     /**
      * No leader was elected before the deadline; a majority of the voters must be running and
      * connected.
@@ -139,6 +127,20 @@ public object ErrorCode {
     /** A node failed unexpectedly, or could not start. */
     public const val INTERNAL: String = "INTERNAL"
     /**
+     * The server has reached a limit (503), or the client has sent too many wrong passwords
+     * (429). The request did not run.
+     */
+    public const val HTTP_OVERLOADED: String = "HTTP_OVERLOADED"
+    /** The process was forked after `open`. */
+    public const val FORKED: String = "FORKED"
+    /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
+    public const val NO_EVENT_LOOP: String = "NO_EVENT_LOOP"
+    /**
+     * A bug in Quorumlite ended the call, or other code in the process closed all file
+     * descriptors. A write may have been applied.
+     */
+    public const val INTERNAL_PANIC: String = "INTERNAL_PANIC"
+    /**
      * A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
      * effect.
      */
@@ -159,6 +161,8 @@ public object ErrorCode {
      * retried and queued writes, and many large results at once.
      */
     public const val RESULT_DROPPED: String = "RESULT_DROPPED"
+    /** The request's body arrived too slowly (408). */
+    public const val HTTP_TIMEOUT: String = "HTTP_TIMEOUT"
     /**
      * A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing was
      * written.
@@ -176,11 +180,6 @@ public object ErrorCode {
      * its `idle_timeout` (5 minutes), and lost its snapshot.
      */
     public const val BUSY_TRANSACTION_TIME: String = "BUSY_TRANSACTION_TIME"
-    /**
-     * "database is locked": the write lock did not become free in time, and nothing was
-     * applied. `status().write_lock_holder` names the node that holds it.
-     */
-    public const val SQLITE_BUSY: String = "SQLITE_BUSY"
     /**
      * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
      * while others waited. Nothing was applied.
@@ -234,11 +233,6 @@ public object ErrorCode {
      * write was not applied.
      */
     public const val CONFIG_KEY_REUSED: String = "CONFIG_KEY_REUSED"
-    /**
-     * A transaction with this idempotency key has already committed, at the log index in the
-     * message.
-     */
-    public const val CONFIG_KEY_COMMITTED: String = "CONFIG_KEY_COMMITTED"
     /** A transaction or one of its streams was used after the commit or rollback. */
     public const val CONFIG_TRANSACTION_OVER: String = "CONFIG_TRANSACTION_OVER"
     /**
@@ -284,6 +278,12 @@ public object ErrorCode {
      * no longer supports.
      */
     public const val FORMAT_TOO_OLD: String = "FORMAT_TOO_OLD"
+    /** The request is malformed (400). */
+    public const val HTTP_BAD_REQUEST: String = "HTTP_BAD_REQUEST"
+    /** The request's path is unknown, or names something that does not exist (404). */
+    public const val HTTP_NOT_FOUND: String = "HTTP_NOT_FOUND"
+    /** The request's body is too large (413). */
+    public const val HTTP_TOO_LARGE: String = "HTTP_TOO_LARGE"
     /**
      * The directory's identity file or a write in its outbox is damaged, or its files were
      * copied or restored without each other.
@@ -356,30 +356,21 @@ public object ErrorCode {
      * `none` and `session` still work.
      */
     public const val FORBIDDEN_VERSION: String = "FORBIDDEN_VERSION"
+    /** The credentials are missing or wrong, or the user lacks a permission (401). */
+    public const val HTTP_UNAUTHORIZED: String = "HTTP_UNAUTHORIZED"
+    /** The request's origin or host name is not allowed (403). */
+    public const val HTTP_FORBIDDEN: String = "HTTP_FORBIDDEN"
     /** The node was closed. */
     public const val CLOSED: String = "CLOSED"
     /**
-     * The request is malformed (400), has an unknown path (404), arrived too slowly (408) or is
-     * too large (413).
+     * The write was not applied: the disks are full, `max_database_bytes` is reached, or a
+     * table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
+     * space to open or for a temporary file, or the leader is waiting for space.
      */
-    public const val HTTP_BAD_REQUEST: String = "HTTP_BAD_REQUEST"
+    public const val SQLITE_FULL: String = "SQLITE_FULL"
     /**
-     * The credentials are missing or wrong, or the user lacks a permission (401); or the origin
-     * or the host name is not allowed (403).
+     * "database is locked": the write lock did not become free in time, and nothing was
+     * applied. `status().write_lock_holder` names the node that holds it.
      */
-    public const val HTTP_UNAUTHORIZED: String = "HTTP_UNAUTHORIZED"
-    /**
-     * The server has reached a limit (503), or the client has sent too many wrong passwords
-     * (429). The request did not run.
-     */
-    public const val HTTP_OVERLOADED: String = "HTTP_OVERLOADED"
-    /** The process was forked after `open`. */
-    public const val FORKED: String = "FORKED"
-    /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
-    public const val NO_EVENT_LOOP: String = "NO_EVENT_LOOP"
-    /**
-     * A bug in Quorumlite ended the call, or other code in the process closed all file
-     * descriptors. A write may have been applied.
-     */
-    public const val INTERNAL_PANIC: String = "INTERNAL_PANIC"
+    public const val SQLITE_BUSY: String = "SQLITE_BUSY"
 }

@@ -186,8 +186,7 @@ public class Node internal constructor(
      * @throws QuorumliteException.Conflict if the last attempt also conflicted. Nothing was applied.
      * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the commit may still
      *   be applied.
-     * @throws QuorumliteException.Config if a transaction with this `key` has already committed
-     *   (`CONFIG_KEY_COMMITTED`).
+     * @throws QuorumliteException.AlreadyCommitted if a transaction with this `key` has already committed.
      */
     internal override suspend fun <T> transaction(options: TransactionOptions, work: suspend (Transaction) -> T): T =
         runTransaction(mapErrors { open().attempts(options) }, work)

@@ -160,6 +160,7 @@ private fun mapError(e: NativeException): QuorumliteException =
         is NativeException.Sql -> make(e.info, QuorumliteException::Sql)
         is NativeException.Constraint -> make(e.info, QuorumliteException::Constraint)
         is NativeException.Conflict -> make(e.info, QuorumliteException::Conflict)
+        is NativeException.AlreadyCommitted -> make(e.info, QuorumliteException::AlreadyCommitted)
         is NativeException.Unavailable -> make(e.info, QuorumliteException::Unavailable)
         is NativeException.Timeout -> make(e.info, QuorumliteException::Timeout)
         is NativeException.Busy -> make(e.info, QuorumliteException::Busy)

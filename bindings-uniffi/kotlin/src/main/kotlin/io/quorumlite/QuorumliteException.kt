@@ -32,6 +32,7 @@ public sealed class QuorumliteException(
                 is Sql -> ::Sql
                 is Constraint -> ::Constraint
                 is Conflict -> ::Conflict
+                is AlreadyCommitted -> ::AlreadyCommitted
                 is Unavailable -> ::Unavailable
                 is Timeout -> ::Timeout
                 is Busy -> ::Busy
@@ -56,6 +57,10 @@ public sealed class QuorumliteException(
 
     /** A concurrent write conflicted: retry the transaction. */
     public class Conflict internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
+        QuorumliteException(m, c, r, l, s)
+
+    /** An earlier attempt with the same idempotency key has committed: treat the call as done. */
+    public class AlreadyCommitted internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
     /** There is no leader or no quorum now, or this node has stopped: retry later. */

@@ -227,12 +227,11 @@ public abstract class Verbs internal constructor() {
      * @param timeout The deadline of each call.
      * @param idleTimeout The longest pause between statements before the transaction can lose its snapshot or the write lock; 5 s by default.
      * @param totalTimeout The time limit, counted from the first statement; 60 s by default.
-     * @param key An idempotency key, as for a single write. If it has already committed, the first statement or the commit fails with `CONFIG_KEY_COMMITTED`.
+     * @param key An idempotency key, as for a single write. If it has already committed, the first statement or the commit fails with `ALREADY_COMMITTED`.
      * @throws QuorumliteException.Conflict if the last attempt also conflicted. Nothing was applied.
      * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the commit may still
      *   be applied.
-     * @throws QuorumliteException.Config if a transaction with this `key` has already committed
-     *   (`CONFIG_KEY_COMMITTED`).
+     * @throws QuorumliteException.AlreadyCommitted if a transaction with this `key` has already committed.
      */
     public suspend fun <T> transaction(retries: Int? = null, readOnly: Boolean = false, consistency: Consistency? = null, mode: TransactionMode? = null, timeout: Duration? = null, idleTimeout: Duration? = null, totalTimeout: Duration? = null, key: String? = null, work: suspend (Transaction) -> T): T =
         transaction(transactionOptions(retries = retries, readOnly = readOnly, consistency = consistency, mode = mode, timeout = timeout, idleTimeout = idleTimeout, totalTimeout = totalTimeout, key = key), work)

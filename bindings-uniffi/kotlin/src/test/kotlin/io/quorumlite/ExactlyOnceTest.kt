@@ -37,10 +37,10 @@ internal class ExactlyOnceTest {
             node.execute("CREATE TABLE t(v)")
             node.transaction(key = "k") { it.execute(insert, 1) }
             val again =
-                thrown<QuorumliteException.Config> {
+                thrown<QuorumliteException.AlreadyCommitted> {
                     node.transaction(key = "k") { it.execute(insert, 1) }
                 }
-            assertEquals("CONFIG_KEY_COMMITTED", again.code)
+            assertEquals("ALREADY_COMMITTED", again.code)
             assertEquals(1, rows(node))
         }
     }

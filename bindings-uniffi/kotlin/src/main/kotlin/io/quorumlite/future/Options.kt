@@ -155,7 +155,7 @@ public class TransactionOptions private constructor(
 
     /**
      * Sets `key`: An idempotency key, as for a single write. If it has already committed, the
-     * first statement or the commit fails with `CONFIG_KEY_COMMITTED`.
+     * first statement or the commit fails with `ALREADY_COMMITTED`.
      */
     public fun key(key: String): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)

@@ -49,12 +49,24 @@ const NAMES: [&str; 28] = [
     "SQLITE_WARNING SQLITE_WARNING_AUTOINDEX",
 ];
 
-pub(crate) fn name(code: i32) -> Option<&'static str> {
-    let row = NAMES.get(((code & 0xff) as usize).checked_sub(1)?)?;
-    row.split(' ').nth(usize::try_from(code >> 8).ok()?).filter(|name| *name != "-")
+const UNUSED: &str = "-";
+
+/// The low byte of `code` is the primary code, and the rest counts its extended codes.
+pub(super) fn name(code: i32) -> Option<&'static str> {
+    let primary = (code & 0xff) as usize;
+    let extension = usize::try_from(code >> 8).ok()?;
+    let row = NAMES.get(primary.checked_sub(1)?)?;
+    row.split(' ').nth(extension).filter(|name| *name != UNUSED)
 }
 
-pub(crate) fn number(name: &str) -> Option<i32> {
-    let extension = |row: &str| row.split(' ').position(|it| it == name && it != "-");
-    (1..).zip(NAMES).find_map(|(primary, row)| Some(primary | (extension(row)? as i32) << 8))
+pub(super) fn number(name: &str) -> Option<i32> {
+    if name == UNUSED {
+        return None;
+    }
+    for (primary, row) in (1..).zip(NAMES) {
+        if let Some(extension) = row.split(' ').position(|listed| listed == name) {
+            return Some(primary | (extension as i32) << 8);
+        }
+    }
+    None
 }

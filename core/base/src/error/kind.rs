@@ -1,6 +1,6 @@
 //! [`ErrorKind`]: the few reactions that an error can call for.
 
-/// What the caller should do about an [`Error`](crate::error::Error).
+/// What the caller should do about an [`Error`](super::Error).
 ///
 /// The kinds are few on purpose and the set is the same in every language binding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -10,8 +10,11 @@ pub enum ErrorKind {
     Sql,
     /// A UNIQUE, NOT NULL, CHECK, FOREIGN KEY or similar constraint refused the write.
     Constraint,
-    /// A concurrent write conflicted with the transaction: run it again.
+    /// Something else has changed the data or taken a lock: run the transaction again, if the
+    /// error is retryable.
     Conflict,
+    /// An earlier attempt with the same idempotency key has committed: treat the call as done.
+    AlreadyCommitted,
     /// There is no leader or no quorum now, or this node has stopped: retry later.
     Unavailable,
     /// The deadline passed. The code says whether the write may still be applied.
@@ -32,6 +35,7 @@ enum_names!(ErrorKind {
     Sql = "Sql",
     Constraint = "Constraint",
     Conflict = "Conflict",
+    AlreadyCommitted = "AlreadyCommitted",
     Unavailable = "Unavailable",
     Timeout = "Timeout",
     Busy = "Busy",
