@@ -50,8 +50,8 @@ impl Cancel {
         Cancel::default()
     }
 
-    /// Creates a token that calls `should_continue` about 20 times a second on the thread running the read,
-    /// and cancels when it returns false. For languages that must poll for signals.
+    /// Creates a token that calls `should_continue` about 20 times a second on the thread running
+    /// the read, and cancels when it returns false. For languages that must poll for signals.
     pub fn with_check(should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Cancel(Arc::new(Inner { check: Some(Box::new(should_continue)), ..Default::default() }))
     }
@@ -136,7 +136,9 @@ impl Cancel {
         if self.0.check.as_ref().is_some_and(|should_continue| !should_continue()) {
             self.cancel();
         }
-        self.0.parents.iter().for_each(Cancel::run_check);
+        for parent in &self.0.parents {
+            parent.run_check();
+        }
     }
 
     /// Calls `listener` on cancellation (immediately if already cancelled) until the guard is

@@ -37,8 +37,9 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
     tokio::time::sleep_until(deadline.into())
 }
 
-/// A delay between half of `at_most` and `at_most` that ends on a whole wall-clock second, or on a multiple
-/// of `at_most` if that is shorter. Periodic timers then fire together and wake the machine only once.
+/// A delay between half of `at_most` and `at_most` that ends on a whole wall-clock second, or on a
+/// multiple of `at_most` if that is shorter. Periodic timers then fire together and wake the
+/// machine only once.
 pub fn coalesced_delay(at_most: Duration) -> Duration {
     coalesced_delay_at(
         wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(),

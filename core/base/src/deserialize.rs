@@ -27,7 +27,8 @@ impl<'a> Row<'a> {
     /// from the name of a variant. A `&str` borrows from the row.
     ///
     /// # Errors
-    /// `Sql` (`SQLITE_MISMATCH`) if a column is missing, or its value does not fit. The message names it.
+    /// `Sql` (`SQLITE_MISMATCH`) if a column is missing, or its value does not fit. The message
+    /// names it.
     pub fn deserialize<T: Deserialize<'a>>(self) -> Result<T> {
         T::deserialize(Columns { row: self, next: 0 }).map_err(|reason| {
             let message =
@@ -68,7 +69,11 @@ impl<'a> Columns<'a> {
 /// Methods that convert the only column.
 macro_rules! from_only_column {
     ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
-        fn $method<V: Visitor<'a>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value, Invalid> {
+        fn $method<V: Visitor<'a>>(
+            self,
+            $($argument: $type,)*
+            visitor: V,
+        ) -> Result<V::Value, Invalid> {
             self.expect(1)?.read(|cell| cell.$method($($argument,)* visitor))
         }
     )*};
@@ -118,11 +123,14 @@ impl<'a> Deserializer<'a> for Columns<'a> {
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
-        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf() deserialize_option()
+        deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf()
+        deserialize_option()
         deserialize_enum(name: &'static str, variants: &'static [&'static str])
     }
 
-    forward_to_deserialize_any! { <V: Visitor<'a>> unit unit_struct map struct identifier ignored_any }
+    forward_to_deserialize_any! {
+        <V: Visitor<'a>> unit unit_struct map struct identifier ignored_any
+    }
 }
 
 impl<'a> de::MapAccess<'a> for Columns<'a> {
@@ -148,9 +156,10 @@ impl<'a> de::SeqAccess<'a> for Columns<'a> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Invalid> {
-        (self.next < self.row.values.len())
-            .then(|| self.read(|cell| seed.deserialize(cell)))
-            .transpose()
+        if self.next >= self.row.values.len() {
+            return Ok(None);
+        }
+        self.read(|cell| seed.deserialize(cell)).map(Some)
     }
 }
 
@@ -217,7 +226,7 @@ impl<'a> Deserializer<'a> for Cell<'a> {
     }
 
     forward_to_deserialize_any! {
-        <V: Visitor<'a>> i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf
-        unit unit_struct tuple_struct map struct identifier ignored_any
+        <V: Visitor<'a>> i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes
+        byte_buf unit unit_struct tuple_struct map struct identifier ignored_any
     }
 }

@@ -41,8 +41,8 @@ pub enum EventKind {
     BackupMade,
     /// Uploading a backup or the log failed and will be retried.
     BackupFailed,
-    /// This node is short of space, its replica is damaged, a member is slow, or the voters' options
-    /// differ.
+    /// This node is short of space, its replica is damaged, a member is slow, or the voters'
+    /// options differ.
     Alarm,
     /// The cause of an earlier alarm is gone.
     AlarmCleared,

@@ -1,4 +1,5 @@
-//! What every Quorumlite crate uses: errors, values, status, metrics and access to the operating system.
+//! What every Quorumlite crate uses: errors, values, status, metrics and access to the operating
+//! system.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 

@@ -1,7 +1,9 @@
-//! [`start_logging`]: forwards log records to the language bindings. Rust programs use a `tracing` subscriber.
+//! [`start_logging`]: forwards log records to the language bindings. Rust programs use a `tracing`
+//! subscriber.
 //!
-//! One thread delivers records from a bounded queue, so logging never blocks. The queue is only locked under
-//! a fork guard, so a forked child finds it unlocked and can start its own delivery thread.
+//! One thread delivers records from a bounded queue, so logging never blocks. The queue is only
+//! locked under a fork guard, so a forked child finds it unlocked and can start its own delivery
+//! thread.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -110,13 +112,14 @@ pub fn start_logging(
 /// Makes [`Hook`] the process's subscriber, once.
 fn install() -> Result<()> {
     static INSTALLED: OnceLock<bool> = OnceLock::new();
-    if *fork::once(&INSTALLED, || set_global_default(Hook).is_ok()) {
-        Ok(())
-    } else {
-        Err(Error::invalid(
-            "this process already has a subscriber for the Rust crate tracing, which receives these logs",
-        ))
+    let is_installed = *fork::once(&INSTALLED, || set_global_default(Hook).is_ok());
+    if !is_installed {
+        return Err(Error::invalid(
+            "this process already has a subscriber for the Rust crate tracing, which receives \
+             these logs",
+        ));
     }
+    Ok(())
 }
 
 impl Queue {
@@ -130,7 +133,8 @@ impl Queue {
     fn begin(&mut self) -> u64 {
         let me = std::process::id();
         if std::mem::replace(&mut self.process, me) != me {
-            (self.records, self.lost) = Default::default();
+            self.records = VecDeque::new();
+            self.lost = 0;
         }
         self.generation += 1;
         if let Some(before) = self.reader.take() {
@@ -152,8 +156,10 @@ impl Queue {
 
     /// Drains the queue, or returns `None` if a newer thread has taken over.
     fn take(&mut self, generation: u64) -> Option<Vec<LogRecord>> {
-        let mut records: Vec<_> =
-            (self.generation == generation).then(|| self.records.drain(..))?.collect();
+        if self.generation != generation {
+            return None;
+        }
+        let mut records: Vec<_> = self.records.drain(..).collect();
         let lost = std::mem::take(&mut self.lost);
         if lost > 0 {
             records.push(LogRecord {
@@ -217,9 +223,14 @@ impl Context {
 
     /// The context of `parent`, or of the current span.
     fn inherited(parent: Option<&Id>, is_contextual: bool) -> Context {
-        let current = || entered(|entered| entered.last().map(Context::of)).flatten();
-        let parent = parent.map(Context::of);
-        parent.or_else(|| is_contextual.then(current).flatten()).unwrap_or_default()
+        if let Some(parent) = parent {
+            return Context::of(parent);
+        }
+        if !is_contextual {
+            return Context::default();
+        }
+        let current = entered(|spans| spans.last().map(Context::of));
+        current.flatten().unwrap_or_default()
     }
 
     fn id(self) -> Id {

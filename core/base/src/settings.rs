@@ -39,7 +39,8 @@ impl ConnectionSetting {
 /// The lower of each setting's two bits, which says that it is set. The higher one is its value.
 const IS_SET: u16 = 0b01_01_01_01_01_01;
 
-/// For each [`ConnectionSetting`]: on, off, or (by default) unset, which means the default of the handle.
+/// For each [`ConnectionSetting`]: on, off, or (by default) unset, which means the default of the
+/// handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionSettings(u16);
 

@@ -22,8 +22,10 @@ impl Params {
     #[doc(hidden)]
     pub fn size(&self) -> usize {
         match self {
-            Params::Positional(v) => v.iter().map(Value::size).sum(),
-            Params::Named(v) => v.iter().map(|(n, v)| n.len() + 6 + v.size()).sum(),
+            Params::Positional(values) => values.iter().map(Value::size).sum(),
+            Params::Named(pairs) => {
+                pairs.iter().map(|(name, value)| name.len() + 6 + value.size()).sum()
+            }
         }
     }
 
@@ -78,7 +80,9 @@ macro_rules! params {
 #[macro_export]
 macro_rules! named_params {
     ($($name:literal : $value:expr),* $(,)?) => {
-        $crate::statement::Params::Named(vec![$(($name.to_string(), $crate::value::Value::from($value))),*])
+        $crate::statement::Params::Named(vec![
+            $(($name.to_string(), $crate::value::Value::from($value))),*
+        ])
     };
 }
 
@@ -165,8 +169,8 @@ impl Rows {
         Rows { columns, declared_types, rows }
     }
 
-    /// Each column's type as declared in CREATE TABLE. `None` for expressions and untyped columns, and when
-    /// unknown: for rows not read from a database.
+    /// Each column's type as declared in CREATE TABLE. `None` for expressions and untyped columns,
+    /// and when unknown: for rows not read from a database.
     pub fn declared_types(&self) -> impl Iterator<Item = Option<&str>> {
         let mut types = self.declared_types.0.split_terminator('\0');
         self.columns().iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))
@@ -227,7 +231,8 @@ impl PartialEq for Rows {
 pub struct DeclaredTypes(pub String);
 
 impl DeclaredTypes {
-    /// Types can be arbitrary text and do not count towards result limits, so those beyond this size are omitted.
+    /// Types can be arbitrary text and do not count towards result limits, so those beyond this
+    /// size are omitted.
     const MAX_BYTES: usize = 16 << 10;
 
     /// Adds the type of `column`. Columns must be added in order.
@@ -256,7 +261,8 @@ pub struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// The value of the first column called `name`. Falls back to an ASCII case-insensitive match, as in SQLite.
+    /// The value of the first column called `name`. Falls back to an ASCII case-insensitive match,
+    /// as in SQLite.
     pub fn get(&self, name: &str) -> Option<&'a Value> {
         let exact = self.columns.iter().position(|c| c == name);
         let same = || self.columns.iter().position(|c| c.eq_ignore_ascii_case(name));

@@ -44,8 +44,8 @@ pub struct Status {
     pub waiting_entries: u64,
     /// The address at which other nodes reach this one, or `None` for a standalone node.
     pub address: Option<String>,
-    /// The log index at which the last scrub that found no damage began, or 0 if there was none since
-    /// the node opened. See `Config::check_interval`.
+    /// The log index at which the last scrub that found no damage began, or 0 if there was none
+    /// since the node opened. See `Config::check_interval`.
     pub checked_index: u64,
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or missing
     /// TLS.
@@ -76,8 +76,9 @@ pub struct Status {
     pub voters: Option<u32>,
     /// All members, as of the last poll a few seconds ago. `Node::members` polls them now.
     pub members: Vec<Member>,
-    /// The node that holds the write lock of a database, or `None` if this node knows of none. Only that
-    /// node and the leader know, and the leader names another node for a second after its last write.
+    /// The node that holds the write lock of a database, or `None` if this node knows of none. Only
+    /// that node and the leader know, and the leader names another node for a second after its last
+    /// write.
     pub write_lock_holder: Option<String>,
     /// How long the oldest transaction on this node has held a write lock, in microseconds.
     pub write_lock_held_us: Option<u64>,
@@ -94,8 +95,8 @@ pub struct Status {
     /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
     /// names any other member to which that applies.
     pub space_warning: Option<String>,
-    /// The damage to one of this node's databases or to its system database, until that is repaired.
-    /// `None` if all are sound.
+    /// The damage to one of this node's databases or to its system database, until that is
+    /// repaired. `None` if all are sound.
     pub damage: Option<String>,
     /// Whether the node is suspended. See `Node::suspend`.
     pub suspended: bool,
@@ -136,11 +137,11 @@ pub struct Status {
     pub database_warning: Option<String>,
     /// Why this node's last commit failed, if it did.
     pub commit_error: Option<String>,
-    /// Why a database cannot be used on this node until you act, and what to do. `quorumlite health`
-    /// fails while this is set.
+    /// Why a database cannot be used on this node until you act, and what to do. `quorumlite
+    /// health` fails while this is set.
     pub database_error: Option<String>,
-    /// The paths of up to 100 files that this node has set aside, because they were not the cluster's
-    /// databases. They stay until you delete them.
+    /// The paths of up to 100 files that this node has set aside, because they were not the
+    /// cluster's databases. They stay until you delete them.
     pub kept_files: Vec<String>,
     /// The names of up to 100 SQLite files that match a `--database` on this machine, but are not
     /// replicated because no command has opened them for writing.
@@ -223,8 +224,8 @@ pub struct Member {
     /// network loses large packets, it is behind the others, or one of its client processes is
     /// suspended. `None` if it has no such problem or did not respond.
     pub problem: Option<String>,
-    /// `active` if `quorumlite run` runs the application on the member, and `standby` if it waits to
-    /// do so. `None` if the member has no supervising `run`, or did not respond.
+    /// `active` if `quorumlite run` runs the application on the member, and `standby` if it waits
+    /// to do so. `None` if the member has no supervising `run`, or did not respond.
     pub application: Option<String>,
     /// Whether the member holds a read lease, as of its last response. Its reads at `acknowledged`
     /// then use no network, and writes wait until it has applied them.

@@ -26,7 +26,8 @@ pub struct VoterPolicy {
 }
 
 impl VoterPolicy {
-    /// A policy that keeps `voters` voters, replaces one after 30 seconds, and never removes members.
+    /// A policy that keeps `voters` voters, replaces one after 30 seconds, and never removes
+    /// members.
     pub fn new(voters: u32) -> Self {
         VoterPolicy { voters, replace_after: Duration::from_secs(30), remove_after: None }
     }

@@ -56,17 +56,18 @@ impl UnlinkedListener {
 }
 
 impl Acceptor {
-    /// Clients can connect to `name` in `dir` from now on. If the socket `is_permanent`, so can those
-    /// in another network namespace, which cannot send a wake-up.
+    /// Clients can connect to `name` in `dir` from now on. If the socket `is_permanent`, so can
+    /// those in another network namespace, which cannot send a wake-up.
     pub fn bind(dir: &Path, name: &'static str, is_permanent: bool) -> Acceptor {
         _ = remove_stale(dir, name);
-        let unlinked = is_permanent.then(|| UnlinkedListener::bind(dir, name)).flatten();
+        let unlinked = if is_permanent { UnlinkedListener::bind(dir, name) } else { None };
         let wake_socket = if is_permanent && unlinked.is_none() {
             Err(io::ErrorKind::Unsupported.into())
         } else {
             WakeSocket::bind(dir, name)
         };
-        let (dir, id) = (dir.to_owned(), FileId::of_target(dir).ok());
+        let id = FileId::of_target(dir).ok();
+        let dir = dir.to_owned();
         let mut acceptor = Acceptor { dir, id, name, wake_socket, listener: None, unlinked };
         if acceptor.wake_socket.is_err() {
             acceptor.listen();
@@ -118,10 +119,12 @@ impl Acceptor {
 
     /// Returns `None` at once if nothing listens.
     async fn next_connection(&self) -> Option<io::Result<Stream>> {
+        let on_file = async { Some(self.listener.as_ref()?.accept().await) };
+        let on_unlinked = async { Some(self.unlinked.as_ref()?.listener.accept().await) };
         tokio::select! {
             biased;
-            Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => Some(accepted),
-            Some(accepted) = async { Some(self.unlinked.as_ref()?.listener.accept().await) } => Some(accepted),
+            Some(accepted) = on_file => Some(accepted),
+            Some(accepted) = on_unlinked => Some(accepted),
             else => None,
         }
     }
@@ -132,10 +135,11 @@ impl Acceptor {
         if env::now() < not_before {
             env::sleep_until(not_before).await;
         }
+        let name_requested = async { Some(self.unlinked.as_ref()?.socket.name_requested().await) };
         tokio::select! {
             biased;
             woken = socket.woken() => Some(woken),
-            Some(woken) = async { Some(self.unlinked.as_ref()?.socket.name_requested().await) } => Some(woken),
+            Some(woken) = name_requested => Some(woken),
         }
     }
 

@@ -1,4 +1,5 @@
-//! Unix domain sockets: a [`Listener`] in a directory, and a [`WakeSocket`] with an abstract address.
+//! Unix domain sockets: a [`Listener`] in a directory, and a [`WakeSocket`] with an abstract
+//! address.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -115,8 +116,8 @@ fn connect_to<T>(path: &Path, wrap: fn(Socket) -> io::Result<T>) -> io::Result<T
     wrap(socket)
 }
 
-/// A path to a file in a directory that is short enough for a socket address. Valid while this value and the
-/// directory's [`Folder`] are alive.
+/// A path to a file in a directory that is short enough for a socket address. Valid while this
+/// value and the directory's [`Folder`] are alive.
 struct SocketPath {
     path: PathBuf,
     /// The temporary directory that holds the symbolic link, if one was needed.
@@ -156,7 +157,8 @@ impl Drop for SocketPath {
     }
 }
 
-/// Lets other processes wake the one that has a directory open. Unauthenticated, and carries no data.
+/// Lets other processes wake the one that has a directory open. Unauthenticated, and carries no
+/// data.
 ///
 /// It uses a Linux abstract address (<https://man7.org/linux/man-pages/man7/unix.7.html>), which is
 /// released however the process exits.
@@ -164,7 +166,8 @@ pub struct WakeSocket(CloseOnFork<UnixDatagram>);
 
 impl WakeSocket {
     /// # Errors
-    /// `Unsupported` on other systems; `AddrInUse` if the address for `name` in `dir` is already bound.
+    /// `Unsupported` on other systems; `AddrInUse` if the address for `name` in `dir` is already
+    /// bound.
     pub fn bind(dir: &Path, name: &str) -> io::Result<WakeSocket> {
         let address = WakeSocket::address(dir, name)?;
         let _no_fork = ForkGuard::new();
@@ -180,8 +183,8 @@ impl WakeSocket {
         self.0.recv(&mut [0]).await.map(drop)
     }
 
-    /// Asks for the socket `name` in `dir`, unless it can be reached without a file. Returns whether a
-    /// listener is known to exist.
+    /// Asks for the socket `name` in `dir`, unless it can be reached without a file. Returns
+    /// whether a listener is known to exist.
     pub fn wake(dir: &Path, name: &str) -> bool {
         if unlinked_socket::find(dir, name).is_some() || unlinked_socket::request_name(dir, name) {
             return true;

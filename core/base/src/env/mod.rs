@@ -1,5 +1,6 @@
-//! All sources of nondeterminism: clocks, randomness, tasks, threads and sockets. `clippy.toml` forbids their
-//! direct use elsewhere, so this module lists what the simulator must control to replay a seed.
+//! All sources of nondeterminism: clocks, randomness, tasks, threads and sockets. `clippy.toml`
+//! forbids their direct use elsewhere, so this module lists what the simulator must control to
+//! replay a seed.
 //!
 //! In production each function is an inlined call to tokio or the OS. The simulator (`core/sim`)
 //! replaces the network through [`simulation`]. It intercepts clocks, randomness and threads at the

@@ -1,4 +1,5 @@
-//! Replaces `unlinked_socket.rs` on systems other than Linux, which cannot connect to a removed file.
+//! Replaces `unlinked_socket.rs` on systems other than Linux, which cannot connect to a removed
+//! file.
 
 use std::io;
 use std::path::Path;

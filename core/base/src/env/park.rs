@@ -21,7 +21,8 @@ pub enum ParkError {
     TimedOut,
 }
 
-/// Blocks on `future` until `deadline`, or until the thread is unparked and `should_stop` returns true.
+/// Blocks on `future` until `deadline`, or until the thread is unparked and `should_stop` returns
+/// true.
 pub fn park_until<T>(
     future: impl Future<Output = T>,
     deadline: Option<Instant>,

@@ -23,11 +23,11 @@ use crate::host::fork::CloseOnFork;
 use crate::host::fork::ForkGuard;
 use crate::sync::{Condvar, Mutex};
 
-/// Blocking threads that are started up front and never exit, so that work still runs when the OS refuses new
-/// threads.
+/// Blocking threads that are started up front and never exit, so that work still runs when the OS
+/// refuses new threads.
 const BLOCKING_THREADS: usize = 4;
-/// Each node limits the threads that wait for its write locks. With Tokio's limit of 512, the waiters of two
-/// nodes could leave no thread for the holders.
+/// Each node limits the threads that wait for its write locks. With Tokio's limit of 512, the
+/// waiters of two nodes could leave no thread for the holders.
 const MAX_BLOCKING_THREADS: usize = 1 << 16;
 /// A node's dedicated threads: the log writer and the apply thread.
 const NODE_THREADS: usize = 2;
@@ -55,8 +55,9 @@ impl Runtime {
         Ok(Runtime { tokio, sentinel, sentinel_id })
     }
 
-    /// Whether the runtime is unusable because the process closed all descriptors (Python's `closerange()`),
-    /// or is a forked child. Its tasks then make no progress, and spawning may panic.
+    /// Whether the runtime is unusable because the process closed all descriptors (Python's
+    /// `closerange()`), or is a forked child. Its tasks then make no progress, and spawning may
+    /// panic.
     pub fn is_lost(&self) -> bool {
         let now = FileId::of_descriptor(self.sentinel.as_raw_fd());
         !now.is_ok_and(|now| now == self.sentinel_id)
@@ -143,14 +144,21 @@ fn thread_limit_error() -> io::Error {
 fn check_thread_limit(threads: usize) -> io::Result<()> {
     let together = Arc::new(Gate::default());
     let mut started = Vec::with_capacity(threads);
-    let result = (0..threads).try_for_each(|_| {
+    let mut result = Ok(());
+    for _ in 0..threads {
         let together = together.clone();
-        started.push(threads::spawn("quorumlite", move || {
+        let wait = move || {
             together.wait();
             threads::id()
-        })?);
-        Ok(())
-    });
+        };
+        match threads::spawn("quorumlite", wait) {
+            Ok(thread) => started.push(thread),
+            Err(error) => {
+                result = Err(error);
+                break;
+            }
+        }
+    }
     together.open();
     for thread in started {
         // The thread only waits, so it cannot panic.

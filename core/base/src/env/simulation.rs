@@ -131,7 +131,8 @@ pub enum Observed {
 /// Installs `simulator` for all nodes in this process. Later calls have no effect.
 pub fn install(simulator: &'static dyn Simulator) {
     _ = SIMULATOR.set(simulator);
-    _ = crate::host::disk::SIMULATED.set(|| SIMULATOR.get().map_or((0, 0), |it| it.disk_space()));
+    let disk_space = || SIMULATOR.get().map_or((0, 0), |simulator| simulator.disk_space());
+    _ = crate::host::disk::SIMULATED.set(disk_space);
 }
 
 #[inline(always)]

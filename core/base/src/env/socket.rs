@@ -57,7 +57,8 @@ pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
-/// Listens on the first available address that `address` resolves to. Not inherited by forked children.
+/// Listens on the first available address that `address` resolves to. Not inherited by forked
+/// children.
 pub async fn listen(address: &str) -> io::Result<Listener> {
     let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in look_up(address).await? {

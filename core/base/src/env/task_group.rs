@@ -93,7 +93,8 @@ impl TaskGroup {
     /// running them. The caller must hold no lock and be able to spare the time.
     pub fn help<T>(&self, notify: impl FnOnce() -> T) -> T {
         // A thread that is ending, and so running destructors, can no longer enter the runtime.
-        let has_no_context = Handle::try_current().is_err_and(|it| it.is_thread_local_destroyed());
+        let has_no_context =
+            Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed());
         if has_no_context || CURRENT.try_with(|_| ()).is_err() {
             return notify();
         }
@@ -143,7 +144,9 @@ fn wake(mut state: MutexGuard<'_, State>) {
     let will_be_polled = state.tasks.is_none() || state.helpers > 0;
     let driver = state.driver.take_if(|_| !will_be_polled);
     drop(state);
-    driver.into_iter().for_each(Waker::wake);
+    if let Some(driver) = driver {
+        driver.wake();
+    }
 }
 
 /// A thread that has promised to run the tasks.
@@ -203,7 +206,8 @@ impl Future for Driver {
         let mut state = group.0.state.lock();
         if state.new.is_empty() && state.tasks.as_ref().is_some_and(Tasks::is_empty) {
             state.has_driver = false;
-            // The stored wakers form a cycle that would leak the group and the runtime's descriptors.
+            // The stored wakers form a cycle that would leak the group and the runtime's
+            // descriptors.
             let _wakers = (state.tasks.replace(Tasks::new()), state.driver.take());
             drop(state);
             self.0 = None;
@@ -218,7 +222,8 @@ impl Future for Driver {
 }
 
 impl Drop for Driver {
-    /// The runtime is shutting down. Drop the tasks now: using its timers or sockets later would panic.
+    /// The runtime is shutting down. Drop the tasks now: using its timers or sockets later would
+    /// panic.
     fn drop(&mut self) {
         let Some(TaskGroup(shared)) = &self.0 else { return };
         let mut state = shared.state.lock();

@@ -1,4 +1,5 @@
-//! Starts tasks. They are boxed, because tokio would otherwise be compiled again for the type of each one.
+//! Starts tasks. They are boxed, because tokio would otherwise be compiled again for the type of
+//! each one.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;

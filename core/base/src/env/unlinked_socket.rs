@@ -1,12 +1,13 @@
 //! [`UnlinkedSocket`]: a socket whose file has been removed, so that its directory can be copied.
 //!
 //! The listener keeps a descriptor of the file, and clients connect to that through `/proc`
-//! (<https://man7.org/linux/man-pages/man5/proc_pid_fd.5.html>). This works from any network namespace,
-//! and the file's permissions still apply. An ordinary **address file** names the descriptor. The listener
-//! locks it, so a copy of it, or one that a killed process has left, leads nowhere.
+//! (<https://man7.org/linux/man-pages/man5/proc_pid_fd.5.html>). This works from any network
+//! namespace, and the file's permissions still apply. An ordinary **address file** names the
+//! descriptor. The listener locks it, so a copy of it, or one that a killed process has left, leads
+//! nowhere.
 //!
-//! A client in another user or PID namespace cannot use that descriptor. It opens the address file for
-//! writing instead, which asks the listener for a socket with a name.
+//! A client in another user or PID namespace cannot use that descriptor. It opens the address file
+//! for writing instead, which asks the listener for a socket with a name.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
@@ -62,8 +63,8 @@ impl UnlinkedSocket {
     }
 }
 
-/// Returns a path of the unlinked socket `name` of `dir`, which is valid while the file is open. `None` if
-/// there is no such socket, or this process cannot reach it.
+/// Returns a path of the unlinked socket `name` of `dir`, which is valid while the file is open.
+/// `None` if there is no such socket, or this process cannot reach it.
 pub(super) fn find(dir: &Path, name: &str) -> Option<(PathBuf, CloseOnFork<File>)> {
     let address = read_address(dir, name)?;
     let (path, identity) = address.split_once(' ')?;

@@ -9,6 +9,7 @@ pub enum ConflictCause {
     StaleBase,
     /// The transaction cannot continue to read, because its file was repaired or its commit failed.
     SnapshotLost,
-    /// The answer to a write was lost, and the log has since recorded that it will never be applied.
+    /// The answer to a write was lost, and the log has since recorded that it will never be
+    /// applied.
     NotApplied,
 }

@@ -1,7 +1,7 @@
 //! The names of SQLite's result codes for errors (<https://www.sqlite.org/rescode.html>).
 
-/// One row for each primary code from 1 on. It has the name of that code, and then those of its extended
-/// codes in order, with a dash for a number that is not used.
+/// One row for each primary code from 1 on. It has the name of that code, and then those of its
+/// extended codes in order, with a dash for a number that is not used.
 const NAMES: [&str; 28] = [
     "SQLITE_ERROR SQLITE_ERROR_MISSING_COLLSEQ SQLITE_ERROR_RETRY SQLITE_ERROR_SNAPSHOT \
      SQLITE_ERROR_RESERVESIZE SQLITE_ERROR_KEY SQLITE_ERROR_UNABLE",

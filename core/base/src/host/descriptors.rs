@@ -1,5 +1,6 @@
-//! Keeps our files off descriptors 0, 1 and 2, as SQLite does. If the application has closed one of them, the
-//! next file opened gets that number, and anything that the process prints corrupts the file.
+//! Keeps our files off descriptors 0, 1 and 2, as SQLite does. If the application has closed one of
+//! them, the next file opened gets that number, and anything that the process prints corrupts the
+//! file.
 
 use std::fs::File;
 use std::io;

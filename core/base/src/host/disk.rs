@@ -20,7 +20,10 @@ pub struct Space {
 impl Space {
     /// Measures the file system of `path`, without opening it. `None` if it reports no size.
     pub fn at(path: &Path) -> Option<Space> {
-        Space::measure(|| fs4::statvfs(path).map(|it| (it.available_space(), it.total_space())))
+        Space::measure(|| {
+            let stats = fs4::statvfs(path)?;
+            Ok((stats.available_space(), stats.total_space()))
+        })
     }
 
     fn measure(real: impl FnOnce() -> Result<(u64, u64), IoError>) -> Option<Space> {

@@ -53,7 +53,11 @@ fn modes() -> Modes {
 fn set(modes: Modes) {
     // SAFETY: `modes` is a previous or the default value, so no reserved bit is set.
     unsafe {
-        std::arch::asm!("ldmxcsr [{}]", in(reg) &raw const modes, options(nostack, preserves_flags));
+        std::arch::asm!(
+            "ldmxcsr [{}]",
+            in(reg) &raw const modes,
+            options(nostack, preserves_flags),
+        );
     }
 }
 

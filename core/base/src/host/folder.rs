@@ -97,7 +97,8 @@ impl Folder {
     }
 
     /// # Errors
-    /// [`replaced`] if the path no longer refers to this directory; [`descriptor_lost`] if the descriptor does not.
+    /// [`replaced`] if the path no longer refers to this directory; [`descriptor_lost`] if the
+    /// descriptor does not.
     pub fn check(&self) -> io::Result<()> {
         self.place.check()?;
         check_descriptor(&self.handle, self.place.id, self.path())
@@ -117,7 +118,8 @@ impl Folder {
         self.open_with(name, OFlags::RDWR)
     }
 
-    /// Like [`Folder::open_file`], but creates a missing file with owner-only permissions. Does not truncate.
+    /// Like [`Folder::open_file`], but creates a missing file with owner-only permissions. Does not
+    /// truncate.
     pub fn make_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, OFlags::RDWR | OFlags::CREATE)
     }
@@ -166,14 +168,16 @@ fn check(found: io::Result<FileId>, id: FileId, path: &Path) -> io::Result<()> {
     }
 }
 
-/// The error for a file that was removed, moved or replaced while in use, so that writes would be lost.
+/// The error for a file that was removed, moved or replaced while in use, so that writes would be
+/// lost.
 pub fn replaced(path: &Path) -> Error {
-    Error::new(ErrorCode::StorageReplaced,
+    Error::new(
+        ErrorCode::StorageReplaced,
         format!(
             "{} was removed, moved or replaced while the node was open. No more writes are \
              acknowledged: close the node, restore the data directory (or use its new path), and \
-             open it again. If data was removed, move the whole directory away and let the node join \
-             its cluster again",
+             open it again. If data was removed, move the whole directory away and let the node \
+             join its cluster again",
             path.display()
         ),
     )

@@ -1,9 +1,10 @@
 //! Fork safety. A child inherits all descriptors and locks, but no other threads.
 //!
-//! - A [`CloseOnFork`] descriptor is replaced by `/dev/null` in the child, which then holds none of our locks, ports,
-//!   connections or deleted files. (The number stays in use because inherited objects may still close it.)
-//! - A fork waits for every [`ForkGuard`] and for SQLite's static mutexes, so the child sees consistent
-//!   state. If that wait times out, the child may not open any node.
+//! - A [`CloseOnFork`] descriptor is replaced by `/dev/null` in the child, which then holds none of
+//!   our locks, ports, connections or deleted files. (The number stays in use because inherited
+//!   objects may still close it.)
+//! - A fork waits for every [`ForkGuard`] and for SQLite's static mutexes, so the child sees
+//!   consistent state. If that wait times out, the child may not open any node.
 //! - SQLite in the child would trust its stale state for the databases open in the parent, so the
 //!   child can only be a client of those nodes: see [`check_may_own`].
 
@@ -33,7 +34,8 @@ static CLOSE_ON_FORK: [AtomicU64; MAX_DESCRIPTORS / 64] =
 /// A descriptor that forked children do not inherit.
 #[derive(Debug)]
 pub struct CloseOnFork<T> {
-    // Drop order matters: unregister before closing, as the number may be reused, with no fork in between.
+    // Drop order matters: unregister before closing, as the number may be reused, with no fork in
+    // between.
     _mark: Mark,
     inner: T,
     _closed: Closed,
@@ -71,7 +73,8 @@ impl<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd> CloseOnFork<T> {
 }
 
 impl<T: AsRawFd> CloseOnFork<T> {
-    /// Like [`CloseOnFork::new`], for a socket that must be taken `out` of tokio and put back `into` it to be renumbered.
+    /// Like [`CloseOnFork::new`], for a socket that must be taken `out` of tokio and put back
+    /// `into` it to be renumbered.
     pub(crate) fn moved<S: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(
         opened: T,
         out: impl FnOnce(T) -> std::io::Result<S>,
@@ -256,7 +259,8 @@ fn install() {
             clock::block_for(POLL_INTERVAL);
         } else if INSTALLED.compare_exchange(found, me, Ordering::SeqCst, Ordering::SeqCst).is_ok()
         {
-            // SAFETY: the handlers live as long as the process. The call fails only when out of memory.
+            // SAFETY: the handlers live as long as the process. The call fails only when out of
+            // memory.
             unsafe { libc::pthread_atfork(Some(prepare), Some(in_parent), Some(in_child)) };
             return INSTALLED.store(DONE, Ordering::SeqCst);
         }

@@ -1,8 +1,8 @@
 //! Finds the processes that have a lock on a file.
 //!
 //! `/proc/locks` names no process for a lock that belongs to a descriptor, so this looks at each
-//! descriptor (<https://man7.org/linux/man-pages/man5/proc_pid_fdinfo.5.html>). It never opens the file,
-//! because closing that would release the POSIX locks of this process.
+//! descriptor (<https://man7.org/linux/man-pages/man5/proc_pid_fdinfo.5.html>). It never opens the
+//! file, because closing that would release the POSIX locks of this process.
 
 use std::fs::{self, DirEntry};
 use std::ops::RangeInclusive;
@@ -10,8 +10,8 @@ use std::path::Path;
 
 use super::folder::FileId;
 
-/// Describes each process that has locked the byte at `offset` of `path`, as in "litestream (process 7)".
-/// Only Linux tells, and only about the processes that this user may inspect.
+/// Describes each process that has locked the byte at `offset` of `path`, as in "litestream
+/// (process 7)". Only Linux tells, and only about the processes that this user may inspect.
 pub fn lock_holders(path: &Path, offset: u64) -> Vec<String> {
     if !cfg!(target_os = "linux") {
         return Vec::new();

@@ -27,8 +27,14 @@ pub(super) fn foreign_parent(path: &Path) -> Option<(File, &OsStr)> {
 
 /// The owner of `dir`, if this process is root and `dir` is another user's.
 fn foreign_owner(dir: &File) -> Option<(Uid, Gid)> {
-    let found = geteuid().is_root().then(|| dir.metadata())?.ok()?;
-    (found.uid() != 0).then(|| (Uid::from_raw(found.uid()), Gid::from_raw(found.gid())))
+    if !geteuid().is_root() {
+        return None;
+    }
+    let metadata = dir.metadata().ok()?;
+    if metadata.uid() == 0 {
+        return None;
+    }
+    Some((Uid::from_raw(metadata.uid()), Gid::from_raw(metadata.gid())))
 }
 
 /// A failure is ignored, because some file systems have no owners or do not let root change them.
@@ -40,7 +46,8 @@ fn give(entry: impl AsFd, (user, group): (Uid, Gid)) {
 pub(super) fn open_file(dir: &File, name: &OsStr, flags: OFlags) -> io::Result<File> {
     let mode = Mode::RUSR | Mode::WUSR;
     let open = |flags| rustix::fs::openat(dir, name, flags | OFlags::CLOEXEC, mode).map(File::from);
-    let Some(owner) = flags.contains(OFlags::CREATE).then(|| foreign_owner(dir)).flatten() else {
+    let owner = if flags.contains(OFlags::CREATE) { foreign_owner(dir) } else { None };
+    let Some(owner) = owner else {
         return Ok(open(flags)?);
     };
     Ok(match open(flags | OFlags::EXCL) {

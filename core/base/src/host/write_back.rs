@@ -1,7 +1,8 @@
 //! [`WriteBack`]: flushes a large file in chunks while it is being written.
 //!
-//! Otherwise the OS buffers the whole file and floods the disk queue at the final sync, delaying log syncs
-//! and thus every write. Write-back does not make data durable: the file must still be synced.
+//! Otherwise the OS buffers the whole file and floods the disk queue at the final sync, delaying
+//! log syncs and thus every write. Write-back does not make data durable: the file must still be
+//! synced.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -72,8 +73,13 @@ impl PacedWriteBack {
     /// # Errors
     /// Like [`WriteBack::wrote`].
     pub fn send_range(&self, file: &std::fs::File, len: u64) -> io::Result<()> {
-        let mut chunks = (0..len).step_by(SMALL_CHUNK as usize).take_while(|_| self.is_active());
-        chunks.try_for_each(|from| send(file, from, SMALL_CHUNK, true))
+        for from in (0..len).step_by(SMALL_CHUNK as usize) {
+            if !self.is_active() {
+                break;
+            }
+            send(file, from, SMALL_CHUNK, true)?;
+        }
+        Ok(())
     }
 
     /// Counts `bytes` written at any offset. Returns whether [`PacedWriteBack::send_all`] is due.
@@ -111,7 +117,8 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     ignore_unsupported(io::Error::last_os_error(), || call(0))
 }
 
-/// A failing disk can return the same errors as an unsupported call. Only the latter also fails without flags.
+/// A failing disk can return the same errors as an unsupported call. Only the latter also fails
+/// without flags.
 #[cfg(target_os = "linux")]
 fn ignore_unsupported(
     error: io::Error,
@@ -128,7 +135,8 @@ fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
     if waits { Ok(rustix::fs::fsync(file)?) } else { Ok(()) }
 }
 
-/// Android kills a process for a system call that its filter does not list. Every version allows this one.
+/// Android kills a process for a system call that its filter does not list. Every version allows
+/// this one.
 #[cfg(target_os = "android")]
 fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
     if waits { Ok(rustix::fs::fdatasync(file)?) } else { Ok(()) }

@@ -1,4 +1,5 @@
-//! [`Exporter`]: exports to the recorder of the `metrics` crate, if the application has installed one.
+//! [`Exporter`]: exports to the recorder of the `metrics` crate, if the application has installed
+//! one.
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
@@ -98,7 +99,8 @@ impl Exporter {
                 let before = self.histograms.insert(name, buckets.clone()).unwrap_or_default();
                 let mut longest = 0.0;
                 for ((bound, count), (_, before)) in buckets.iter().zip(before.iter()) {
-                    // Record each duration as its bucket's upper bound, or twice the last bound on overflow.
+                    // Record each duration as its bucket's upper bound, or twice the last bound on
+                    // overflow.
                     longest = if bound.is_finite() { bound } else { longest * 2.0 };
                     let new = count.saturating_sub(before);
                     if new > 0 {

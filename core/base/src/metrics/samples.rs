@@ -33,7 +33,8 @@ pub(super) enum Value {
     Histogram(Buckets),
 }
 
-/// One labelled value of a metric. The name includes the unit. Samples with the same name must be adjacent.
+/// One labelled value of a metric. The name includes the unit. Samples with the same name must be
+/// adjacent.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sample {
     pub(super) name: &'static str,

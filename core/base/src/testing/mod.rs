@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// An unused loopback address, with a port below the system's ephemeral range.
 ///
-/// Tests that nextest runs at the same time have different slots, and each slot has its own 1,000 ports. So no
-/// other test takes the port before a node binds it, or while that node restarts.
+/// Tests that nextest runs at the same time have different slots, and each slot has its own 1,000
+/// ports. So no other test takes the port before a node binds it, or while that node restarts.
 pub fn free_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let (first, count) = match std::env::var("NEXTEST_TEST_GLOBAL_SLOT") {

@@ -1,4 +1,5 @@
-//! No-op version of `../descriptors.rs`: Windows does not reuse standard handles and has no low handle limit.
+//! No-op version of `../descriptors.rs`: Windows does not reuse standard handles and has no low
+//! handle limit.
 
 use std::io;
 

@@ -28,8 +28,8 @@ use windows_sys::Win32::System::Threading::{
 
 use crate::clock;
 
-/// Our file names fit within `MAX_PATH` under paths up to this length. Longer paths need the `\\?\` prefix for
-/// SQLite.
+/// Our file names fit within `MAX_PATH` under paths up to this length. Longer paths need the `\\?\`
+/// prefix for SQLite.
 const MAX_PLAIN_PATH: usize = 160;
 /// The byte that [`try_lock`] locks. Windows locks block reads, so it is past the end of any file.
 const LOCK_BYTE: u64 = 1 << 62;
@@ -219,7 +219,8 @@ pub fn is_alive(process: i32) -> bool {
     }
 }
 
-/// Pins this library, whose threads never exit. Node.js would unload it with the worker that loaded it.
+/// Pins this library, whose threads never exit. Node.js would unload it with the worker that loaded
+/// it.
 pub fn pin_library() {
     static WITHIN: u16 = 0;
     let flags = GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS | GET_MODULE_HANDLE_EX_FLAG_PIN;
