@@ -1,9 +1,12 @@
-//! The snapshots that a store keeps for other stores.
+//! Copies of a database for other stores and for backups.
 
+use quorumlite_base::error::Error;
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
-use quorumlite_pages::store::{Examined, LogIndexes, Store};
+use quorumlite_pages::store::{Examined, LogIndexes, Restoration, Store};
 use quorumlite_pages::{ChangeEncoder, MAIN, Places};
 use tempfile::TempDir;
+
+use crate::history::Image;
 
 /// A store whose database needs several requests.
 pub fn open() -> (Store, TempDir) {
@@ -11,23 +14,20 @@ pub fn open() -> (Store, TempDir) {
     let places = Places::load(dir.path()).unwrap();
     let sql = "PRAGMA journal_mode = WAL; CREATE TABLE t AS SELECT zeroblob(4 << 20)";
     rusqlite::Connection::open(places.paths(MAIN).database).unwrap().execute_batch(sql).unwrap();
-    let store =
-        Store::open(places, Vec::new(), LogIndexes::default(), Box::new(|_| Ok(Vec::new())))
-            .unwrap();
-    store
-        .adoption()
-        .adopt(
-            MAIN,
-            Examined::at(&store.places().paths(MAIN).database),
-            |_| Ok(true),
-            |change| {
-                let index = store.applied() + 1;
-                store.apply(&[(index, vec![change])], index);
-                Ok(())
-            },
-        )
-        .unwrap();
+    let store = open_empty(&dir);
+    let file = Examined::at(&places.paths(MAIN).database);
+    let commit = |change| {
+        let index = store.applied() + 1;
+        store.apply(&[(index, vec![change])], index);
+        Ok(())
+    };
+    store.adoption().adopt(MAIN, file, |_| Ok(true), commit).unwrap();
     (store, dir)
+}
+
+fn open_empty(dir: &TempDir) -> Store {
+    let places = Places::load(dir.path()).unwrap();
+    Store::open(places, Vec::new(), LogIndexes::default(), Box::new(|_| Ok(Vec::new()))).unwrap()
 }
 
 /// Commits this many changes of 1 MiB.
@@ -52,10 +52,8 @@ pub fn fill(store: &Store, pages: std::ops::Range<u32>, byte: u8) {
 }
 
 fn begin(store: &Store, device: Option<u64>) -> FetchResponse {
-    store
-        .transfers()
-        .serve(&FetchRequest { database: MAIN.to_owned(), ..Default::default() }, device)
-        .unwrap()
+    let request = FetchRequest { database: MAIN.to_owned(), ..Default::default() };
+    store.transfers().serve(&request, device).unwrap()
 }
 
 fn continues(store: &Store, last: &FetchResponse, device: Option<u64>) -> bool {
@@ -89,4 +87,63 @@ fn a_device_holds_back_the_wal_only_up_to_a_limit() {
     write(&store, 120);
     assert!(!continues(&store, &late, Some(1)));
     assert!(store.wals().checkpoint(MAIN, true).unwrap());
+}
+
+/// A store with 3 MiB of pages that are not zeros, which a source must send.
+fn open_with_data() -> (Store, TempDir) {
+    let (store, dir) = open();
+    for first in [3, 259, 515] {
+        fill(&store, first..first + 256, 7);
+    }
+    (store, dir)
+}
+
+fn image_of(store: &Store) -> Image {
+    let (mut reader, _) = store.snapshot(MAIN).unwrap().unwrap();
+    Image::of(&mut reader).unwrap()
+}
+
+#[test]
+fn a_resumed_transfer_does_not_fetch_its_pages_again() {
+    let (source, _source_dir) = open_with_data();
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = open_empty(&dir);
+    let mut received = Vec::new();
+    let mut fetch = |mut requests_left: u32| {
+        receiver.transfers().fetch_resumably(MAIN, 0, |request| {
+            requests_left = requests_left.checked_sub(1).ok_or_else(Error::closed)?;
+            let response = source.transfers().serve(&request, None)?;
+            received.extend_from_slice(&response.numbers);
+            Ok(response)
+        })
+    };
+    fetch(2).unwrap_err();
+    fetch(u32::MAX).unwrap();
+
+    assert!(received.is_sorted_by(|earlier, later| earlier < later), "{received:?}");
+    receiver.reset(source.catalog(), source.applied());
+    assert!(image_of(&receiver) == image_of(&source));
+}
+
+#[test]
+fn an_export_restores_the_same_pages_and_a_truncated_one_is_refused() {
+    let (source, _source_dir) = open_with_data();
+    source.sync();
+    let mut stream = Vec::new();
+    let write = |bytes: &[u8]| {
+        stream.extend_from_slice(bytes);
+        Ok(())
+    };
+    let applied = source.export(write, Ok).unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    Restoration::import(dir.path(), &mut &stream[..]).unwrap().finish().unwrap();
+    let places = Places::load(dir.path()).unwrap();
+    let log = LogIndexes { purged: applied, applied, logged: applied };
+    let restored = Store::open(places, source.catalog(), log, Box::new(|_| unreachable!()));
+    assert!(image_of(&restored.unwrap()) == image_of(&source));
+
+    let dir = tempfile::tempdir().unwrap();
+    let truncated = Restoration::import(dir.path(), &mut &stream[..stream.len() - 1]);
+    assert!(truncated.is_err_and(|error| error.message().contains("the backup cannot be read")));
 }
