@@ -33,6 +33,7 @@ mod deserialize;
 pub mod env;
 pub mod error;
 pub mod events;
+pub mod frames;
 pub mod host;
 pub mod logging;
 pub mod metrics;

@@ -39,7 +39,7 @@ mod writes;
 
 pub use bootstrap::import::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
-pub use databases::{Channel, Databases, load_receipt, transaction_receipt, write_all};
+pub use databases::{Channel, Databases, load_receipt, transaction_receipt};
 pub use devices::Tokens;
 pub use directory::lock_file::LockFile;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};

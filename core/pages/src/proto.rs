@@ -6,8 +6,6 @@
 
 use std::ops::Range;
 
-use prost::Message;
-
 use crate::delta::{Delta, unchecked_ranges};
 use crate::page::{Position, Shape};
 use crate::places::is_valid_name;
@@ -126,46 +124,4 @@ impl Commit {
         let state = self.change.as_ref().and_then(|change| change.state);
         state.map_or(self.id, |state| state.version)
     }
-}
-
-/// Encodes a message for the socket: its length as 4 little-endian bytes, and then the message.
-pub fn frame(message: &impl Message) -> Vec<u8> {
-    let length = message.encoded_len();
-    let mut frame = Vec::with_capacity(4 + length);
-    frame.extend((length as u32).to_le_bytes());
-    message.encode_raw(&mut frame);
-    frame
-}
-
-/// Calls `read` once, for more of the frame that `received` begins with.
-///
-/// # Errors
-/// That of `read`; `UnexpectedEof`.
-pub fn receive_more(
-    received: &mut Vec<u8>,
-    read: impl FnOnce(&mut [u8]) -> std::io::Result<usize>,
-) -> std::io::Result<()> {
-    let present = received.len();
-    let length =
-        received.first_chunk().map_or(0, |length| 4 + u32::from_le_bytes(*length) as usize);
-    received.resize(present + length.saturating_sub(present).clamp(2 << 10, 256 << 10), 0);
-    let bytes = read(&mut received[present..]);
-    received.truncate(present + bytes.as_ref().map_or(0, |bytes| *bytes));
-    if bytes? == 0 { Err(std::io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
-}
-
-/// Removes the first frame from `received` and decodes it. Returns `None` if it is incomplete.
-///
-/// # Errors
-/// `InvalidData`.
-pub fn take_frame<M: Message + Default>(received: &mut Vec<u8>) -> std::io::Result<Option<M>> {
-    let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
-    let length = u32::from_le_bytes(*length) as usize;
-    if length > MAX_FRAME_BYTES {
-        return Err(std::io::ErrorKind::InvalidData.into());
-    }
-    let Some(body) = rest.get(..length) else { return Ok(None) };
-    let message = M::decode(body).map_err(|_| std::io::ErrorKind::InvalidData)?;
-    received.drain(..4 + length);
-    Ok(Some(message))
 }

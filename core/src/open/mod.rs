@@ -214,9 +214,9 @@ fn other_user() -> Error {
 
 fn not_accepting(config: &Config) -> Error {
     let message = format!(
-        "{} has locked {} but accepts no connections: it is suspended, is still starting, is in \
-         another network namespace, is out of file descriptors, or cannot create a socket in that \
-         directory (see its log)",
+        "{} has locked {} but accepts no connections: it is suspended, is still starting, runs \
+         another version of Quorumlite, is in another network namespace, is out of file \
+         descriptors, or cannot create a socket in that directory (see its log)",
         LockFile::of(config.dir()).holder(),
         config.dir().display()
     );

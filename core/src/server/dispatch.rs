@@ -4,7 +4,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
@@ -79,7 +78,7 @@ fn is_long_poll(body: &Body) -> bool {
     }
 }
 
-fn encode(result: Result<Reply>, id: u64) -> Bytes {
+fn encode(result: Result<Reply>, id: u64) -> Vec<u8> {
     let reply = result.unwrap_or_else(|error| reply::Body::Error((&error).into()).into());
     let encoded = frame(&Reply { id, ..reply });
     if encoded.len() <= MAX_REPLY_BYTES {

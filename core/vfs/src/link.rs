@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
+use quorumlite_base::env::acceptor::{CONNECT_ATTEMPTS, CONNECT_PAUSE};
 use quorumlite_base::env::local_socket::{BLOCKING_TIME, SyncStream, WakeSocket, connect_blocking};
+use quorumlite_base::frames::{FrameReader, frame};
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Empty, Reply, Request, SOCKET, frame, receive_more, take_frame};
+use quorumlite_pages::proto::{Empty, MAX_FRAME_BYTES, Reply, Request, SOCKET};
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all that
 /// the connection held.
@@ -39,18 +40,19 @@ const GRACE_TIME: Duration = Duration::from_millis(500);
 pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
     let stream = connect(dir)?;
     let dir = dir.to_owned();
-    Ok(Box::new(Socket { stream, dir, received: Vec::new(), timeout: Duration::ZERO }))
+    let reader = FrameReader::new(MAX_FRAME_BYTES);
+    Ok(Box::new(Socket { stream, dir, reader, timeout: Duration::ZERO }))
 }
 
 fn connect(dir: &Path) -> io::Result<SyncStream> {
-    let (mut attempts, pause) = CONNECT_ATTEMPTS;
+    let mut attempts = CONNECT_ATTEMPTS;
     loop {
         let was_woken = WakeSocket::wake(dir, SOCKET);
         match connect_blocking(dir, SOCKET) {
             Err(_) if was_woken && attempts > 1 => attempts -= 1,
             stream => return stream,
         }
-        env::block_for(pause);
+        env::block_for(CONNECT_PAUSE);
     }
 }
 
@@ -64,7 +66,7 @@ fn probe(dir: &Path) -> io::Result<()> {
 struct Socket {
     stream: SyncStream,
     dir: PathBuf,
-    received: Vec<u8>,
+    reader: FrameReader,
     /// That of the last request that had one.
     timeout: Duration,
 }
@@ -98,17 +100,17 @@ impl Link for Socket {
         let frame = frame(&request);
         let mut sent = 0;
         while sent < frame.len() {
-            sent += self.wait_for(|it| it.stream.write(&frame[sent..]))?;
+            sent += self.wait_for(|socket| socket.stream.write(&frame[sent..]))?;
         }
         Ok(())
     }
 
     fn receive(&mut self) -> io::Result<Reply> {
         loop {
-            if let Some(reply) = take_frame(&mut self.received)? {
+            if let Some(reply) = self.reader.decode()? {
                 return Ok(reply);
             }
-            self.wait_for(|it| receive_more(&mut it.received, |buffer| it.stream.read(buffer)))?;
+            self.wait_for(|socket| socket.reader.fill(|buffer| socket.stream.read(buffer)))?;
         }
     }
 }

@@ -23,8 +23,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Attempts to bind the wake-up socket. A child of the previous process may hold it until `exec`.
 const BIND_ATTEMPTS: u32 = 20;
 
-/// How often, and at what interval, a client looks for the socket after it has sent a wake-up.
-pub const CONNECT_ATTEMPTS: (u32, Duration) = (25, Duration::from_millis(1));
+/// How often a client looks for the socket after it has sent a wake-up.
+pub const CONNECT_ATTEMPTS: u32 = 25;
+/// The pause between those attempts.
+pub const CONNECT_PAUSE: Duration = Duration::from_millis(1);
 
 /// Failures are only logged, since a node works without other processes.
 pub struct Acceptor {

@@ -60,7 +60,7 @@ use self::files::Files;
 use self::grace_period::GracePeriod;
 pub(crate) use self::lease_table::LeaseTable;
 use self::locks::Locks;
-pub use self::socket::{Channel, write_all};
+pub use self::socket::Channel;
 use self::written::Tracker;
 use crate::codec;
 use crate::config::Config;

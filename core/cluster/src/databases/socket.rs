@@ -1,7 +1,6 @@
 //! Accepts the connections of other processes on a socket in the data directory. Only the owner of
 //! that directory can open it.
 
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +8,9 @@ use std::time::Duration;
 use quorumlite_base::env::acceptor::Acceptor;
 use quorumlite_base::env::local_socket::Stream;
 use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::frames::{FrameReader, frame, write_all};
 use quorumlite_base::host::is_process_stopped;
-use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
-use tokio::io::Interest;
+use quorumlite_pages::proto::{MAX_FRAME_BYTES, Reply, Request, SOCKET};
 use tracing::Instrument;
 
 use super::Databases;
@@ -19,8 +18,6 @@ use super::grace_period::OpenWrite;
 use super::locks::Ticket;
 use super::session::Session;
 
-/// An idle connection keeps at most this much of its buffer.
-const KEPT_BYTES: usize = 16 << 10;
 /// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -35,7 +32,7 @@ pub trait Channel: Send + 'static {
 
 struct Socket {
     stream: Stream,
-    received: Vec<u8>,
+    reader: FrameReader,
 }
 
 impl Databases {
@@ -49,7 +46,7 @@ impl Databases {
         let accept = acceptor.run(move |stream| {
             let process = stream.peer_process();
             let stopped = move || process.filter(|it| is_process_stopped(*it));
-            this.serve(Socket { stream, received: Vec::new() }, stopped);
+            this.serve(Socket { stream, reader: FrameReader::new(MAX_FRAME_BYTES) }, stopped);
         });
         env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(accept).in_current_span());
     }
@@ -121,32 +118,10 @@ impl Databases {
 
 impl Channel for Socket {
     async fn receive(&mut self) -> Option<Request> {
-        loop {
-            if let Some(request) = take_frame(&mut self.received).ok()? {
-                self.received.shrink_to(KEPT_BYTES);
-                return Some(request);
-            }
-            self.stream.ready(Interest::READABLE).await.ok()?;
-            match receive_more(&mut self.received, |buffer| self.stream.try_read(buffer)) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                received => received.ok()?,
-            }
-        }
+        self.reader.receive(&self.stream).await.ok()
     }
 
     async fn send(&mut self, reply: Reply) {
         _ = write_all(&self.stream, &frame(&reply)).await;
     }
-}
-
-/// Writes all of `bytes` to a local socket.
-pub async fn write_all(stream: &Stream, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        stream.ready(Interest::WRITABLE).await?;
-        match stream.try_write(bytes) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            written => bytes = &bytes[written?..],
-        }
-    }
-    Ok(())
 }

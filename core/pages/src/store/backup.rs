@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::frames::frame;
 use quorumlite_base::host::files;
 
 use super::entries::Entry;
@@ -20,7 +21,7 @@ use crate::files::{remove, with_suffix};
 use crate::page::{Pages, Shape, set_shows_wal};
 use crate::places::{FOLDER, MAIN, Places};
 use crate::proto::{
-    BackupPart, Change, Changes, FetchRequest, FetchResponse, MAX_FRAME_BYTES, State, frame,
+    BackupPart, Change, Changes, FetchRequest, FetchResponse, MAX_FRAME_BYTES, State,
 };
 use crate::writer::Writer;
 

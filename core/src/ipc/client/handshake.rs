@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use quorumlite_base::env;
-use quorumlite_base::env::acceptor::CONNECT_ATTEMPTS;
+use quorumlite_base::env::acceptor::{CONNECT_ATTEMPTS, CONNECT_PAUSE};
 use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
@@ -54,7 +54,7 @@ async fn exchange(dir: &Path, hello: &Hello) -> Result<Option<Accepted>> {
 }
 
 async fn connect(dir: &Path) -> Result<Option<Stream>> {
-    for _ in 0..CONNECT_ATTEMPTS.0 {
+    for _ in 0..CONNECT_ATTEMPTS {
         let was_woken = WakeSocket::wake(dir, SOCKET);
         match local_socket::connect(dir, SOCKET) {
             Ok(stream) => return Ok(Some(stream)),
@@ -68,7 +68,7 @@ async fn connect(dir: &Path) -> Result<Option<Stream>> {
             Err(error) if was_woken || error.kind() == io::ErrorKind::WouldBlock => {}
             Err(_) => break,
         }
-        env::sleep(CONNECT_ATTEMPTS.1).await;
+        env::sleep(CONNECT_PAUSE).await;
     }
     Ok(None)
 }

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, mem};
 
-use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::env;
 use quorumlite_base::env::local_socket::Stream;
@@ -167,7 +166,7 @@ impl Shared {
         &self,
         body: &request::Body,
         timeout_us: Option<u64>,
-    ) -> Result<(u64, Bytes)> {
+    ) -> Result<(u64, Vec<u8>)> {
         let envelope = Request { id: self.new_id(), timeout_us, body: None };
         if envelope.encoded_len() + body.encoded_len() > MAX_REQUEST_BYTES {
             let message = "a request is limited to 64 MB: send it in parts";

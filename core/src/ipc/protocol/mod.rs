@@ -1,7 +1,6 @@
 //! The messages between a node's owner and its clients, which `core/proto/ipc.proto` defines.
 
 mod commits;
-mod frames;
 #[allow(clippy::large_enum_variant, clippy::enum_variant_names, reason = "generated code")]
 mod messages {
     include!("../../../proto/generated.rs");
@@ -15,13 +14,13 @@ mod writes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-pub(crate) use frames::{FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, frame, request_frame};
 pub use messages::SupervisorView;
 pub(crate) use messages::*;
-pub(crate) use quorumlite_cluster::write_all;
+pub(crate) use quorumlite_base::frames::{FrameReader, frame, write_all};
 pub(crate) use send_queue::SendQueue;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::frames::begin_frame;
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::codec::malformed;
 pub(crate) use writes::{ClaimSet, claim_of};
@@ -29,9 +28,13 @@ pub(crate) use writes::{ClaimSet, claim_of};
 /// The name of the socket in the data directory.
 pub(crate) const SOCKET: &str = "quorumlite.sock";
 /// The first bytes of a connection.
-pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x04";
+pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x05";
 /// The supported versions. A release must include the newest one of the previous release.
 pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
+/// The size limit of an encoded request.
+pub(crate) const MAX_REQUEST_BYTES: usize = 65 << 20;
+/// The size limit of an encoded reply, which is that of protobuf.
+pub(crate) const MAX_REPLY_BYTES: usize = i32::MAX as usize;
 /// See [`SubscriptionCall`].
 pub(crate) const MAX_POLL_MARGIN: Duration = Duration::from_secs(60);
 
@@ -60,6 +63,13 @@ impl From<reply::Body> for Reply {
     fn from(body: reply::Body) -> Reply {
         Reply { body: Some(body), ..Reply::default() }
     }
+}
+
+/// Encodes `envelope` as if it contained `body`, which the caller may need again.
+pub(crate) fn request_frame(envelope: &Request, body: &request::Body) -> Vec<u8> {
+    let mut frame = begin_frame(envelope, body.encoded_len());
+    body.encode(&mut frame);
+    frame
 }
 
 pub(crate) fn to_micros(time: Duration) -> u64 {

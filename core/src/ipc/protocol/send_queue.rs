@@ -32,13 +32,13 @@ impl SendQueue {
     }
 
     /// Returns false if the peer will certainly not receive `frame`.
-    pub(crate) fn send(&self, frame: Bytes) -> bool {
+    pub(crate) fn send(&self, frame: Vec<u8>) -> bool {
         let mut state = self.state.lock();
         if state.stream.is_none() {
             return false;
         }
         state.unsent_bytes += frame.len();
-        state.frames.push_back(frame);
+        state.frames.push_back(frame.into());
         if state.frames.len() == 1 && !state.flush() {
             self.queued.notify_one();
         }

@@ -137,7 +137,7 @@ async fn versions_are_negotiated_and_unknown_calls_fail() {
     assert_eq!(welcome.version, newest);
     // Each family without a call, and an unknown family.
     for tag in (8..=11u8).chain([99]) {
-        raw.write(&[0, 0, 0, 5, 8, 1, (tag << 3) | 0x82, tag >> 4, 0]).await;
+        raw.write(&[5, 0, 0, 0, 8, 1, (tag << 3) | 0x82, tag >> 4, 0]).await;
         let code = error_code(raw.reply().await.unwrap());
         assert_eq!(code, "CONFIG_ATTACH", "{tag}");
     }
@@ -154,8 +154,8 @@ async fn malformed_input_disconnects_only_its_client() {
         raw.write(garbage).await;
         assert_eq!(raw.reply().await, None);
     }
-    let too_long = (MAX_REQUEST_BYTES as u32 + 1).to_be_bytes();
-    for garbage in [&too_long[..], &[0, 0, 0, 3, 0xff, 0xff, 0xff]] {
+    let too_long = (MAX_REQUEST_BYTES as u32 + 1).to_le_bytes();
+    for garbage in [&too_long[..], &[3, 0, 0, 0, 0xff, 0xff, 0xff]] {
         let (mut raw, _) = Raw::greet(dir.path(), hello()).await;
         raw.write(garbage).await;
         assert_eq!(raw.reply().await, None);
