@@ -286,18 +286,20 @@ async fn a_failed_node_rejects_local_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_fails_over_from_a_failed_leader() {
+async fn reads_continue_on_a_follower_while_a_failed_leader_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let [leader, follower, _] = &nodes;
-    follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let [leader, reader, writer] = &nodes;
+    writer.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let term = leader.core_for_test().consensus.leadership.term();
     leader.core_for_test().consensus.fail_log();
-    follower
-        .query_with("SELECT * FROM t".into(), at(Consistency::Acknowledged, 30_000))
-        .await
-        .unwrap();
-    assert!(follower.core_for_test().consensus.leadership.term() > term);
+    let read =
+        || reader.query_with("SELECT * FROM t".into(), at(Consistency::Acknowledged, 30_000));
+    // The old leader may still answer this one, because nothing has been written since.
+    assert_eq!(read().await.unwrap().len(), 0);
+    writer.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    assert_eq!(read().await.unwrap().len(), 1);
+    assert!(reader.core_for_test().consensus.leadership.term() > term);
     close(nodes).await;
 }
 
