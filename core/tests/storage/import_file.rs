@@ -33,7 +33,7 @@ async fn count(node: &Node, sql: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_importstraps_from_a_file() {
+async fn a_cluster_bootstraps_from_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let other_pages =
         "PRAGMA page_size = 1024; PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL";
