@@ -109,7 +109,9 @@ async fn print_changes(feed: &Feed, idle_timeout: Option<Duration>) -> Result<()
         // On another thread, so that Ctrl-C works while the pipe is full.
         let printed = tokio::task::spawn_blocking(move || {
             let mut out = Output::standard();
-            commits.iter().try_for_each(|commit| write_commit(commit, &mut out))?;
+            for commit in &commits {
+                write_commit(commit, &mut out)?;
+            }
             out.flush()
         });
         printed.await.map_err(io::Error::other)??;

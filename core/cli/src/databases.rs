@@ -80,10 +80,11 @@ async fn migrate(node: &Node, pattern: &str, folder: PathBuf, json: bool) -> Res
         last = progress;
     }
     let MigrationProgress { migrated, total, .. } = last;
-    print(&match json {
-        true => json!({ "migrated": migrated, "total": total }).to_string(),
-        false => format!("{migrated} of {total} databases had pending migrations"),
-    })
+    if json {
+        print(&json!({ "migrated": migrated, "total": total }).to_string())
+    } else {
+        print(&format!("{migrated} of {total} databases had pending migrations"))
+    }
 }
 
 fn print(text: &str) -> Result<(), Failure> {

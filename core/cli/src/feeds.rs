@@ -110,7 +110,9 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
         let feeds: Vec<_> = feeds.into_iter().map(generated::FeedInfo::from).collect();
         writeln!(out, "{}", json!(feeds))?;
     } else {
-        feeds.iter().try_for_each(|feed| write_feed(feed, &mut out))?;
+        for feed in &feeds {
+            write_feed(feed, &mut out)?;
+        }
     }
     Ok(out.flush()?)
 }

@@ -149,9 +149,10 @@ fn extract<T>(
     file: &Path,
     restore: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let wal_of = |it: &Path| PathBuf::from(OsString::from_iter([it.as_os_str(), "-wal".as_ref()]));
+    let wal_of =
+        |path: &Path| PathBuf::from(OsString::from_iter([path.as_os_str(), "-wal".as_ref()]));
     // SQLite would apply another database's WAL to the restored file.
-    if let Some(taken) = [file, &wal_of(file)].into_iter().find(|it| it.exists()) {
+    if let Some(taken) = [file, &wal_of(file)].into_iter().find(|path| path.exists()) {
         let taken = taken.display();
         return Err(Failure::usage(format!("{taken} already exists: choose a new file")));
     }
@@ -165,14 +166,14 @@ fn extract<T>(
     // After a restore, even `main` is in the folder for databases until it is first used.
     let places = Places::load(&dir)?;
     let sources = [places.private_path(name, "db"), places.paths(name).database];
-    let Some(source) = sources.into_iter().find(|it| it.exists()) else {
+    let Some(source) = sources.into_iter().find(|path| path.exists()) else {
         return Err(Failure::usage(format!(
             "there was no database {name:?} at that time. If the first --database of `run` is a file, its name \
              is main. Other files are named by their paths, relative to its folder"
         )));
     };
     // A WAL remains only if the checkpoint at closing failed, and then has the last commits.
-    if wal_of(&source).metadata().is_ok_and(|it| it.len() > 0) {
+    if wal_of(&source).metadata().is_ok_and(|wal| wal.len() > 0) {
         std::fs::rename(wal_of(&source), wal_of(&file))?;
     }
     std::fs::rename(source, file)?;

@@ -72,7 +72,9 @@ pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
         let tokens: Vec<_> = tokens.into_iter().map(generated::TokenInfo::from).collect();
         writeln!(out, "{}", json!(tokens))?;
     } else {
-        tokens.iter().try_for_each(|token| write_token(token, &mut out))?;
+        for token in &tokens {
+            write_token(token, &mut out)?;
+        }
     }
     Ok(out.flush()?)
 }

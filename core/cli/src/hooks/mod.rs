@@ -46,7 +46,7 @@ pub fn find_extension() -> Result<PathBuf> {
             names.map(|name| program.with_file_name(format!("{name}{DLL_SUFFIX}"))).into()
         }
     };
-    candidates.iter().find_map(|it| quorumlite::host::canonicalize(it).ok()).ok_or_else(|| {
+    candidates.iter().find_map(|path| quorumlite::host::canonicalize(path).ok()).ok_or_else(|| {
         let message = format!(
             "the extension {} is missing: copy it from the tool's archive, or build it with `cargo build \
              --release -p quorumlite-extension` and set {EXTENSION} to its path",
@@ -70,7 +70,8 @@ pub fn with_startup_folder(
     let library = extension.display();
     // Unlike --import, --require also runs in workers that evaluate a string.
     let node = [OsStr::new("--require"), &quoted(preload.clone())].join(OsStr::new(" "));
-    let mut additions = vec![
+    // Each has the variable, the separator of its entries, and our entry.
+    let mut additions: Vec<(_, _, OsString)> = vec![
         ("PYTHONPATH", PATHS, folder.clone().into()),
         ("NODE_OPTIONS", " ", node),
         // Bun ignores NODE_OPTIONS, and accepts quotes only around a whole argument.
@@ -78,18 +79,20 @@ pub fn with_startup_folder(
         ("JAVA_TOOL_OPTIONS", " ", format!("\"-agentpath:{library}={library}\"").into()),
     ];
     // Ruby and Perl have no quotes here. Their search paths are the second choice, as scripts replace those.
-    additions.extend(match folder.to_str().filter(|it| !it.contains(char::is_whitespace)) {
-        Some(folder) => vec![
-            ("RUBYOPT", " ", format!("-r{folder}/quorumlite_hook.rb").into()),
-            ("PERL5OPT", " ", format!("-I{folder} -MQuorumliteHook").into()),
-        ],
-        None => vec![
-            ("RUBYLIB", PATHS, folder.clone().into()),
-            ("RUBYOPT", " ", "-rquorumlite_hook".into()),
-            ("PERL5LIB", PATHS, folder.clone().into()),
-            ("PERL5OPT", " ", "-MQuorumliteHook".into()),
-        ],
-    });
+    additions.extend(
+        match folder.to_str().filter(|folder| !folder.contains(char::is_whitespace)) {
+            Some(folder) => vec![
+                ("RUBYOPT", " ", format!("-r{folder}/quorumlite_hook.rb").into()),
+                ("PERL5OPT", " ", format!("-I{folder} -MQuorumliteHook").into()),
+            ],
+            None => vec![
+                ("RUBYLIB", PATHS, folder.clone().into()),
+                ("RUBYOPT", " ", "-rquorumlite_hook".into()),
+                ("PERL5LIB", PATHS, folder.clone().into()),
+                ("PERL5OPT", " ", "-MQuorumliteHook".into()),
+            ],
+        },
+    );
     match (extension.parent(), extension.file_name()) {
         _ if !cfg!(target_os = "linux") => {}
         // A space would separate two libraries.
@@ -101,12 +104,16 @@ pub fn with_startup_folder(
         }
         _ => additions.push(("LD_PRELOAD", PATHS, extension.into())),
     }
-    variables.extend(additions.into_iter().map(|(name, separator, value)| {
+    for (name, separator, mut value) in additions {
         // An empty entry of a search path would stand for the working directory.
-        let values: Vec<_> =
-            [value].into_iter().chain(env::var_os(name).filter(|it| !it.is_empty())).collect();
-        (name, values.join(OsStr::new(separator)))
-    }));
+        if let Some(inherited) = env::var_os(name)
+            && !inherited.is_empty()
+        {
+            value.push(separator);
+            value.push(inherited);
+        }
+        variables.push((name, value));
+    }
     Ok((variables, folder))
 }
 

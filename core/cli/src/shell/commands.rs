@@ -124,7 +124,11 @@ impl Shell {
             ("explain", [] | ["auto"]) => self.style.explains = true,
             ("explain", [on]) => self.style.explains = switch(on)?,
             ("headers", [on]) => self.style.headers = Some(switch(on)?),
-            ("help", []) => COMMANDS.iter().try_for_each(|command| self.help(command))?,
+            ("help", []) => {
+                for command in &COMMANDS {
+                    self.help(command)?;
+                }
+            }
             ("help", [name]) => self.help(find(name.trim_start_matches('.'))?)?,
             ("import", [_, _, ..]) => self.import(arguments)?,
             ("indexes", []) => self.list(schema::INDEXES, "%")?,

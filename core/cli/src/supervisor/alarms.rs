@@ -79,13 +79,16 @@ impl Alarms {
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");
         check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");
-        let is_slow =
-            status.members.iter().any(|it| it.node_id == status.node_id && it.problem.is_some());
+        let is_slow = status
+            .members
+            .iter()
+            .any(|member| member.node_id == status.node_id && member.problem.is_some());
         let is_sound = status.address.is_some() && status.state != "stopped" && !is_slow;
-        let (no_majority, other) = match is_sound && status.leader_id.is_none() {
-            true => (status.not_serving, None),
+        let (no_majority, other) = if is_sound && status.leader_id.is_none() {
+            (status.not_serving, None)
+        } else {
             // A dial-out replica is often offline.
-            false => (None, status.not_serving.filter(|_| status.failures_tolerated.is_some())),
+            (None, status.not_serving.filter(|_| status.failures_tolerated.is_some()))
         };
         let no_majority = no_majority.map(|reason| format!("the majority is lost: {reason}"));
         check(no_majority, OUTAGE_POLLS, "the cluster has a majority again");

@@ -67,9 +67,9 @@ pub async fn run(
     // A `run` within the active instance belongs to that instance.
     let writes_as = Instance::of(dir).and_then(|instance| instance.fence).or(fence);
     let variables = held.replication.variables(writes_as);
-    let (variables, folder) = match variables
-        .and_then(|it| hooks::with_startup_folder(dir, &held.replication.extension, it))
-    {
+    let (variables, folder) = match variables.and_then(|variables| {
+        hooks::with_startup_folder(dir, &held.replication.extension, variables)
+    }) {
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
@@ -89,7 +89,7 @@ pub async fn run(
     let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {
         None => End::Stopped(None),
         Some(Ok(tree)) => {
-            monitor.intent.send_modify(|it| it.is_serving = kind == Kind::Application);
+            monitor.intent.send_modify(|intent| intent.is_serving = kind == Kind::Application);
             let running = Running { tree, fence, kind, exited: None, end: None, kill_at: None };
             running.wait(held, monitor, signals, &mut writers).await
         }

@@ -218,7 +218,9 @@ impl Supervisor<'_> {
                 && let Ok(Some(lock)) =
                     supervision::try_lock(&self.held.node, name, LOCK_TIMEOUT).await
             {
-                self.monitor.intent.send_modify(|it| it.fence = Some(supervision::fence(&lock)));
+                self.monitor
+                    .intent
+                    .send_modify(|intent| intent.fence = Some(supervision::fence(&lock)));
                 return Ok(Some(Some(lock)));
             }
             if let Some(line) = waiting_line(lock, &now).filter(|line| *line != said) {

@@ -155,7 +155,8 @@ struct Checker {
 
 impl Checker {
     async fn check(&mut self, intent: &Intent, last: Condition) -> Condition {
-        let was_out = last.outage.as_ref().is_some_and(|it| it.1.elapsed() > IGNORED_OUTAGE);
+        let outage_start = last.outage.as_ref().map(|(_, start)| *start);
+        let was_out = outage_start.is_some_and(|start| start.elapsed() > IGNORED_OUTAGE);
         let mut now = Condition::unknown();
         now.is_verified = last.is_verified && !was_out && last.checked.elapsed() < MAX_AGE;
         // This comes first, so that the locks below are current if it succeeds.
@@ -165,13 +166,15 @@ impl Checker {
         }
         let mut reason = self.check_node(intent, &mut now).await;
         // The previous supervisor may have had the file when this one started.
-        self.file.iter().for_each(|file| _ = file.try_lock());
+        if let Some(file) = &self.file {
+            _ = file.try_lock();
+        }
         if self.file.as_ref().is_some_and(|file| file.disk_hangs(intent.is_serving)) {
             reason = Some("this machine's disk has not responded for more than 3 s".to_owned());
             now.has_leader = true;
         }
         now.checked = Instant::now();
-        now.outage = reason.map(|reason| (reason, last.outage.map_or(now.checked, |it| it.1)));
+        now.outage = reason.map(|reason| (reason, outage_start.unwrap_or(now.checked)));
         now
     }
 
@@ -197,12 +200,14 @@ impl Checker {
             now.replaced = fence.filter(|_| view.is_replaced);
             now.lost_commit = fence.filter(|_| view.has_lost_commit);
             now.has_leader = status.leader_id.is_some();
-            let others = || status.members.iter().filter(|it| it.node_id != status.node_id);
+            let others = || status.members.iter().filter(|member| member.node_id != status.node_id);
             now.has_standby = others().any(is_standby);
             // Nobody must wait for a target that has failed since the move began.
-            let has_failed = |it: &&Member| it.reachable == Some(false) || it.problem.is_some();
+            let has_failed =
+                |member: &&Member| member.reachable == Some(false) || member.problem.is_some();
             let mut failed = status.members.iter().filter(has_failed);
-            now.move_target = view.move_target.filter(|id| failed.all(|it| it.node_id != *id));
+            now.move_target =
+                view.move_target.filter(|id| failed.all(|member| member.node_id != *id));
             now.node_id = status.node_id.clone();
             now.active_node = status.active_node.clone();
             now.unfenced = others()

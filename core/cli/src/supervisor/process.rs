@@ -97,7 +97,9 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
     unsafe {
         command.pre_exec(|| {
             // Node.js marks them as close-on-exec.
-            (0..3).for_each(|descriptor| _ = libc::fcntl(descriptor, libc::F_SETFD, 0));
+            for descriptor in 0..3 {
+                libc::fcntl(descriptor, libc::F_SETFD, 0);
+            }
             Ok(())
         })
     };

@@ -54,7 +54,9 @@ impl Replication {
         let extension = hooks::find_extension()?;
         variables.config(places.dir(), true)?.validate()?;
         let named = all.iter().flat_map(|place| paths::directories_at(place));
-        named.chain(places.directories_beside()).try_for_each(|dir| refuse_older(&dir))?;
+        for dir in named.chain(places.directories_beside()) {
+            refuse_older(&dir)?;
+        }
         #[cfg(unix)]
         raise_descriptor_limit();
         let places = set_places(places)?;
@@ -161,8 +163,10 @@ impl WriterWatch {
     /// Looks once more after the command has ended, for at most `timeout`.
     pub async fn finish(self, timeout: Duration) -> Option<String> {
         drop(self.stop);
-        let failure = Some(self.failure).filter(|it| !it.is_terminated())?;
-        tokio::time::timeout(timeout, failure).await.ok()?.ok()
+        if self.failure.is_terminated() {
+            return None;
+        }
+        tokio::time::timeout(timeout, self.failure).await.ok()?.ok()
     }
 }
 

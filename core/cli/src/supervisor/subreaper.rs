@@ -68,7 +68,9 @@ fn close_other_descriptors() {
             return;
         }
         let limit = libc::sysconf(libc::_SC_OPEN_MAX).clamp(1 << 10, 1 << 16) as RawFd;
-        (SOCKET + 1..limit).for_each(|descriptor| _ = libc::close(descriptor));
+        for descriptor in SOCKET + 1..limit {
+            libc::close(descriptor);
+        }
     }
 }
 

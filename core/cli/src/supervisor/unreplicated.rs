@@ -73,8 +73,9 @@ impl Watcher {
             kept: None,
         };
         let folders = mount.places().existing_folders().take(MAX_FOLDERS);
-        for it in [mount.dir().join(FOLDER)].into_iter().chain(folders) {
-            watcher.watch(it);
+        watcher.watch(mount.dir().join(FOLDER));
+        for folder in folders {
+            watcher.watch(folder);
         }
         watcher
     }
@@ -103,7 +104,9 @@ impl Watcher {
                     return Err(lost_writes(&path));
                 } else if locks {
                     // This is repeated, because the node has no lock on a file that is still empty.
-                    held.extend(self.hold(&name)?.map(|it| (name, it)));
+                    if let Some(lock) = self.hold(&name)? {
+                        held.insert(name, lock);
+                    }
                 }
             }
         }
@@ -111,7 +114,9 @@ impl Watcher {
         if !is_brief {
             return Ok(());
         }
-        self.unlocked.iter().try_for_each(|name| self.hold(name).map(drop))?;
+        for name in &self.unlocked {
+            self.hold(name)?;
+        }
         self.read_events(true);
         self.kept.map_or(Ok(()), |path| Err(lost_writes(&path)))
     }
@@ -169,11 +174,8 @@ impl Watcher {
     fn read_events(&mut self, is_last: bool) {
         let mut buffer = [MaybeUninit::uninit(); 4096];
         let mut events = Vec::new();
-        let Some(mut reader) =
-            self.inotify.as_ref().map(|it| inotify::Reader::new(it, &mut buffer))
-        else {
-            return;
-        };
+        let Some(inotify) = &self.inotify else { return };
+        let mut reader = inotify::Reader::new(inotify, &mut buffer);
         while let Ok(event) = reader.next() {
             match (self.folders.get(&event.wd()), event.file_name()) {
                 (Some(folder), Some(file)) => {
@@ -191,7 +193,7 @@ impl Watcher {
         let owner =
             |path: &Path, suffix| places.name_of(Path::new(path.to_str()?.strip_suffix(suffix)?));
         let has_pages = |name: &String| {
-            places.paths(name).database.metadata().is_ok_and(|it| it.len() % 512 == 0)
+            places.paths(name).database.metadata().is_ok_and(|file| file.len() % 512 == 0)
         };
         for (path, flags) in events {
             let is_busy = |suffix| {
@@ -253,7 +255,7 @@ impl Watcher {
         let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
         let children = |process: &Path| -> Vec<_> {
             let lists: String =
-                list(process.join("task")).map(|it| read(it.path().join("children"))).collect();
+                list(process.join("task")).map(|task| read(task.path().join("children"))).collect();
             lists.split_whitespace().map(|child| Path::new("/proc").join(child)).collect()
         };
         let mut processes = children(Path::new("/proc/self"));
@@ -262,7 +264,7 @@ impl Watcher {
             processes.extend(children(&process));
             for descriptor in list(process.join("fd")) {
                 let Some(path) =
-                    fs::read_link(descriptor.path()).ok().filter(|it| it.is_absolute())
+                    fs::read_link(descriptor.path()).ok().filter(|path| path.is_absolute())
                 else {
                     continue;
                 };

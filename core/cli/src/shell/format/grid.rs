@@ -1,4 +1,7 @@
 //! [`Grid`]: output modes with aligned columns.
+//!
+//! The output equals that of `sqlite3`, and a result of any size is streamed. Table libraries such
+//! as comfy-table need all rows first, wrap between words, and centre a heading differently.
 
 use std::io::{self, Write};
 
@@ -191,12 +194,15 @@ impl Grid {
                 }
                 let line = lines.get(i).map_or("", String::as_str);
                 let blanks = width.saturating_sub(line.width());
-                let before = match centred {
-                    true => blanks / 2,
-                    false if self.wanted[at] < 0 => blanks,
-                    false => 0,
+                let before = if centred {
+                    blanks / 2
+                } else if self.wanted[at] < 0 {
+                    blanks
+                } else {
+                    0
                 };
-                write!(out, "{:before$}{line}{:2$}", "", "", blanks - before)?;
+                let after = blanks - before;
+                write!(out, "{:before$}{line}{:after$}", "", "")?;
             }
             writeln!(out, "{right}")?;
         }

@@ -103,18 +103,14 @@ impl<'a> Printer<'a> {
     }
 
     pub fn rows(&mut self, rows: &[Vec<Value>], out: &mut dyn Write) -> io::Result<()> {
-        match &mut self.shape {
-            Shape::Lines(lines) => {
-                rows.iter().try_for_each(|row| lines.row(self.style, self.columns, row, out))
-            }
-            Shape::Grid(grid) => rows.iter().try_for_each(|row| grid.row(row, out)),
-            Shape::Plan(plan) => {
-                for row in rows {
-                    plan.row(row);
-                }
-                Ok(())
+        for row in rows {
+            match &mut self.shape {
+                Shape::Lines(lines) => lines.row(self.style, self.columns, row, out)?,
+                Shape::Grid(grid) => grid.row(row, out)?,
+                Shape::Plan(plan) => plan.row(row),
             }
         }
+        Ok(())
     }
 
     /// Finishes the output after the last row.
