@@ -1,4 +1,5 @@
-//! `quorumlite adopt`: names this machine as the source of the files that the cluster does not have.
+//! `quorumlite adopt`: names this machine as the source of the files that the cluster does not
+//! have.
 
 use std::path::Path;
 

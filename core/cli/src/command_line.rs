@@ -66,8 +66,9 @@ Examples:
     },
     /// Replicate the SQLite files of this machine that the cluster does not have.
     ///
-    /// Use it if `quorumlite run` says that the files of the machines differ. The files of the same names
-    /// on the other machines are set aside. It changes no existing database: `load` does that.
+    /// Use it if `quorumlite run` says that the files of the machines differ. The files of the same
+    /// names on the other machines are set aside. It changes no existing database: `load` does
+    /// that.
     #[command(after_help = "Example:\n  quorumlite adopt data/.quorumlite")]
     Adopt {
         /// The data directory of the running member that has the right files.

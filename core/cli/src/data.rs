@@ -233,8 +233,8 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     report(file, done, json, io::stdout())
 }
 
-/// The database to replace. A missing one is created if it is a file of `quorumlite run`, or if the load
-/// undoes its drop. Any other unknown name is more likely a typing error.
+/// The database to replace. A missing one is created if it is a file of `quorumlite run`, or if the
+/// load undoes its drop. Any other unknown name is more likely a typing error.
 async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Node, Failure> {
     let Some(name) = &args.database.name else { return args.database.open(node).await };
     let unknown = match node.database(name).await {

@@ -27,7 +27,8 @@ pub struct NodeOptions {
     /// A file with another secret that peers may present, during a rotation. May be repeated.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     accepted_secret_file: Vec<PathBuf>,
-    /// A file with this device's token. Otherwise it is taken from the environment: QUORUMLITE_TOKEN.
+    /// A file with this device's token. Otherwise it is taken from the environment:
+    /// QUORUMLITE_TOKEN.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     token_file: Option<PathBuf>,
     /// A file with the secret of the webhook credential NAME. May be repeated.

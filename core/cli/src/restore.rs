@@ -23,9 +23,11 @@ use crate::stores::StoreOptions;
 pub struct RestoreArgs {
     /// The backup store, a single backup file, or an SQLite file.
     url: String,
-    /// The data directory to create, or the file with --database. If omitted, the backups are listed.
+    /// The data directory to create, or the file with --database. If omitted, the backups are
+    /// listed.
     dir: Option<PathBuf>,
-    /// Restore only this database, as a plain SQLite file. The shell's `.databases` shows the names.
+    /// Restore only this database, as a plain SQLite file. The shell's `.databases` shows the
+    /// names.
     #[arg(long, value_name = "NAME", requires = "dir")]
     database: Option<String>,
     /// Restore to this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.

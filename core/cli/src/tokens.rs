@@ -32,8 +32,8 @@ enum Action {
     Issue {
         /// The device's name.
         name: String,
-        /// A database that the device receives, or a pattern such as 'teams/7/*'. May be repeated. The
-        /// default is `main`.
+        /// A database that the device receives, or a pattern such as 'teams/7/*'. May be repeated.
+        /// The default is `main`.
         #[arg(long = "database", value_name = "NAME")]
         databases: Option<Vec<String>>,
         /// `read` or `write`. Either lets the device copy all of those databases.

@@ -15,8 +15,8 @@ use crate::json::respond;
 use crate::security::auth::Caller;
 use crate::state::AppState;
 
-/// `GET /api/databases`: those that the caller may query. It lists those of this replica, so it also
-/// works without a leader.
+/// `GET /api/databases`: those that the caller may query. It lists those of this replica, so it
+/// also works without a leader.
 pub async fn list(
     State(state): State<AppState>,
     Extension(caller): Extension<Caller>,

@@ -60,7 +60,8 @@ impl Flags {
     }
 
     /// The flag as a duration in Go's notation, such as `0`, `250ms` or `1m1.5s`. Any other value,
-    /// including a negative one, is a 400 error. Zero gives `None`: clients send it for an unset limit.
+    /// including a negative one, is a 400 error. Zero gives `None`: clients send it for an unset
+    /// limit.
     pub fn duration(&self, name: &str) -> Result<Option<Duration>, ApiError> {
         let invalid = || ApiError::bad_request(format!("{name} is not a valid duration"));
         let duration = self.get(name).map(|text| parse_duration(text).ok_or_else(invalid));

@@ -30,7 +30,8 @@ pub struct Access {
     pub attaches: bool,
     /// Whether it calls `last_insert_rowid()`, even through a view or a trigger.
     pub reads_last_rowid: bool,
-    /// The tables of the main database that it uses. One that is only joined by USING may be missing.
+    /// The tables of the main database that it uses. One that is only joined by USING may be
+    /// missing.
     pub tables: BTreeSet<String>,
     /// Whether it names a temporary object. Triggers do not count.
     pub uses_temporary: bool,

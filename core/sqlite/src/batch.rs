@@ -1,5 +1,5 @@
-//! Runs the writes of many callers in one transaction, so that they share a commit. Each is atomic, and
-//! its failure does not affect the others.
+//! Runs the writes of many callers in one transaction, so that they share a commit. Each is atomic,
+//! and its failure does not affect the others.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -34,6 +34,10 @@ pub struct Request<'a> {
 }
 
 impl Request<'_> {
+    fn is_single_change(&self) -> bool {
+        matches!(self.statements, [only] if Verb::of(&only.sql) == Verb::Change)
+    }
+
     fn reads_counters(&self) -> bool {
         self.statements.iter().any(|statement| reads_counters(&statement.sql))
     }
@@ -48,19 +52,21 @@ impl Request<'_> {
 type Results = Result<Vec<ExecuteResult>>;
 
 impl Connection {
-    /// Takes the write lock and runs `requests` in order. `running` gets the position of the current one.
-    /// The transaction stays open, and the results, whose index is 0, hold only if it commits.
+    /// Takes the write lock and runs `requests` in order. `running` gets the position of the
+    /// current one. The transaction stays open, and the results, whose index is 0, hold only if it
+    /// commits.
     ///
-    /// Requests without a result have had no effect, and belong in the next batch. If it must wait before the
-    /// first request, there is no result at all, and the lock is kept: meanwhile some callers may have given
-    /// up, and others arrived. The caller must choose the requests again at once, or roll back.
+    /// Requests without a result have had no effect, and belong in the next batch. If it must wait
+    /// before the first request, there is no result at all, and the lock is kept: meanwhile some
+    /// callers may have given up, and others arrived. The caller must choose the requests again at
+    /// once, or roll back.
     ///
     /// If a timeout of the first request has ended the transaction, that is the only result, and no
     /// transaction is open. Its caller has no time left to wait for the lock again.
     ///
     /// # Errors
-    /// `Busy` if the lock is not free by the earliest deadline; a failure of this node. Nothing has been
-    /// done then.
+    /// `Busy` if the lock is not free by the earliest deadline; a failure of this node. Nothing has
+    /// been done then.
     pub fn run_batch(
         &mut self,
         mut requests: &[Request<'_>],
@@ -69,7 +75,8 @@ impl Connection {
     ) -> Result<Vec<Results>> {
         // The error of the first request, if that has rolled the whole transaction back.
         let mut first = None;
-        // Without savepoints, a failed request costs the lock. That is too much if it had to be waited for.
+        // Without savepoints, a failed request costs the lock. That is too much if it had to be
+        // waited for.
         let mut uses_savepoints = self.in_transaction();
         let lock_deadline =
             requests.iter().map(|request| request.deadline).min().unwrap_or_else(env::now);
@@ -84,8 +91,8 @@ impl Connection {
             }
             let mut results = Vec::from_iter(first.clone().map(Err));
             let mut bytes = 0;
-            while let Some(request) =
-                requests.get(results.len()).filter(|_| bytes < MAX_RESULT_BYTES)
+            while bytes < MAX_RESULT_BYTES
+                && let Some(request) = requests.get(results.len())
             {
                 running.store(results.len(), Ordering::Relaxed);
                 if request.deadline <= env::now() {
@@ -93,14 +100,11 @@ impl Connection {
                     continue;
                 }
                 // Most single statements succeed, and are faster without a savepoint.
-                let is_protected = uses_savepoints
-                    || !matches!(request.statements, [only] if Verb::of(&only.sql) == Verb::Change);
-                let result = self.run_request(request, is_protected, cancel, &mut bytes).and_then(
-                    |result| match result {
-                        Err(error) if is_local(&error) || cancel.ended() => Err(error),
-                        result => Ok(result),
-                    },
-                );
+                let is_protected = uses_savepoints || !request.is_single_change();
+                let result = match self.run_request(request, is_protected, cancel, &mut bytes) {
+                    Ok(Err(error)) if is_local(&error) || cancel.ended() => Err(error),
+                    result => result,
+                };
                 match result.inspect_err(|_| _ = self.roll_back())? {
                     Err(error) if !self.in_transaction() && results.is_empty() => {
                         if error.kind() == ErrorKind::Timeout {
@@ -110,7 +114,8 @@ impl Connection {
                     }
                     // Its error may be due to the earlier requests, whose effects are gone.
                     Err(_) if !self.in_transaction() => requests = &requests[..results.len()],
-                    // SQLite does not undo every failed statement, such as one that violates a STRICT type.
+                    // SQLite does not undo every failed statement, such as one that violates a
+                    // STRICT type.
                     Err(_) if !is_protected => self.roll_back()?,
                     result => {
                         results.push(result);
@@ -124,7 +129,8 @@ impl Connection {
         }
     }
 
-    /// Adds the size of the rows to `bytes`. The outer error leaves the transaction in an unknown state.
+    /// Adds the size of the rows to `bytes`. The outer error leaves the transaction in an unknown
+    /// state.
     fn run_request(
         &mut self,
         request: &Request<'_>,

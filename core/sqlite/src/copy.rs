@@ -1,5 +1,5 @@
-//! Copies whole databases with SQLite's [backup API](https://www.sqlite.org/backup.html), and prepares
-//! the private files in which backups and loads are staged.
+//! Copies whole databases with SQLite's [backup API](https://www.sqlite.org/backup.html), and
+//! prepares the private files in which backups and loads are staged.
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
@@ -99,8 +99,8 @@ impl Connection {
         Ok((pages?.as_i64().unwrap_or(0) * bytes?.as_i64().unwrap_or(0)).unsigned_abs())
     }
 
-    /// Writes one snapshot to the new file `path`, which is not in WAL mode. `progress` gets the bytes
-    /// done and their total.
+    /// Writes one snapshot to the new file `path`, which is not in WAL mode. `progress` gets the
+    /// bytes done and their total.
     ///
     /// # Errors
     /// `BACKUP_FAILED`, and those of reading.
@@ -141,7 +141,8 @@ impl Connection {
         done.map(drop).map_err(|error| unwritable(error, path))
     }
 
-    /// Replaces the database with that of `source` in one transaction. Both must have the same page size.
+    /// Replaces the database with that of `source` in one transaction. Both must have the same page
+    /// size.
     pub fn replace_with(&mut self, source: &Connection, limits: &Limits) -> Result<()> {
         self.with_sqlite(limits, |to| copy_pages(&source.sqlite, to, limits, |_, _| {}))
     }
@@ -189,8 +190,8 @@ impl Connection {
     }
 }
 
-/// Runs a statement of a script. `sqlite_sequence` comes with the first AUTOINCREMENT column, but a dump
-/// may fill it earlier, so it is created on demand.
+/// Runs a statement of a script. `sqlite_sequence` comes with the first AUTOINCREMENT column, but a
+/// dump may fill it earlier, so it is created on demand.
 pub fn with_sequences<T>(sql: &str, mut run: impl FnMut(&str) -> Result<T>) -> Result<T> {
     match run(sql) {
         Err(error) if UnknownName::of(&error) == Some(UnknownName::Table("sqlite_sequence")) => {

@@ -1,7 +1,8 @@
 //! Dumps a database as SQL, for SQLite's shell or `execute_script_file`.
 //!
-//! The format is that of `.dump` (<https://www.sqlite.org/cli.html>), plus rowids, `user_version` and
-//! `application_id`. A virtual table is written as its shadow tables, so the dump needs no module.
+//! The format is that of `.dump` (<https://www.sqlite.org/cli.html>), plus rowids, `user_version`
+//! and `application_id`. A virtual table is written as its shadow tables, so the dump needs no
+//! module.
 
 use std::io::Write;
 use std::path::Path;
@@ -15,10 +16,12 @@ use crate::connection::{Connection, Limits};
 use crate::error::convert;
 use crate::sql::{quote, tokens};
 
-/// The kind, name and SQL of each object. Virtual tables precede their shadow tables, even after VACUUM.
+/// The kind, name and SQL of each object. Virtual tables precede their shadow tables, even after
+/// VACUUM.
 const OBJECTS: &str = "SELECT iif(type = 'table' AND rootpage = 0, 'virtual', type) AS kind, name, sql \
     FROM sqlite_schema WHERE sql NOT NULL ORDER BY kind <> 'virtual', kind <> 'table', rowid";
-/// The objects of the tables that match a pattern. sqlite-vec does not declare its numbered shadow tables.
+/// The objects of the tables that match a pattern. sqlite-vec does not declare its numbered shadow
+/// tables.
 const MATCHING: &str = "SELECT name FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND tbl_name LIKE ?1 \
     UNION SELECT s.name FROM pragma_table_list AS v, pragma_table_list AS s \
     WHERE v.type = 'virtual' AND v.name LIKE ?1 AND instr(s.name, v.name || '_') = 1 \
@@ -38,8 +41,9 @@ struct Dump<'a> {
 }
 
 impl Connection {
-    /// Dumps a database that does not change to `out`, which errors call `name`. If there are `patterns`,
-    /// only the tables that are `LIKE` one are included, with their indexes and triggers.
+    /// Dumps a database that does not change to `out`, which errors call `name`. If there are
+    /// `patterns`, only the tables that are `LIKE` one are included, with their indexes and
+    /// triggers.
     ///
     /// # Errors
     /// `BACKUP_FAILED`, and those of reading.

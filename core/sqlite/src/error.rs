@@ -100,7 +100,8 @@ pub(crate) fn too_much_memory() -> Error {
     )
 }
 
-/// Adds to `error` which of `count` statements has failed, if there are several. `position` counts from 0.
+/// Adds to `error` which of `count` statements has failed, if there are several. `position` counts
+/// from 0.
 pub fn locate(error: Error, position: usize, count: usize) -> Error {
     if count > 1 { error.in_statement(position + 1) } else { error }
 }

@@ -21,7 +21,8 @@ use crate::policy::Policy;
 
 /// Instructions between two checks of the deadline. It is low, since one instruction can be slow.
 const PROGRESS_INSTRUCTIONS: c_int = 200;
-/// How often the caller's own check runs, and the longest pause of a writer that waits for the lock.
+/// How often the caller's own check runs, and the longest pause of a writer that waits for the
+/// lock.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]

@@ -119,7 +119,8 @@ pub enum Schema {
 /// Runs `PRAGMA quick_check`, and returns the first damage that it finds.
 ///
 /// # Errors
-/// The database cannot be read. Functions and collations that only the application has are no error.
+/// The database cannot be read. Functions and collations that only the application has are no
+/// error.
 pub fn quick_check(connection: &mut Connection, cancel: &Cancel) -> Result<Option<String>> {
     check(connection, &["PRAGMA quick_check(1)"], cancel)
 }

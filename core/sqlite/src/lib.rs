@@ -1,9 +1,10 @@
-//! Runs the SQL of the native API, on connections of the bundled SQLite that use the replicating VFS.
+//! Runs the SQL of the native API, on connections of the bundled SQLite that use the replicating
+//! VFS.
 //!
-//! A session has a [`Connection`] of its own, on which all of SQLite works. Queries and transactions
-//! borrow one from a [`Pool`], and the leader runs everybody's single writes on one
-//! ([`Connection::run_batch`]). SQL on such a shared connection must leave no state behind, and SQL from
-//! the network is limited further: see [`Scope`] and [`Origin`].
+//! A session has a [`Connection`] of its own, on which all of SQLite works. Queries and
+//! transactions borrow one from a [`Pool`], and the leader runs everybody's single writes on one
+//! ([`Connection::run_batch`]). SQL on such a shared connection must leave no state behind, and SQL
+//! from the network is limited further: see [`Scope`] and [`Origin`].
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 

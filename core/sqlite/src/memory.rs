@@ -1,8 +1,8 @@
 //! Limits the memory and the stack of one statement, by wrapping SQLite's allocator.
 //!
-//! A statement beyond its limit is interrupted. Its allocations fail only at twice the limit, because
-//! not every extension survives that. They also fail when the stack is nearly used up, which ends the
-//! recursion through deeply nested views.
+//! A statement beyond its limit is interrupted. Its allocations fail only at twice the limit,
+//! because not every extension survives that. They also fail when the stack is nearly used up,
+//! which ends the recursion through deeply nested views.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -43,7 +43,8 @@ static ORIGINAL: OnceLock<Original> = OnceLock::new();
 /// Returns false if SQLite is already in use, and so keeps its allocator.
 pub(crate) fn install() -> bool {
     // SAFETY: the fields may be null, and each option takes the argument that it gets here. SQLite
-    // copies the methods. Its statistics are turned off because they take a lock for each allocation.
+    // copies the methods. Its statistics are turned off because they take a lock for each
+    // allocation.
     unsafe {
         let mut methods: ffi::sqlite3_mem_methods = std::mem::zeroed();
         ffi::sqlite3_config(ffi::SQLITE_CONFIG_GETMALLOC, &raw mut methods);

@@ -10,11 +10,12 @@ use rusqlite::{Connection, OpenFlags};
 /// How long to wait for another program that has locked the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lets SQLite recover the file at `path`, switches it to WAL mode, and returns whether it was in that
-/// mode already. If it `checks`, a file that fails `PRAGMA integrity_check` is refused first.
+/// Lets SQLite recover the file at `path`, switches it to WAL mode, and returns whether it was in
+/// that mode already. If it `checks`, a file that fails `PRAGMA integrity_check` is refused first.
 ///
 /// # Errors
-/// `SQLITE_NOTADB`, `CORRUPTION_PAGES`, or `DATABASE_UNAVAILABLE` if the file is locked or unreadable.
+/// `SQLITE_NOTADB`, `CORRUPTION_PAGES`, or `DATABASE_UNAVAILABLE` if the file is locked or
+/// unreadable.
 pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     let failed = |kind, code, reason: &dyn std::fmt::Display| {
         Error::of_kind(kind, code, format!("cannot adopt {}: {reason}", path.display()))
@@ -37,8 +38,8 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     conn.execute_batch("PRAGMA fullfsync = ON").map_err(convert)?;
     let pragma =
         |sql: &str| conn.query_row(sql, [], |row| row.get::<_, String>(0)).map_err(convert);
-    // The application's SQLite may have collations and functions that this one lacks. The quick check
-    // needs fewer of them.
+    // The application's SQLite may have collations and functions that this one lacks. The quick
+    // check needs fewer of them.
     let check = || pragma("PRAGMA integrity_check(1)").or_else(|_| pragma("PRAGMA quick_check(1)"));
     match checks.then(check) {
         Some(Ok(found)) if found != "ok" => {
@@ -47,7 +48,8 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
         Some(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
         _ => {}
     }
-    // This fails if the file is shorter than its header says, as during an upload. The next PRAGMA hides that.
+    // This fails if the file is shorter than its header says, as during an upload. The next PRAGMA
+    // hides that.
     conn.query_row("PRAGMA schema_version", [], |_| Ok(())).map_err(convert)?;
     // This lets SQLite continue if it cannot parse the schema.
     conn.execute_batch("PRAGMA writable_schema = ON").map_err(convert)?;

@@ -31,13 +31,14 @@ const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 const MAX_INLINE_BYTES: i32 = 16 << 10;
 /// A query whose connection fails runs at most this often, since it may have no deadline.
 const MAX_ATTEMPTS: u32 = 10;
-/// A query that lacks descriptors pauses for this long, and at most this often unless it is waiting for
-/// the connection of another query.
+/// A query that lacks descriptors pauses for this long, and at most this often unless it is waiting
+/// for the connection of another query.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(2);
 const MAX_DESCRIPTOR_WAITS: u32 = 100;
 /// The limit on the transactions and streams of one database. Each may block a thread.
 const MAX_HOLDERS: usize = 256;
-/// The limit for all databases together. A runtime of Tokio has 512 threads for blocking work by default.
+/// The limit for all databases together. A runtime of Tokio has 512 threads for blocking work by
+/// default.
 const MAX_ALL_HOLDERS: usize = 384;
 
 /// The right to keep a connection between calls.
@@ -53,12 +54,14 @@ pub struct Read {
     pub max_bytes: Option<usize>,
 }
 
-/// Its connections read the files as they are, so the caller must first wait for its consistency level.
+/// Its connections read the files as they are, so the caller must first wait for its consistency
+/// level.
 pub struct Pool {
     mount: Arc<Mount>,
     /// The most recently used last. `None` after closing.
     idle: Mutex<Option<Vec<Connection>>>,
-    /// The limit for one database. All together have twice as many, so that one cannot delay the others.
+    /// The limit for one database. All together have twice as many, so that one cannot delay the
+    /// others.
     max_queries: usize,
     queries: Arc<Semaphore>,
     queries_by_database: PerDatabase<Semaphore>,
@@ -124,8 +127,8 @@ impl Pool {
         }
     }
 
-    /// Waits for the right to keep a connection to `database` between calls. Those who wait for the write
-    /// lock of one database do not delay the users of another.
+    /// Waits for the right to keep a connection to `database` between calls. Those who wait for the
+    /// write lock of one database do not delay the users of another.
     ///
     /// # Errors
     /// `BUSY_LIMIT`.
@@ -149,7 +152,8 @@ impl Pool {
         let idle = self.take_idle(database);
         let open = || {
             let mut connection = Connection::open(&self.mount, database, options)?;
-            // The same connection serves every call while they do not overlap, so one large cache is enough.
+            // The same connection serves every call while they do not overlap, so one large cache
+            // is enough.
             let is_alone = database == MAIN
                 && self.running() <= 1
                 && self.holders_of(database).available_permits() + 1 >= MAX_HOLDERS;
@@ -182,8 +186,8 @@ impl Pool {
         .await
     }
 
-    /// As [`Pool::query`], for any `work` that only reads. It runs again if its connection could not
-    /// keep its files.
+    /// As [`Pool::query`], for any `work` that only reads. It runs again if its connection could
+    /// not keep its files.
     pub async fn inspect<T: Send + 'static>(
         self: &Arc<Self>,
         database: &str,
@@ -258,8 +262,8 @@ impl Pool {
         ]))
     }
 
-    /// Runs `statement` on this thread if nothing has to be waited for. Unless it `may_be_slow`, it must
-    /// have been quick last time, and is abandoned if it is not.
+    /// Runs `statement` on this thread if nothing has to be waited for. Unless it `may_be_slow`, it
+    /// must have been quick last time, and is abandoned if it is not.
     pub fn try_query(
         self: &Arc<Self>,
         database: &str,
@@ -327,7 +331,8 @@ impl Pool {
         (&self.quick[hash as usize % self.quick.len()], hash)
     }
 
-    /// If the process has no descriptors for another connection, the queries take turns to wait for one.
+    /// If the process has no descriptors for another connection, the queries take turns to wait for
+    /// one.
     fn take_shared(
         self: &Arc<Self>,
         database: &str,

@@ -1,7 +1,8 @@
 //! [`Prepared`]: a compiled statement. Unlike rusqlite's it does not borrow its connection, so it can
 //! stay open between calls, and keep what is known about it.
 //!
-//! Its connection must be open and used by one thread at a time. All unsafe code here relies on that.
+//! Its connection must be open and used by one thread at a time. All unsafe code here relies on
+//! that.
 
 use std::ffi::{CStr, c_char, c_int};
 use std::ptr::null_mut;
@@ -86,7 +87,8 @@ impl Prepared {
         let handle = self.handle;
         let number = index as c_int + 1;
         let copy = ffi::SQLITE_TRANSIENT();
-        // SAFETY: see the top of the file. The pointer of an empty slice is not null, which would bind NULL.
+        // SAFETY: see the top of the file. The pointer of an empty slice is not null, which would
+        // bind NULL.
         self.check(unsafe {
             match value {
                 Value::Null => ffi::sqlite3_bind_null(handle, number),

@@ -15,8 +15,8 @@ const SWITCHES: [(ConnectionSetting, DbConfig); 4] = [
     (ConnectionSetting::DqsDdl, DbConfig::SQLITE_DBCONFIG_DQS_DDL),
     (ConnectionSetting::LegacyAlterTable, DbConfig::SQLITE_DBCONFIG_LEGACY_ALTER_TABLE),
 ];
-/// `case_sensitive_like` cannot be one of them: once a connection has run that PRAGMA, it fails to read a
-/// schema with LIKE in an index.
+/// `case_sensitive_like` cannot be one of them: once a connection has run that PRAGMA, it fails to
+/// read a schema with LIKE in an index.
 const PRAGMAS: [(ConnectionSetting, &str); 2] = [
     (ConnectionSetting::RecursiveTriggers, "recursive_triggers"),
     (ConnectionSetting::SecureDelete, "secure_delete"),

@@ -32,8 +32,8 @@ pub struct Observed {
     pub last_insert_rowid: Option<i64>,
 }
 
-/// A hash of a result. The order of the rows counts only with ORDER BY, since it otherwise depends on
-/// the query plan.
+/// A hash of a result. The order of the rows counts only with ORDER BY, since it otherwise depends
+/// on the query plan.
 pub struct Digest {
     is_ordered: bool,
     count: u64,

@@ -92,7 +92,8 @@ impl Connection {
     }
 
     pub fn load_extension(&mut self, path: &str, entry_point: Option<&str>) -> Result<()> {
-        // SAFETY: the application vouches for the library, and no SQL runs while loading is enabled.
+        // SAFETY: the application vouches for the library, and no SQL runs while loading is
+        // enabled.
         unsafe {
             let _enabled = LoadExtensionGuard::new(&self.sqlite).map_err(convert)?;
             self.sqlite.load_extension(path, entry_point).map_err(convert)

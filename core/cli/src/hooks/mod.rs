@@ -1,8 +1,8 @@
 //! The environment that makes new processes load the extension into their SQLite.
 //!
-//! Each language has a variable that names a startup script. The JVM and Linux's dynamic linker load the
-//! extension themselves. The folder of the scripts also holds our variables, which those for Python and
-//! Node.js restore, because some applications drop them for their children.
+//! Each language has a variable that names a startup script. The JVM and Linux's dynamic linker
+//! load the extension themselves. The folder of the scripts also holds our variables, which those
+//! for Python and Node.js restore, because some applications drop them for their children.
 
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::ffi::{OsStr, OsString};
@@ -32,7 +32,8 @@ const PATHS: &str = if cfg!(windows) { ";" } else { ":" };
 /// Environment variables to set.
 pub type Variables = Vec<(&'static str, OsString)>;
 
-/// The absolute path of the extension: the one in [`EXTENSION`], or else the one installed with this program.
+/// The absolute path of the extension: the one in [`EXTENSION`], or else the one installed with
+/// this program.
 ///
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if there is none.
@@ -56,8 +57,8 @@ pub fn find_extension() -> Result<PathBuf> {
     })
 }
 
-/// Stores `variables` in a new startup folder, and adds those that point to it and to `extension`. Also
-/// returns the folder, which the caller must remove.
+/// Stores `variables` in a new startup folder, and adds those that point to it and to `extension`.
+/// Also returns the folder, which the caller must remove.
 pub fn with_startup_folder(
     dir: &Path,
     extension: &Path,
@@ -78,7 +79,8 @@ pub fn with_startup_folder(
         ("BUN_OPTIONS", " ", quoted(format!("--preload={preload}"))),
         ("JAVA_TOOL_OPTIONS", " ", format!("\"-agentpath:{library}={library}\"").into()),
     ];
-    // Ruby and Perl have no quotes here. Their search paths are the second choice, as scripts replace those.
+    // Ruby and Perl have no quotes here. Their search paths are the second choice, as scripts
+    // replace those.
     additions.extend(
         match folder.to_str().filter(|folder| !folder.contains(char::is_whitespace)) {
             Some(folder) => vec![

@@ -18,8 +18,9 @@ pub struct RunArgs {
     /// without a cluster, and beside a `run` that supervises the same database.
     #[arg(long, conflicts_with_all = ["instances", "on_active", "on_standby"])]
     pub once: bool,
-    /// Replicate a file that is copied over a database while the command runs, if it passes a check. Use
-    /// it if the application restores its own backups in that way. Without it, such a file is set aside.
+    /// Replicate a file that is copied over a database while the command runs, if it passes a
+    /// check. Use it if the application restores its own backups in that way. Without it, such a
+    /// file is set aside.
     #[arg(long)]
     pub adopt_replaced: bool,
     /// A shell command that must succeed before the command starts, such as a migration. It runs on

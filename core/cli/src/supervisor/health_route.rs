@@ -1,5 +1,5 @@
-//! The HTTP server of `run --health`. It is separate from the node's, which gives access to the data
-//! and therefore needs users on any address that a load balancer can reach.
+//! The HTTP server of `run --health`. It is separate from the node's, which gives access to the
+//! data and therefore needs users on any address that a load balancer can reach.
 
 use std::convert::Infallible;
 use std::sync::Arc;

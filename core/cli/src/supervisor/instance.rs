@@ -43,7 +43,8 @@ pub enum End {
     Failed { reason: String, status: i32 },
     /// `run` was told to stop before the command started, or while it supervised it.
     Stopped(Option<ExitStatus>),
-    /// It was ended, so that another machine can run it. `is_move` is false if a fault is the reason.
+    /// It was ended, so that another machine can run it. `is_move` is false if a fault is the
+    /// reason.
     Yielded { reason: String, is_move: bool },
 }
 

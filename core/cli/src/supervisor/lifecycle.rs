@@ -23,7 +23,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 /// After a command has run for this long, its next pause is the first one again.
 const STABLE_TIME: Duration = Duration::from_secs(60);
-/// The pause between two comparisons of the machines' files: at first, and once that has taken as long.
+/// The pause between two comparisons of the machines' files: at first, and once that has taken as
+/// long.
 const COMPARE_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
 const HOOK_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -93,8 +94,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Waits until the cluster has adopted the files of new places. Without them, the application would
-    /// create empty databases. Returns false if `run` is told to stop meanwhile.
+    /// Waits until the cluster has adopted the files of new places. Without them, the application
+    /// would create empty databases. Returns false if `run` is told to stop meanwhile.
     async fn wait_for_files(&mut self) -> Result<bool, Failure> {
         let replication = &self.held.replication;
         let once = self.held.instances().is_none();

@@ -57,8 +57,8 @@ impl Variables {
     }
 }
 
-/// Refuses a variable that is one typing error away from an option. Other unknown names are allowed,
-/// because Kubernetes defines some for each service called `quorumlite`.
+/// Refuses a variable that is one typing error away from an option. Other unknown names are
+/// allowed, because Kubernetes defines some for each service called `quorumlite`.
 fn check_spelling(command: &Command) -> Result<(), Failure> {
     let arguments = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
     let known: Vec<_> = arguments.chain(OTHERS.map(String::from)).collect();

@@ -199,12 +199,14 @@ fn refuse_older(dir: &Path) -> Result<()> {
     })
 }
 
-/// Each open database needs five descriptors here, and seven in the application, which inherits this.
+/// Each open database needs five descriptors here, and seven in the application, which inherits
+/// this.
 #[cfg(unix)]
 fn raise_descriptor_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    // Some programs loop over all possible descriptors, and macOS refuses more than the second value.
+    // Some programs loop over all possible descriptors, and macOS refuses more than the second
+    // value.
     let raises = |wanted: u64| {
         let wanted = wanted.min(maximum.unwrap_or(u64::MAX));
         let current = current.map(|current| current.max(wanted));

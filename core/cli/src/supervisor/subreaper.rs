@@ -151,7 +151,8 @@ fn send(child: pid_t, signal: i32) {
     unsafe { libc::kill(child, signal) };
 }
 
-/// Reads the list in <https://man7.org/linux/man-pages/man5/proc_tid_children.5.html>, if it exists.
+/// Reads the list in <https://man7.org/linux/man-pages/man5/proc_tid_children.5.html>, if it
+/// exists.
 fn for_each_child(action: impl Fn(pid_t)) {
     let mut buffer = [0u8; 4096];
     let mut child = 0;

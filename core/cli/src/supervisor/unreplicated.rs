@@ -1,7 +1,7 @@
 //! Notices a SQLite without the VFS that opens a replicated file for writing, on Linux.
 //!
-//! The node's lock makes such a write fail, but only with "database is locked", and a new file has no
-//! lock yet. So this tells the user why, and makes the node adopt and lock the file. The signs:
+//! The node's lock makes such a write fail, but only with "database is locked", and a new file has
+//! no lock yet. So this tells the user why, and makes the node adopt and lock the file. The signs:
 //!
 //! - A process of the command has the file open for reading and writing. The VFS only reads it.
 //! - Somebody has created its rollback journal. That of the VFS is private.
@@ -45,7 +45,8 @@ pub struct Watcher {
     /// `None` if the user has reached the limit on those.
     inotify: Option<OwnedFd>,
     folders: BTreeMap<i32, PathBuf>,
-    /// How often each file was closed after writing, since the last call without such an event for it.
+    /// How often each file was closed after writing, since the last call without such an event for
+    /// it.
     closes: BTreeMap<PathBuf, u32>,
     /// The databases about which the user has been told, with the programs.
     reported: BTreeMap<String, BTreeSet<String>>,
@@ -81,8 +82,8 @@ impl Watcher {
     }
 
     /// Watches until `stop` is closed. If it `locks`, a process that is found can no longer write.
-    /// If the command `is_brief`, the files of programs that were not found count as its own too, and are
-    /// adopted at the end.
+    /// If the command `is_brief`, the files of programs that were not found count as its own too,
+    /// and are adopted at the end.
     ///
     /// # Errors
     /// Why a file that such a program has written cannot be replicated.
@@ -121,7 +122,8 @@ impl Watcher {
         self.kept.map_or(Ok(()), |path| Err(lost_writes(&path)))
     }
 
-    /// The name of the database that is at `path`, or that was there before the node set the file aside.
+    /// The name of the database that is at `path`, or that was there before the node set the file
+    /// aside.
     fn name_of(&self, path: &Path) -> Option<String> {
         self.mount.places().name_of(original_path(path).as_deref().unwrap_or(path))
     }
@@ -248,8 +250,8 @@ impl Watcher {
         self.closes.retain(|path, _| touched.contains(path));
     }
 
-    /// The files that descendants of this process have open without the VFS: the path, the name of the
-    /// database, and that of the program.
+    /// The files that descendants of this process have open without the VFS: the path, the name of
+    /// the database, and that of the program.
     fn find_writers(&self) -> Vec<(PathBuf, String, String)> {
         let list = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
         let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
@@ -297,8 +299,8 @@ fn lost_writes(kept: &Path) -> String {
     )
 }
 
-/// Whether the descriptor that `info` describes is open for reading and writing, and does not belong to
-/// a node (<https://man7.org/linux/man-pages/man5/proc_pid_fdinfo.5.html>).
+/// Whether the descriptor that `info` describes is open for reading and writing, and does not
+/// belong to a node (<https://man7.org/linux/man-pages/man5/proc_pid_fdinfo.5.html>).
 fn is_foreign(info: &str) -> bool {
     let flags = info
         .lines()

@@ -48,7 +48,8 @@ fn successor(members: Vec<Member>, leader: &str) -> Result<String, Error> {
         .ok_or_else(|| Error::new(ErrorCode::ConfigQuorum, "no other voter is reachable"))
 }
 
-/// `DELETE /remove`. As in rqlite, it succeeds for a node that is not a member, so it can be resent.
+/// `DELETE /remove`. As in rqlite, it succeeds for a node that is not a member, so it can be
+/// resent.
 pub async fn remove(
     State(state): State<AppState>,
     flags: Flags,

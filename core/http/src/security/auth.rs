@@ -37,8 +37,8 @@ pub struct Grant {
     database: Option<String>,
 }
 
-/// The sender of a request. The server adds this extension on routes that require `ui` or `status`, and
-/// on the list of databases.
+/// The sender of a request. The server adds this extension on routes that require `ui` or `status`,
+/// and on the list of databases.
 #[derive(Clone)]
 pub struct Caller {
     pub user: Option<String>,

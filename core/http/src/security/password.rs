@@ -88,7 +88,8 @@ impl Password {
     }
 
     async fn hash(self: &Arc<Self>, attempt: &[u8], lock: &HashLock) -> Option<bool> {
-        // bcrypt would also match these variants of the password, and the wrong one would be cached.
+        // bcrypt would also match these variants of the password, and the wrong one would be
+        // cached.
         if attempt.len() > MAX_PASSWORD_BYTES || attempt.contains(&0) {
             return Some(false);
         }

@@ -1,4 +1,5 @@
-//! The users file, in rqlite's format. An entry may also list the `databases` to which it is limited.
+//! The users file, in rqlite's format. An entry may also list the `databases` to which it is
+//! limited.
 
 use std::collections::HashMap;
 use std::sync::Arc;

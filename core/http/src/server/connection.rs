@@ -2,8 +2,8 @@
 //!
 //! pyrqlite puts whole statements in the URL, but hyper rejects a URI of 64 KiB or more. It does so
 //! after parsing the request's head, which stays at the start of its read buffer. This module then
-//! removes the query string and passes the buffer to a new hyper connection on the same socket. Only
-//! hyper ever decides where a request begins and ends.
+//! removes the query string and passes the buffer to a new hyper connection on the same socket.
+//! Only hyper ever decides where a request begins and ends.
 
 use std::cell::Cell;
 use std::convert::Infallible;

@@ -50,8 +50,8 @@ impl<S: Send + Sync> FromRequest<S> for Input {
         let is_text = request.headers().get(CONTENT_TYPE).is_some_and(is_plain_text);
         let is_unified = request.uri().path().starts_with("/db/request");
         let bytes = Bytes::from_request(request, state).await?;
-        // rqlite's `/db/request` ignores the content type, and `fetch` sends JSON as text by default.
-        // No SQL statement begins with a bracket.
+        // rqlite's `/db/request` ignores the content type, and `fetch` sends JSON as text by
+        // default. No SQL statement begins with a bracket.
         let is_list = is_unified && bytes.trim_ascii_start().starts_with(b"[");
         let is_text = is_text && !is_list;
         Ok(Input { body: Some(Source { bytes, is_text }), key })

@@ -24,7 +24,8 @@ pub(super) enum Endpoint {
 pub(super) struct Options {
     pub format: Format,
     pub transaction: bool,
-    /// Changes only the form of the response, since a write is never acknowledged before it is durable.
+    /// Changes only the form of the response, since a write is never acknowledged before it is
+    /// durable.
     pub queue: bool,
     pub qualify_columns: bool,
     pub raft_index: bool,

@@ -20,7 +20,8 @@ use crate::json::unix_ms;
 use crate::sql::values::{Conversion, Encoder};
 use crate::state::AppState;
 
-/// Each read contacts the leader, so the stream of an isolated node fails instead of staying silent.
+/// Each read contacts the leader, so the stream of an isolated node fails instead of staying
+/// silent.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `GET /api/feeds/{name}/changes`.

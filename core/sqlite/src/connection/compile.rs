@@ -90,7 +90,8 @@ impl Connection {
         }
     }
 
-    /// This PRAGMA installs SQLite's own busy handler, which cannot be cancelled. Ours takes over its time.
+    /// This PRAGMA installs SQLite's own busy handler, which cannot be cancelled. Ours takes over
+    /// its time.
     fn compile_busy_timeout(&mut self, sql: &str, pragma: &Pragma) -> Result<Prepared> {
         let known = self.hooks.busy_timeout.get();
         self.sqlite.busy_timeout(known.unwrap_or_default()).map_err(convert)?;
@@ -112,8 +113,9 @@ impl Connection {
         self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
     }
 
-    /// Whether a statement with `access` depends on a temporary object in a way that compiling does not
-    /// show: it changes the main database through such a trigger, or reads no column of such a table.
+    /// Whether a statement with `access` depends on a temporary object in a way that compiling does
+    /// not show: it changes the main database through such a trigger, or reads no column of such a
+    /// table.
     pub fn hides_temporary(&mut self, access: &Access) -> bool {
         let sql = "SELECT 1 FROM sqlite_temp_master WHERE name = ? COLLATE NOCASE";
         if self.hooks.policy.get().is_shared() {

@@ -56,8 +56,8 @@ impl Connection {
         self.execute_into(sql, params, limits, None)
     }
 
-    /// As [`Connection::execute`]. If there is a `sink`, it gets the rows in batches as they fill up, and
-    /// only the last ones are returned.
+    /// As [`Connection::execute`]. If there is a `sink`, it gets the rows in batches as they fill
+    /// up, and only the last ones are returned.
     pub fn execute_into(
         &mut self,
         sql: &str,

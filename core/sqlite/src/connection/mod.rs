@@ -77,7 +77,8 @@ pub fn initialize() -> Result<()> {
 }
 
 impl Connection {
-    /// Opens `database` for the [`Scope::Session`] of the application. Only the main one is created.
+    /// Opens `database` for the [`Scope::Session`] of the application. Only the main one is
+    /// created.
     ///
     /// # Errors
     /// `Unavailable` if the node or the file cannot be reached.

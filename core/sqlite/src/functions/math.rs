@@ -107,7 +107,8 @@ fn define(
     sqlite.create_scalar_function(name, arguments, DETERMINISTIC, move |call| Ok(function(call)))
 }
 
-/// Argument `i`, if it is a number after numeric affinity (<https://www.sqlite.org/datatype3.html>).
+/// Argument `i`, if it is a number after numeric affinity
+/// (<https://www.sqlite.org/datatype3.html>).
 fn numeric(call: &Context<'_>, i: usize) -> Option<ValueRef<'static>> {
     match call.get_raw(i) {
         ValueRef::Integer(i) => Some(ValueRef::Integer(i)),

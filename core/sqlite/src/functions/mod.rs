@@ -1,4 +1,5 @@
-//! The SQL functions that the bundled SQLite gets, besides those that every driver has from the VFS.
+//! The SQL functions that the bundled SQLite gets, besides those that every driver has from the
+//! VFS.
 //!
 //! Apart from sqlite-vec, add only functions that SQLite itself documents, with the same results.
 //! An index on any other would make plain SQLite's `integrity_check` fail.
@@ -42,7 +43,8 @@ pub(crate) fn install(sqlite: &Connection) -> Result<()> {
 fn install_internal(sqlite: &Connection) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
     sqlite.create_scalar_function(SET_ROWID, 1, flags, |call| set_rowid(call))?;
-    // The authorizer refuses it with a reason. This also covers the schema of a file from elsewhere.
+    // The authorizer refuses it with a reason. This also covers the schema of a file from
+    // elsewhere.
     for arguments in [1, 2] {
         let refuse = |_: &mut Context<'_>| Err::<bool, _>(failure(ffi::SQLITE_AUTH));
         sqlite.create_scalar_function("fts3_tokenizer", arguments, flags, refuse)?;
@@ -52,7 +54,8 @@ fn install_internal(sqlite: &Connection) -> rusqlite::Result<()> {
 
 fn install_vectors(sqlite: &Connection) -> Result<()> {
     let mut message = null_mut();
-    // SAFETY: the connection is open, and a statically linked extension needs no table of functions.
+    // SAFETY: the connection is open, and a statically linked extension needs no table of
+    // functions.
     let code = unsafe {
         let code = sqlite3_vec_init(sqlite.handle(), &raw mut message, null());
         ffi::sqlite3_free(message.cast());

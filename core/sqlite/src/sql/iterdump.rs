@@ -1,7 +1,7 @@
 //! [`Iterdump`]: recognizes the rows in a dump by Python's `iterdump`, which follow their table.
 //!
-//! It orders the tables by name, and relies on foreign keys being off. It also lists the rows of virtual
-//! tables, which fail in SQLite's shell. The shadow tables have their data.
+//! It orders the tables by name, and relies on foreign keys being off. It also lists the rows of
+//! virtual tables, which fail in SQLite's shell. The shadow tables have their data.
 
 use super::{quote, tokens, unquote};
 

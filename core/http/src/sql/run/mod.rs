@@ -135,7 +135,8 @@ impl Run {
         }
     }
 
-    /// Adds a statement's outcome to the response if the client is to see it, and returns its error.
+    /// Adds a statement's outcome to the response if the client is to see it, and returns its
+    /// error.
     async fn report(&mut self, step: SentStatement, outcome: Result<Outcome>) -> Result<()> {
         // A list of inline reads would never yield.
         tokio::task::coop::consume_budget().await;

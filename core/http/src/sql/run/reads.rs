@@ -68,7 +68,8 @@ impl Run {
             total_timeout: Duration::MAX,
             ..TransactionOptions::default()
         };
-        // A transaction has no limit on staleness, but its snapshot is at least as new as this read.
+        // A transaction has no limit on staleness, but its snapshot is at least as new as this
+        // read.
         let is_fresh = match self.options.freshness {
             Some(_) => self.read(&Statement::from("SELECT 1")).await.map(drop),
             None => Ok(()),
