@@ -50,8 +50,9 @@ pub(super) enum Fate {
     Refused,
     /// It is applied, but the link breaks before the reply.
     Unanswered,
-    /// It stands for the commit of another node, whose outcome is decided only when a later holder
-    /// of the write lock asks. Its connection must not be used again.
+    /// It stands for the commit of another node, so its connection must not be used again. If it
+    /// `succeeds`, it is applied when a later holder of the write lock waits for it. Otherwise it
+    /// stays pending, and each such wait fails.
     Pending {
         succeeds: bool,
     },
@@ -254,10 +255,11 @@ impl Server {
     }
 
     fn decide_pending(&mut self) -> Result<()> {
-        match self.pending.take() {
-            Some((change, true)) => _ = self.append(change),
-            Some((_, false)) => return Err(refusal()),
-            None => {}
+        if let Some((_, false)) = self.pending {
+            return Err(refusal());
+        }
+        if let Some((change, _)) = self.pending.take() {
+            self.append(change);
         }
         Ok(())
     }

@@ -69,7 +69,10 @@ fn a_transaction_that_has_locked_early_but_only_reads_gets_no_page_of_a_failed_c
         teacher.execute_batch("UPDATE other SET n = 1; COMMIT").unwrap();
 
         let connection = connect_behind_pending(node, false);
-        connection.execute_batch("BEGIN").unwrap();
+        // That includes a page which an earlier write transaction has left in SQLite's cache.
+        connection.execute_batch("BEGIN IMMEDIATE").unwrap();
+        assert_eq!(number(&connection, "SELECT n FROM t"), 1);
+        connection.execute_batch("ROLLBACK; BEGIN").unwrap();
         assert_eq!(failure(&connection, &read), ffi::SQLITE_IOERR_READ);
     });
 }
