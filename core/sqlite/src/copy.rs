@@ -42,8 +42,10 @@ impl Connection {
 
     /// Opens the file of another program, and changes neither it nor its WAL.
     pub fn open_foreign(path: &Path, limits: &Limits) -> Result<Connection> {
+        // On Unix, SQLite keeps its journals beside the target of a symbolic link.
+        let target = if cfg!(unix) { path.canonicalize().ok() } else { None };
         let has = |suffix: &str| {
-            let mut name = path.as_os_str().to_owned();
+            let mut name = target.as_deref().unwrap_or(path).as_os_str().to_owned();
             name.push(suffix);
             files::len(name.as_ref()).is_ok_and(|bytes| bytes > 0)
         };

@@ -144,7 +144,7 @@ async fn an_interrupted_import_is_repeated() {
     node.close().await.unwrap();
 }
 
-/// It would importstrap an empty cluster.
+/// It would bootstrap an empty cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_never_joined_counts_as_empty() {
     let dir = tempfile::tempdir().unwrap();

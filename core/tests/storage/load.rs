@@ -115,6 +115,13 @@ async fn half_of_an_interrupted_transaction_is_never_loaded_or_imported() {
     let node = Node::open(Config::new(":memory:").import_file(&crashed)).await.unwrap();
     let error = node.load(&crashed, LoadOptions::default()).await.unwrap_err();
     assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{error}");
+    #[cfg(unix)]
+    {
+        let link = dir.path().join("link.db");
+        std::os::unix::fs::symlink(&crashed, &link).unwrap();
+        let error = node.load(&link, LoadOptions::default()).await.unwrap_err();
+        assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{error}");
+    }
     assert_eq!(count(&node, "SELECT max(version) FROM t").await, 2);
     node.close().await.unwrap();
 }
