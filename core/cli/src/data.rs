@@ -195,6 +195,7 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
     let is_new = require_database(&args.dir).is_err()
         && args.node.flags.listen.is_none()
+        && args.node.flags.join.is_none()
         && args.database.name.is_none();
     if is_new && stream.is_none() {
         // If this fails, the directory stays empty.

@@ -101,6 +101,22 @@ fn grow_from_one_machine_to_three(options: &str) {
 }
 
 #[test]
+fn a_load_from_a_new_directory_that_joins_needs_replace() {
+    let all = Machines::new("");
+    let file = all.dir("empty.db").display().to_string();
+    json(on("backup --json", &all.dir("n1"), &file));
+    all.write("n1");
+    let arguments = format!("{file} --join {}", all.addresses["n1"]);
+
+    let (status, _, err) = outcome(&run(on("load", &all.dir("new"), &arguments), ""));
+    assert!(status == Some(2) && err.contains("Pass --replace"), "{err}");
+    assert_eq!(ask(&all.dir("n1"), "SELECT count(*) FROM t"), "1\n");
+
+    json(on("load --json --replace", &all.dir("new"), &arguments));
+    assert_eq!(ask(&all.dir("n1"), "SELECT count(*) FROM t"), "0\n");
+}
+
+#[test]
 fn a_second_member_can_be_promoted() {
     let mut all = Machines::new("");
     all.start("n2", "");
