@@ -124,7 +124,7 @@ pub struct LeasesRequest {
     pub index: u64,
     #[prost(message, repeated, tag = "5")]
     pub leases: ::prost::alloc::vec::Vec<DatabaseLease>,
-    /// The node's disk is slow, unlike those of a majority. See `databases/deferrals.rs`.
+    /// The node's disk is slow, unlike those of a majority. See `write_lock/deferrals.rs`.
     #[prost(bool, tag = "6")]
     pub is_slow: bool,
 }

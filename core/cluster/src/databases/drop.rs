@@ -11,8 +11,8 @@ use quorumlite_system::Fence;
 use quorumlite_system::proto::Receipts;
 
 use super::Databases;
-use super::commits::result_of;
 use crate::codec;
+use crate::commit::committer::result_of;
 
 impl Databases {
     /// Drops the database `name` with its feeds and keys, and removes it from the tokens that name it. This

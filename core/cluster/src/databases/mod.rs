@@ -6,28 +6,7 @@
 //! appends it ([`decider`]), and the next node builds on it at once ([`inherited`]). Every node then applies it to its own file. [`files`] deals with what
 //! other programs do to the files.
 
-mod commands;
-mod commits;
-mod confirmation;
-mod decider;
-mod deferrals;
 mod drop;
-mod files;
-mod gates;
-mod grace_period;
-mod inherited;
-mod instance;
-mod lease_table;
-mod leases;
-mod local_link;
-mod lock_delays;
-mod locks;
-mod records;
-mod scrub;
-mod session;
-mod size_limits;
-mod socket;
-mod takeover;
 mod written;
 
 use std::collections::BTreeMap;
@@ -55,15 +34,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-pub(crate) use self::decider::Decider;
-use self::files::Files;
-use self::grace_period::GracePeriod;
-pub(crate) use self::lease_table::LeaseTable;
-use self::locks::Locks;
-pub use self::socket::Channel;
 use self::written::Tracker;
 use crate::codec;
+pub(crate) use crate::commit::decider::Decider;
 use crate::config::Config;
+use crate::files::Files;
 use crate::identity::scoped_id;
 use crate::peers::Peers;
 use crate::proto::SizeLimits;
@@ -71,6 +46,10 @@ use crate::replica::Replica;
 use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
 use crate::routing::reads::Reads;
+use crate::sessions::grace_period::GracePeriod;
+pub use crate::sessions::socket::Channel;
+pub(crate) use crate::write_lock::lease_table::LeaseTable;
+use crate::write_lock::locks::Locks;
 
 /// If `quorumlite run` has not connected after this long, the node runs without it.
 const SUPERVISOR_DELAY: Duration = Duration::from_secs(10);
@@ -79,41 +58,41 @@ const CLOSING_TIME: Duration = Duration::from_secs(5);
 
 /// The databases of one node.
 pub struct Databases {
-    replica: Arc<Replica>,
-    peers: Arc<Peers>,
-    reads: Arc<Reads>,
-    acknowledger: Arc<Acknowledger>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) acknowledger: Arc<Acknowledger>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) mount: Arc<Mount>,
-    store: Arc<Store>,
-    locks: Arc<Locks>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) locks: Arc<Locks>,
     /// Checks and appends commits while this node leads.
     pub decider: Arc<Decider>,
     pub(crate) lease_table: Arc<LeaseTable>,
     /// The commands of `quorumlite run` on this machine, and the programs that have called `replicate`.
-    runners: watch::Sender<Vec<Supervise>>,
+    pub(crate) runners: watch::Sender<Vec<Supervise>>,
     /// The fence of the last active instance of which a failover has lost a commit.
-    lost_commit: Mutex<Option<Fence>>,
+    pub(crate) lost_commit: Mutex<Option<Fence>>,
     /// Is cancelled once `runners` can be trusted. Until then, a supervisor may have yet to connect.
-    knows_supervisors: CancellationToken,
-    grace_period: GracePeriod,
+    pub(crate) knows_supervisors: CancellationToken,
+    pub(crate) grace_period: GracePeriod,
     /// What the leader has sent with its last answer about leases.
-    leader_limits: Mutex<SizeLimits>,
-    files: Files,
+    pub(crate) leader_limits: Mutex<SizeLimits>,
+    pub(crate) files: Files,
     /// Why this node's last commit has failed, if it has.
-    commit_error: Mutex<Option<Error>>,
+    pub(crate) commit_error: Mutex<Option<Error>>,
     /// The timeout of work that no connection has asked for.
     pub(crate) timeout: Duration,
     /// The sessions, which end before the node's other tasks.
-    sessions: (TaskTracker, CancellationToken),
+    pub(crate) sessions: (TaskTracker, CancellationToken),
     /// Interrupts a scrub.
-    closing: Cancel,
+    pub(crate) closing: Cancel,
     /// The background work has ended, perhaps with its runtime. Nothing will answer a session any more.
-    ended: CancellationToken,
+    pub(crate) ended: CancellationToken,
     /// Signals that a file was opened or closed, which may leave work to do.
-    activity: watch::Sender<()>,
+    pub(crate) activity: watch::Sender<()>,
     /// By database.
-    trackers: Mutex<BTreeMap<String, Weak<Tracker>>>,
+    pub(crate) trackers: Mutex<BTreeMap<String, Weak<Tracker>>>,
     /// See `Status::checked_index`.
     pub(crate) checked_index: AtomicU64,
     pub(crate) scrub_failures: AtomicU64,

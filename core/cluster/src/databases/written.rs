@@ -23,7 +23,7 @@ const CHANGE_COST: usize = 64;
 const HISTORY: usize = 64;
 
 #[derive(Default)]
-pub(super) struct Tracker {
+pub(crate) struct Tracker {
     /// Oldest first, and their cost.
     notes: Mutex<(VecDeque<Note>, usize)>,
     known: Arc<tokio::sync::Mutex<Known>>,

@@ -66,7 +66,7 @@ impl Databases {
     ///
     /// # Errors
     /// `CONFIG_DATABASES` if the members' options give one file two names; disk and network errors.
-    pub(in crate::databases) async fn compare_files(self: &Arc<Self>) -> Result<Option<String>> {
+    pub(crate) async fn compare_files(self: &Arc<Self>) -> Result<Option<String>> {
         let obstacle = self.find_obstacle().await?;
         self.files.new_places.obstacle.lock().clone_from(&obstacle);
         if obstacle.is_none() {
@@ -77,7 +77,7 @@ impl Databases {
     }
 
     /// Adopts every file of this machine that the cluster does not have, and returns their names.
-    pub(in crate::databases) async fn adopt_all(self: &Arc<Self>) -> Result<Vec<String>> {
+    pub(crate) async fn adopt_all(self: &Arc<Self>) -> Result<Vec<String>> {
         self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
         // A file that was just renamed is not new.
         self.check_files(Duration::ZERO, true).await?;

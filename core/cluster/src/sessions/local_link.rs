@@ -11,8 +11,8 @@ use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 use quorumlite_vfs::Link;
 
-use super::Databases;
 use super::session::Session;
+use crate::databases::Databases;
 
 struct LocalLink {
     databases: Weak<Databases>,
@@ -25,7 +25,7 @@ struct LocalLink {
 
 impl Databases {
     /// Makes the VFS of this process use this node, until it stops.
-    pub(super) fn connect_mount(self: &Arc<Self>) {
+    pub(crate) fn connect_mount(self: &Arc<Self>) {
         let databases = Arc::downgrade(self);
         self.mount.set_local(Box::new(move || {
             running(&databases)?;

@@ -22,13 +22,13 @@ use quorumlite_system::proto::{Receipt, Receipts};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use super::Databases;
 use super::decider::conflict;
-use super::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
 use crate::codec;
+use crate::databases::Databases;
 use crate::proto::{CommitRequest, CommitResponse, LeaseId, Method};
 use crate::routing::deadline::{deadline_exceeded, remaining_ms};
 use crate::routing::leader::{Request, is_transient, maybe_applied};
+use crate::write_lock::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
 use quorumlite_base::random::random_u64;
 
 /// The timeout of a large commit grows by this much for each of its chunks, which it must apply.
@@ -37,7 +37,7 @@ const CHUNK_TIME: Duration = Duration::from_secs(1);
 const MAX_ANSWER_TIME: Duration = Duration::from_millis(250);
 
 /// How long other nodes wait for this one to apply a commit on which it has built.
-pub(super) const APPLY_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const APPLY_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long after the end of a turn its commits wait for that of the last holder.
 const LAST_HOLDER_TIME: Duration = Duration::from_millis(5);
@@ -80,7 +80,7 @@ impl Databases {
     ///
     /// # Errors
     /// `CONFLICT` if the change does not continue the pending commits; `SQLITE_FULL`.
-    pub(super) fn submit(
+    pub(crate) fn submit(
         self: &Arc<Self>,
         ticket: &Ticket,
         commit: Commit,
@@ -159,7 +159,7 @@ impl Databases {
     }
 
     /// Sends the commits that wait for the end of this node's time slice.
-    pub(super) fn send_pending(self: &Arc<Self>, name: &str) {
+    pub(crate) fn send_pending(self: &Arc<Self>, name: &str) {
         self.locks.change(name, |lock| self.send_next(name, lock, false));
     }
 
@@ -237,13 +237,13 @@ impl Databases {
         *self.commit_error.lock() = Some(error.clone().context(name));
     }
 
-    pub(super) fn commit_tasks(&self) -> &TaskGroup {
+    pub(crate) fn commit_tasks(&self) -> &TaskGroup {
         &self.replica.consensus.pages.commit_tasks
     }
 
     /// Waits for the log index of a commit, for a caller with that `timeout`. The commit itself continues
     /// afterwards. The timer runs in the task group, so the result may be polled outside the runtime.
-    pub(super) fn result_within(
+    pub(crate) fn result_within(
         &self,
         outcome: Outcome,
         timeout: Duration,
@@ -471,13 +471,13 @@ fn is_conflict(response: &CommitResponse) -> bool {
 }
 
 /// How long a caller with that `timeout` waits for `commit`.
-pub(super) fn commit_timeout(commit: &Commit, timeout: Duration) -> Duration {
+pub(crate) fn commit_timeout(commit: &Commit, timeout: Duration) -> Duration {
     let last_part = commit.change.as_ref().filter(|change| !change.is_chunk);
     timeout + CHUNK_TIME * last_part.map_or(0, |change| change.chunks)
 }
 
 /// Waits for the log index of a commit.
-pub(super) async fn result_of(outcome: &Outcome) -> Result<u64> {
+pub(crate) async fn result_of(outcome: &Outcome) -> Result<u64> {
     let mut results = outcome.subscribe();
     let result = results.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
     result.unwrap_or_else(|| Err(Error::closed().with_effect(Effect::Unknown)))

@@ -1,16 +1,17 @@
 //! Keeps the application's files and the log in agreement, whatever other programs do to them.
 //!
 //! A connection that opens a file, or one of the regular [`checks`], finds that it differs from the log.
-//! [`reconcile`] then asks the [`rules`], and either [`commit`]s the change or [`repair`]s the file.
+//! [`reconcile`] then asks the [`rules`], and either [commits](adopter) the change or [`repair`]s the file.
 //! [`new_places`] adopts the files with which a cluster starts.
 
+mod adopter;
 mod checks;
-mod commit;
 mod disputes;
 mod new_places;
 mod reconcile;
 mod repair;
 mod rules;
+mod scrub;
 mod sources;
 mod status;
 
@@ -29,10 +30,10 @@ use quorumlite_transport::Lane;
 use tokio::sync::RwLock;
 
 use self::new_places::NewPlaces;
-use super::Databases;
-use super::gates::Gates;
 use crate::codec;
+use crate::commit::gates::Gates;
 use crate::config::Config;
+use crate::databases::Databases;
 use crate::proto::Method;
 use quorumlite_consensus::MemberEntry;
 
@@ -42,7 +43,7 @@ const DISK_ERROR_TIME: Duration = Duration::from_secs(1);
 
 /// The state of this module.
 #[derive(Default)]
-pub(super) struct Files {
+pub(crate) struct Files {
     /// Only one task at a time acts on the file of a database.
     gates: Gates,
     /// Is read-locked while a change to a file is being committed.
@@ -53,7 +54,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub(super) fn new(config: &Config) -> Files {
+    pub(crate) fn new(config: &Config) -> Files {
         let mut files = Files::default();
         files.new_places.initial_members = BTreeSet::from_iter(&config.peers).len();
         files
@@ -65,7 +66,7 @@ impl Databases {
     ///
     /// # Errors
     /// `CORRUPTION_PAGES` if no node has a sound copy; why it could not be adopted or repaired in time.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         self: &Arc<Self>,
         name: &str,
         access: Access,
@@ -134,7 +135,7 @@ impl Databases {
         self.on_store(move |store| store.inspect(&name)).await?
     }
 
-    pub(super) async fn on_store<T: Send + 'static>(
+    pub(crate) async fn on_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,
     ) -> Result<T> {

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 /// A part of the replicated state. Gates are entered in this order, which rules out deadlocks.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
+pub(crate) enum Subject {
     /// Its pages, keys and outbox writes, and the numbers of its feeds' records.
     Database(String),
     /// Which of its request IDs may still commit. Each ID belongs to one database otherwise.
@@ -25,18 +25,18 @@ pub(super) enum Subject {
 }
 
 /// Whether each subject is changed.
-pub(super) type Subjects = BTreeMap<Subject, bool>;
+pub(crate) type Subjects = BTreeMap<Subject, bool>;
 
 #[derive(Default)]
-pub(super) struct Gates(Mutex<BTreeMap<Subject, Weak<RwLock<()>>>>);
+pub(crate) struct Gates(Mutex<BTreeMap<Subject, Weak<RwLock<()>>>>);
 
 /// Leaves the gates when it is dropped.
 #[derive(Default)]
-pub(super) struct Entered(Vec<OwnedRwLockReadGuard<()>>, Vec<OwnedRwLockWriteGuard<()>>);
+pub(crate) struct Entered(Vec<OwnedRwLockReadGuard<()>>, Vec<OwnedRwLockWriteGuard<()>>);
 
 impl Gates {
     /// The caller may hold only the gate of a database, and must then not name one.
-    pub(super) async fn enter(
+    pub(crate) async fn enter(
         &self,
         subjects: impl IntoIterator<Item = (Subject, bool)>,
     ) -> Entered {

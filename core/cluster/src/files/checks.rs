@@ -27,7 +27,7 @@ const TEMPORARY_TIME: Duration = Duration::from_secs(3);
 
 impl Databases {
     /// Answers a [`Supervise`]. `current` is what the same connection has announced before.
-    pub(in crate::databases) async fn supervise(
+    pub(crate) async fn supervise(
         self: &Arc<Self>,
         request: Supervise,
         current: &mut Option<Supervise>,
@@ -54,11 +54,7 @@ impl Databases {
     }
 
     /// Replaces the `current` entry of one connection among the runners.
-    pub(in crate::databases) fn set_runner(
-        &self,
-        current: &mut Option<Supervise>,
-        next: Option<Supervise>,
-    ) {
+    pub(crate) fn set_runner(&self, current: &mut Option<Supervise>, next: Option<Supervise>) {
         if *current == next {
             return;
         }
@@ -112,7 +108,7 @@ impl Databases {
     }
 
     /// Runs until it is dropped.
-    pub(in crate::databases) async fn keep_checking(self: &Arc<Self>) {
+    pub(crate) async fn keep_checking(self: &Arc<Self>) {
         _ = self.on_store(|store| store.kept().find_earlier()).await;
         let has_places = !self.store.places().is_empty();
         let mut next_scan = env::now();
@@ -135,7 +131,7 @@ impl Databases {
     }
 
     /// Runs until it is dropped.
-    pub(in crate::databases) async fn keep_syncing(&self) {
+    pub(crate) async fn keep_syncing(&self) {
         loop {
             self.pause(SYNC_INTERVAL).await;
             _ = self.on_store(Store::sync).await;

@@ -19,12 +19,12 @@ use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, ErrorKind,
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::{Change, Commit, Grant, Resume};
 
-use super::Databases;
-use super::commits::result_of;
-use super::decider::conflict;
 use super::grace_period::Arrival;
-use super::locks::Ticket;
 use crate::codec;
+use crate::commit::committer::result_of;
+use crate::commit::decider::conflict;
+use crate::databases::Databases;
+use crate::write_lock::locks::Ticket;
 
 struct Chain {
     database: String,
@@ -53,7 +53,7 @@ impl Databases {
     ///
     /// # Errors
     /// Those of a commit. Their effect also covers the attempts with earlier owners.
-    pub(super) async fn resume(
+    pub(crate) async fn resume(
         self: &Arc<Self>,
         request: Resume,
         lock: &mut Option<Ticket>,

@@ -16,9 +16,9 @@ use quorumlite_pages::{ChangeEncoder, check_name};
 use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
 
-use crate::databases::commits::result_of;
-use crate::databases::locks::Ticket;
+use crate::commit::committer::result_of;
 use crate::databases::{Databases, load_receipt};
+use crate::write_lock::locks::Ticket;
 use quorumlite_consensus::with_callback;
 
 /// Commits one change, and waits for that.
@@ -112,11 +112,7 @@ impl Databases {
     }
 
     /// Answers a [`Load`] with the log index.
-    pub(in crate::databases) async fn load(
-        self: &Arc<Self>,
-        load: Load,
-        deadline: Instant,
-    ) -> Result<u64> {
+    pub(crate) async fn load(self: &Arc<Self>, load: Load, deadline: Instant) -> Result<u64> {
         check_name(&load.database)?;
         self.refresh(Consistency::Linearizable, deadline).await?;
         let ticket = self.lock_settled(&load.database, deadline).await?;

@@ -51,7 +51,7 @@ struct Recording {
 
 impl Decider {
     /// The records that must be in the entry of `changes`, which continue the applied state.
-    pub(super) async fn derive_records(
+    pub(crate) async fn derive_records(
         self: &Arc<Self>,
         term: u64,
         database: &str,
@@ -120,7 +120,7 @@ impl Decider {
     }
 
     /// The ID and the snapshot of a new feed, or `None` if it exists. The inner error is a refusal.
-    pub(super) async fn first_records(
+    pub(crate) async fn first_records(
         self: &Arc<Self>,
         term: u64,
         CreateFeed { name, definition, .. }: &CreateFeed,

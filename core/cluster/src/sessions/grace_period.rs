@@ -16,7 +16,7 @@ const GRACE_TIME: Duration = Duration::from_secs(1);
 const MAX_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct GracePeriod(watch::Sender<State>);
+pub(crate) struct GracePeriod(watch::Sender<State>);
 
 #[derive(Default)]
 struct State {
@@ -28,23 +28,23 @@ struct State {
 }
 
 /// Prolongs the grace period while it lives.
-pub(super) struct Arrival<'a>(&'a GracePeriod);
+pub(crate) struct Arrival<'a>(&'a GracePeriod);
 
 /// While this lives, a next owner expects one more commit.
-pub(super) struct OpenWrite<'a>(&'a Store);
+pub(crate) struct OpenWrite<'a>(&'a Store);
 
 impl GracePeriod {
     /// Starts to wait for the commits of `open_writes` transactions.
-    pub(super) fn begin(&self, open_writes: u64) {
+    pub(crate) fn begin(&self, open_writes: u64) {
         self.0.send_replace(State { began: Some(env::now()), expected: open_writes, running: 0 });
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.0.borrow().end().is_none()
     }
 
     /// Counts a commit, unless it comes too late.
-    pub(super) fn arrive(&self) -> Option<Arrival<'_>> {
+    pub(crate) fn arrive(&self) -> Option<Arrival<'_>> {
         let is_in_time = self.0.send_if_modified(|state| {
             if state.end().is_none() {
                 return false;
@@ -57,7 +57,7 @@ impl GracePeriod {
     }
 
     /// Waits for the end of the period. Returns false if `deadline` comes first.
-    pub(super) async fn wait(&self, deadline: Instant) -> bool {
+    pub(crate) async fn wait(&self, deadline: Instant) -> bool {
         let mut changes = self.0.subscribe();
         loop {
             let Some(end) = self.0.borrow().end() else { return true };
@@ -87,7 +87,7 @@ impl Drop for Arrival<'_> {
 }
 
 impl<'a> OpenWrite<'a> {
-    pub(super) fn new(store: &'a Store) -> OpenWrite<'a> {
+    pub(crate) fn new(store: &'a Store) -> OpenWrite<'a> {
         store.memory().open_writes.fetch_add(1, Ordering::SeqCst);
         OpenWrite(store)
     }

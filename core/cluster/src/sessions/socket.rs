@@ -13,10 +13,10 @@ use quorumlite_base::host::is_process_stopped;
 use quorumlite_pages::proto::{MAX_FRAME_BYTES, Reply, Request, SOCKET};
 use tracing::Instrument;
 
-use super::Databases;
 use super::grace_period::OpenWrite;
-use super::locks::Ticket;
 use super::session::Session;
+use crate::databases::Databases;
+use crate::write_lock::locks::Ticket;
 
 /// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ struct Socket {
 
 impl Databases {
     /// Listens until the node closes.
-    pub(super) fn listen(self: &Arc<Self>) {
+    pub(crate) fn listen(self: &Arc<Self>) {
         // The application of `quorumlite run` may enter a network namespace of its own.
         let places = self.store.places();
         let acceptor = Acceptor::bind(places.dir(), SOCKET, !places.is_empty());

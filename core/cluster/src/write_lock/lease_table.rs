@@ -35,7 +35,7 @@ pub(crate) struct LeaseTable {
     replica: Arc<Replica>,
     paths: Arc<NetworkPaths>,
     /// Identifies this run of the node in its own requests.
-    pub(super) instance: u64,
+    pub(crate) instance: u64,
     state: Mutex<State>,
     changed: watch::Sender<()>,
     /// The databases for which this leader is running single writes.
@@ -88,7 +88,7 @@ struct Queued {
 }
 
 impl LeaseTable {
-    pub(super) fn new(replica: &Arc<Replica>, paths: &Arc<NetworkPaths>) -> LeaseTable {
+    pub(crate) fn new(replica: &Arc<Replica>, paths: &Arc<NetworkPaths>) -> LeaseTable {
         let instance = env::random::u64().unwrap_or(0);
         let (state, changed, executing) = Default::default();
         LeaseTable {
@@ -203,7 +203,7 @@ impl LeaseTable {
     }
 
     /// Another node that has a lease from this leader.
-    pub(super) fn other_holder(&self) -> Option<String> {
+    pub(crate) fn other_holder(&self) -> Option<String> {
         let term = self.replica.consensus.leadership.leading_term().ok()?;
         let state = self.state.lock();
         let held = state.queues.values().filter_map(VecDeque::front);
@@ -227,7 +227,7 @@ impl LeaseTable {
 
     /// Passes a lease on, because its last commits are decided in `term`. Unless they are applied or refused,
     /// they must be `appended`, until [`LeaseTable::forget_appended`].
-    pub(super) fn end(&self, term: u64, lease: LeaseId, appended: Option<AppendedCommits>) {
+    pub(crate) fn end(&self, term: u64, lease: LeaseId, appended: Option<AppendedCommits>) {
         let mut state = self.state.lock();
         if state.term == term && (appended.is_none() || state.appended.len() < MAX_APPENDED) {
             let appended = appended.filter(|_| !InjectedBug::PassLeaseWithoutCommits.is_active());
@@ -241,7 +241,7 @@ impl LeaseTable {
 
     /// Ends [`LeaseTable::end`]'s record of the commits of `database`, which are applied here or belong to an
     /// earlier term.
-    pub(super) fn forget_appended(&self, database: &str) {
+    pub(crate) fn forget_appended(&self, database: &str) {
         self.state.lock().appended.remove(database);
     }
 

@@ -16,15 +16,15 @@ use std::time::Duration;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
 
-use super::Databases;
-use super::commits::APPLY_PATIENCE;
-use super::decider::conflict;
 use super::locks::{Inherited, Lock, Outcome, STALL_TIME};
+use crate::commit::committer::APPLY_PATIENCE;
+use crate::commit::decider::conflict;
+use crate::databases::Databases;
 use crate::proto::{AppendedCommits, LeasesResponse};
 
 impl Databases {
     /// Puts the commits that `grant` has for the database `name` before those of the lock's next holders.
-    pub(super) fn inherit(self: &Arc<Self>, name: &str, lock: &mut Lock, grant: &LeasesResponse) {
+    pub(crate) fn inherit(self: &Arc<Self>, name: &str, lock: &mut Lock, grant: &LeasesResponse) {
         // Commits under an earlier lease of this node have built on something else.
         if !lock.pending.is_empty() {
             return;

@@ -21,7 +21,7 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Databases {
     /// Runs until it is dropped.
-    pub(in crate::databases) async fn keep_exchanging_disputes(self: &Arc<Self>) {
+    pub(crate) async fn keep_exchanging_disputes(self: &Arc<Self>) {
         while !self.store.places().is_empty() {
             env::sleep(env::coalesced_delay(EXCHANGE_INTERVAL)).await;
             _ = self.exchange_disputes().await;

@@ -13,7 +13,7 @@ const MAX_DEFERRAL: Duration = Duration::from_secs(20);
 
 /// By database, for those that were in use recently.
 #[derive(Default)]
-pub(super) struct Deferrals(BTreeMap<String, Use>);
+pub(crate) struct Deferrals(BTreeMap<String, Use>);
 
 struct Use {
     last: Instant,
@@ -23,7 +23,7 @@ struct Use {
 
 impl Deferrals {
     /// Records that a node that is not slow holds the lease of `database`, or waits for it.
-    pub(super) fn record_use(&mut self, database: &str, now: Instant) {
+    pub(crate) fn record_use(&mut self, database: &str, now: Instant) {
         if let Some(known) = self.0.get_mut(database) {
             known.last = now;
             return;
@@ -33,7 +33,7 @@ impl Deferrals {
     }
 
     /// Decides whether a slow node may join the queue of `database`. If not, it asks again.
-    pub(super) fn admit(&mut self, database: &str, now: Instant) -> bool {
+    pub(crate) fn admit(&mut self, database: &str, now: Instant) -> bool {
         let Some(known) = self.0.get_mut(database) else { return true };
         let since = *known.deferred_since.get_or_insert(now);
         let is_admitted = now >= known.last + USE_TIME || now >= since + MAX_DEFERRAL;

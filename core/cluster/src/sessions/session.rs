@@ -17,27 +17,27 @@ use quorumlite_pages::store::User;
 use quorumlite_sqlite::with_stack;
 use quorumlite_system::proto::Receipts;
 
-use super::Databases;
-use super::commits::{commit_timeout, result_of};
-use super::confirmation::not_confirmed;
-use super::decider::conflict;
 use super::instance::INSTANCE_TIMEOUT;
-use super::lock_delays::LockDelays;
-use super::locks::{Outcome, Patience, Ticket};
 use crate::codec;
+use crate::commit::committer::{commit_timeout, result_of};
+use crate::commit::confirmation::not_confirmed;
+use crate::commit::decider::conflict;
+use crate::databases::Databases;
 use crate::routing::deadline::deadline;
+use crate::write_lock::lock_delays::LockDelays;
+use crate::write_lock::locks::{Outcome, Patience, Ticket};
 
 /// How often a holder that is catching up looks whether another node waits.
 const RECALL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
-pub(super) struct Session {
+pub(crate) struct Session {
     user: Option<User>,
     /// The number of a request for the lock that has given up, and keeps its place if it is repeated.
     place: Option<u64>,
     /// Until then the lock's requests wait for a leader. Only the first of them has a timeout.
     lock_deadline: Option<Instant>,
-    pub(super) lock: Option<Ticket>,
+    pub(crate) lock: Option<Ticket>,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
@@ -45,13 +45,13 @@ pub(super) struct Session {
     /// What this connection has said to be running on this machine.
     runner: Option<Supervise>,
     /// The thread that uses the connection, if it is in this process.
-    pub(super) thread: Option<ThreadId>,
+    pub(crate) thread: Option<ThreadId>,
 }
 
 impl Databases {
     /// Waits for the write lock of `name`. If the request is a repeated one, `first_deadline` is that of
     /// the first.
-    pub(super) async fn lock(
+    pub(crate) async fn lock(
         &self,
         name: &str,
         (number, thread): (u64, Option<ThreadId>),
@@ -110,7 +110,7 @@ impl Databases {
 
     /// Takes the write lock of `name` for the node itself, and waits until the store has the outcome of all
     /// earlier commits.
-    pub(super) async fn lock_settled(&self, name: &str, deadline: Instant) -> Result<Ticket> {
+    pub(crate) async fn lock_settled(&self, name: &str, deadline: Instant) -> Result<Ticket> {
         let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
         let request = Lock { is_early: false, wait_us };
         let place = (self.locks.next_number(), None);
@@ -161,7 +161,7 @@ impl Databases {
     }
 
     /// Waits until this node has the commits of the lock's earlier holders.
-    pub(super) async fn grant(
+    pub(crate) async fn grant(
         &self,
         ticket: &Ticket,
         deadline: Instant,
@@ -178,7 +178,7 @@ impl Databases {
     }
 
     /// Waits until the files have what a read at `level` must include.
-    pub(super) async fn refresh(&self, level: Consistency, deadline: Instant) -> Result<()> {
+    pub(crate) async fn refresh(&self, level: Consistency, deadline: Instant) -> Result<()> {
         self.reach(self.reads.shared_read_index(level, deadline).await?, deadline).await.map(drop)
     }
 
@@ -201,7 +201,7 @@ impl Databases {
     }
 
     /// Releases all that `session` holds. Does not block.
-    pub(super) fn end_session(self: &Arc<Self>, mut session: Session) {
+    pub(crate) fn end_session(self: &Arc<Self>, mut session: Session) {
         self.set_runner(&mut session.runner, None);
         session.lock = None;
         if session.user.is_some() {
@@ -214,7 +214,7 @@ impl Databases {
 
 impl Session {
     /// Returns `None` if the request has no reply, or the node closes.
-    pub(super) async fn handle(
+    pub(crate) async fn handle(
         &mut self,
         databases: &Arc<Databases>,
         request: Request,
@@ -331,7 +331,7 @@ impl Session {
     }
 
     /// Answers a request for the lock if that needs no wait.
-    pub(super) fn try_lock(&mut self, databases: &Databases, request: &Lock) -> Option<Reply> {
+    pub(crate) fn try_lock(&mut self, databases: &Databases, request: &Lock) -> Option<Reply> {
         if !databases.grace_period.is_over() {
             return None;
         }

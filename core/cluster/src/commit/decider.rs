@@ -18,26 +18,26 @@ use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, Receipt, Receipts};
 use quorumlite_system::{Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds};
 
-use super::LeaseTable;
 use super::gates::{Entered, Gates, Subject, Subjects};
-use super::locks::MAX_PENDING_BYTES;
 use crate::codec;
+use crate::databases::LeaseTable;
 use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
 use crate::routing::deadline::within;
 use crate::routing::leader::replaced;
+use crate::write_lock::locks::MAX_PENDING_BYTES;
 use quorumlite_consensus::{Commit, not_ready};
 
 /// A commit is refused if its last chunk is older. The replicas keep chunks for twice as long.
-pub(super) const UPLOAD_TIME: Duration = Duration::from_secs(60);
+pub(crate) const UPLOAD_TIME: Duration = Duration::from_secs(60);
 
 /// Decides the commits of all nodes.
 pub struct Decider {
-    pub(super) replica: Arc<Replica>,
-    pub(super) gates: Gates,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) gates: Gates,
     lease_table: Arc<LeaseTable>,
     /// For each database with feeds, a version and its map.
-    pub(super) maps: Mutex<BTreeMap<String, (u64, TableMap)>>,
+    pub(crate) maps: Mutex<BTreeMap<String, (u64, TableMap)>>,
 }
 
 enum Decision {
@@ -60,7 +60,7 @@ impl<T> Drop for Detached<'_, T> {
 }
 
 impl Decider {
-    pub(super) fn new(replica: &Arc<Replica>, lease_table: &Arc<LeaseTable>) -> Arc<Self> {
+    pub(crate) fn new(replica: &Arc<Replica>, lease_table: &Arc<LeaseTable>) -> Arc<Self> {
         let (gates, maps) = Default::default();
         Arc::new(Decider {
             replica: replica.clone(),
@@ -122,7 +122,7 @@ impl Decider {
     }
 
     /// Runs `work`, whose gates must outlast a caller that gives up.
-    pub(super) async fn detach<T: 'static>(
+    pub(crate) async fn detach<T: 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> T {
@@ -276,7 +276,7 @@ impl Decider {
 
     /// Whether one entry can give `database` another name. Otherwise that takes two, of which the drop
     /// comes last. An entry has the records of only one database's feeds.
-    pub(super) fn can_rename(&self, database: &str) -> bool {
+    pub(crate) fn can_rename(&self, database: &str) -> bool {
         let system = self.replica.consensus.database();
         system.applied().feature_version() >= RENAMES_FEATURE_VERSION
             && system.feeds_of(database).is_empty()
@@ -390,7 +390,7 @@ fn follow(base: State, database: &str, changes: &[Change]) -> Option<State> {
     })
 }
 
-pub(super) fn conflict() -> Error {
+pub(crate) fn conflict() -> Error {
     let message = "the transaction was not committed, because it has lost the write lock or a commit \
                    before it has failed: run it again";
     Error::conflict(ConflictCause::StaleBase, message)

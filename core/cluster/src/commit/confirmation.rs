@@ -13,11 +13,11 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind};
 use quorumlite_pages::proto::Change;
 use quorumlite_system::Fence;
 
-use super::Databases;
+use crate::databases::Databases;
 
 impl Databases {
     /// The log index of the base of `change`, if the read lease proves that it and `fence` are current.
-    pub(super) fn confirm_with_read_lease(
+    pub(crate) fn confirm_with_read_lease(
         &self,
         change: &Change,
         fence: Option<Fence>,
@@ -34,7 +34,7 @@ impl Databases {
 }
 
 /// The error of a confirmation, which cannot take effect later.
-pub(super) fn not_confirmed(cause: Error) -> Error {
+pub(crate) fn not_confirmed(cause: Error) -> Error {
     if cause.effect() == Effect::None || cause.kind() == ErrorKind::Closed {
         return cause.with_effect(Effect::None);
     }

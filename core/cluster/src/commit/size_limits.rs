@@ -8,7 +8,7 @@ use quorumlite_base::host::disk::Space;
 use quorumlite_pages::proto::{Commit, State};
 use quorumlite_system::no_space;
 
-use super::Databases;
+use crate::databases::Databases;
 use crate::proto::SizeLimits;
 
 /// The free space is measured only for a commit that makes the file cross a multiple of this.
@@ -21,7 +21,7 @@ impl SizeLimits {
     ///
     /// # Errors
     /// `SQLITE_FULL` if it grows beyond `max_database_bytes`.
-    pub(super) fn check_growth(&self, base: State, result: State) -> Result<u64> {
+    pub(crate) fn check_growth(&self, base: State, result: State) -> Result<u64> {
         let bytes = result.shape().bytes();
         let growth = bytes.saturating_sub(base.shape().bytes());
         if growth > 0 && self.max_database_bytes.is_some_and(|max| bytes > max) {
@@ -33,14 +33,14 @@ impl SizeLimits {
     }
 
     /// Whether the leader may lack the disk space for a commit with a `growth` of so many bytes.
-    pub(super) fn may_lack_space(&self, growth: u64) -> bool {
+    pub(crate) fn may_lack_space(&self, growth: u64) -> bool {
         self.free_bytes.is_some_and(|free| free < growth + SPACE_MARGIN_BYTES)
     }
 }
 
 impl Databases {
     /// The limits of the leader, as far as this node knows them.
-    pub(super) fn size_limits(&self) -> SizeLimits {
+    pub(crate) fn size_limits(&self) -> SizeLimits {
         if self.locks.needs_lease { *self.leader_limits.lock() } else { self.replica.size_limits() }
     }
 
@@ -49,7 +49,7 @@ impl Databases {
     ///
     /// # Errors
     /// `SQLITE_FULL`.
-    pub(super) fn check_space(&self, commit: &Commit) -> Result<()> {
+    pub(crate) fn check_space(&self, commit: &Commit) -> Result<()> {
         let Some(change) = commit.change.as_ref().filter(|_| !commit.is_confirmation()) else {
             return Ok(());
         };

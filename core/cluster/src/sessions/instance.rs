@@ -14,11 +14,11 @@ use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, Result};
 use quorumlite_pages::proto::Supervise;
 use quorumlite_system::Fence;
 
-use super::Databases;
+use crate::databases::Databases;
 
 /// The shortest timeout of an instance's commit. Without a majority, the supervisor ends the instance
 /// much sooner.
-pub(super) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Databases {
     /// Whether the supervisor must end the instance that has `fence`.
@@ -27,7 +27,7 @@ impl Databases {
     }
 
     /// Whether a supervisor on this machine may be running the instance that has `fence`.
-    pub(super) fn may_be_supervised(&self, fence: Fence) -> bool {
+    pub(crate) fn may_be_supervised(&self, fence: Fence) -> bool {
         !self.knows_supervisors.is_cancelled() || has_fence(&self.runners.borrow(), fence)
     }
 
@@ -36,7 +36,7 @@ impl Databases {
     /// # Errors
     /// A refusal of the commit; `CLOSED` once the supervision has ended. If that is because this node
     /// closes, the connection takes the commit to the next owner.
-    pub(super) async fn commit_or_end_instance(
+    pub(crate) async fn commit_or_end_instance(
         &self,
         fence: Fence,
         commit: impl Future<Output = Result<u64>>,

@@ -12,9 +12,9 @@ use futures_util::stream::FuturesUnordered;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{ErrorKind, Result};
 
-use super::Databases;
 use super::locks::STALL_TIME;
 use crate::codec;
+use crate::databases::Databases;
 use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse, Method};
 
 /// A lease is released after this long without a transaction, or at once beyond [`MAX_IDLE_LEASES`].
@@ -27,7 +27,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Databases {
     /// Runs until it is dropped.
-    pub(super) async fn keep_leases(self: &Arc<Self>) {
+    pub(crate) async fn keep_leases(self: &Arc<Self>) {
         let mut in_flight = FuturesUnordered::new();
         let mut sent = 0;
         let mut answered = 0;
@@ -76,7 +76,7 @@ impl Databases {
     }
 
     /// Spares the other nodes the wait for the leases of a node that closes.
-    pub(super) async fn release_leases(&self) {
+    pub(crate) async fn release_leases(&self) {
         let mut request = self.leases_request();
         if !std::mem::take(&mut request.leases).is_empty() {
             _ = self.send_leases(&request, env::now() + RELEASE_TIMEOUT).await;

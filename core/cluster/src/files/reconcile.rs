@@ -13,8 +13,8 @@ use quorumlite_system::Fence;
 
 use super::RETRY_INTERVAL;
 use super::rules::{Action, Circumstances, decide};
+use crate::commit::gates::Subject;
 use crate::databases::Databases;
-use crate::databases::gates::Subject;
 
 /// One call gives up if the files keep changing for this many steps.
 const MAX_STEPS: usize = 200;

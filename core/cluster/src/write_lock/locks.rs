@@ -26,7 +26,7 @@ use super::lock_delays::LockDelays;
 use crate::proto::LeaseStatus;
 
 /// A holder that keeps the lock for this long has stalled.
-pub(super) const STALL_TIME: Duration = Duration::from_millis(100);
+pub(crate) const STALL_TIME: Duration = Duration::from_millis(100);
 /// An early lock waits this long for the lease, besides round trips.
 const EARLY_LEASE_WAIT: Duration = Duration::from_millis(250);
 /// It waits this long for the commit of the previous holder.
@@ -34,7 +34,7 @@ const EARLY_COMMIT_WAIT: Duration = Duration::from_secs(1);
 /// While another node waits, transactions begin for this long after the lease was granted.
 const TIME_SLICE: Duration = Duration::from_millis(20);
 /// The lock does not pass on while more bytes are pending, since each holder gets a copy of them.
-pub(super) const MAX_PENDING_BYTES: usize = 256 << 10;
+pub(crate) const MAX_PENDING_BYTES: usize = 256 << 10;
 
 /// If so many slots for early locks are in use, the lock cannot be revoked.
 const SLOT_ATTEMPTS: usize = 256;
@@ -42,38 +42,38 @@ const SLOT_ATTEMPTS: usize = 256;
 const USAGE_ATTEMPTS: u32 = 1000;
 
 /// The log index of a commit, once it is acknowledged or has failed.
-pub(super) type Outcome = watch::Sender<Option<Result<u64>>>;
+pub(crate) type Outcome = watch::Sender<Option<Result<u64>>>;
 
-pub(super) struct Locks {
+pub(crate) struct Locks {
     store: Arc<Store>,
-    pub(super) needs_lease: bool,
+    pub(crate) needs_lease: bool,
     /// Only those that are in use, or were a moment ago.
     all: Mutex<BTreeMap<String, Lock>>,
     next_number: AtomicU64,
     /// Signals that the node needs another set of leases.
-    pub(super) leases_changed: Notify,
+    pub(crate) leases_changed: Notify,
     /// Why this node is forbidden to have the leases for which it asks.
-    pub(super) refusal: Mutex<Option<Error>>,
-    pub(super) delays: Mutex<LockDelays>,
+    pub(crate) refusal: Mutex<Option<Error>>,
+    pub(crate) delays: Mutex<LockDelays>,
     is_closing: AtomicBool,
 }
 
-pub(super) struct Lock {
+pub(crate) struct Lock {
     holder: Option<Holder>,
     /// By ticket.
     waiters: BTreeMap<u64, Waiter>,
     /// When the lock or the database last made progress, and the database's version then.
-    pub(super) moved: (Instant, u64),
-    pub(super) inherited: Option<Inherited>,
+    pub(crate) moved: (Instant, u64),
+    pub(crate) inherited: Option<Inherited>,
     /// This node's commits that it has not applied yet, oldest first.
-    pub(super) pending: VecDeque<Pending>,
+    pub(crate) pending: VecDeque<Pending>,
     /// How many of them are on their way to the leader.
-    pub(super) in_flight: usize,
+    pub(crate) in_flight: usize,
     /// The leader has committed or refused those, and only this node has yet to catch up.
-    pub(super) is_decided: bool,
-    pub(super) lease: Option<WriteLease>,
+    pub(crate) is_decided: bool,
+    pub(crate) lease: Option<WriteLease>,
     /// The log index that must be applied before a holder begins.
-    pub(super) index: u64,
+    pub(crate) index: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -92,61 +92,61 @@ struct Waiter {
     granted: Arc<Notify>,
 }
 
-pub(super) struct Pending {
-    pub(super) change: Change,
-    pub(super) fence: Option<Fence>,
-    pub(super) conditions: Vec<Condition>,
-    pub(super) receipts: Bytes,
-    pub(super) skips_read_leases: bool,
+pub(crate) struct Pending {
+    pub(crate) change: Change,
+    pub(crate) fence: Option<Fence>,
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) receipts: Bytes,
+    pub(crate) skips_read_leases: bool,
     /// The leader may well refuse it, so no other commit may share its fate.
-    pub(super) is_conditional: bool,
-    pub(super) keeps_lock: bool,
+    pub(crate) is_conditional: bool,
+    pub(crate) keeps_lock: bool,
     /// See `Commit.id`.
-    pub(super) id: u64,
-    /// It has nothing for the log, and a read lease may [confirm](super::confirmation) it.
-    pub(super) may_use_read_lease: bool,
+    pub(crate) id: u64,
+    /// It has nothing for the log, and a read lease may [confirm](crate::commit::confirmation) it.
+    pub(crate) may_use_read_lease: bool,
     /// Until then its caller waits.
-    pub(super) deadline: Instant,
-    pub(super) outcome: Outcome,
+    pub(crate) deadline: Instant,
+    pub(crate) outcome: Outcome,
 }
 
 /// The last commits of another node, on which the pending commits build. See [`super::inherited`].
-pub(super) struct Inherited {
-    pub(super) changes: Vec<Change>,
+pub(crate) struct Inherited {
+    pub(crate) changes: Vec<Change>,
     /// That of the leader that has appended them.
-    pub(super) term: u64,
-    pub(super) outcome: Outcome,
+    pub(crate) term: u64,
+    pub(crate) outcome: Outcome,
 }
 
-pub(super) struct WriteLease {
-    pub(super) id: u64,
-    pub(super) status: LeaseStatus,
-    pub(super) granted: Instant,
-    pub(super) expiry: Instant,
+pub(crate) struct WriteLease {
+    pub(crate) id: u64,
+    pub(crate) status: LeaseStatus,
+    pub(crate) granted: Instant,
+    pub(crate) expiry: Instant,
     /// The group in flight returns it to the leader, so no other transaction may begin.
-    pub(super) is_ending: bool,
+    pub(crate) is_ending: bool,
 }
 
 /// How long a request for the lock waits.
 #[derive(Clone, Copy)]
-pub(super) struct Patience {
-    pub(super) is_early: bool,
+pub(crate) struct Patience {
+    pub(crate) is_early: bool,
     /// For a holder on this node that has stalled.
-    pub(super) local: Duration,
+    pub(crate) local: Duration,
     /// For another node.
-    pub(super) remote: Duration,
-    pub(super) round_trip: Duration,
+    pub(crate) remote: Duration,
+    pub(crate) round_trip: Duration,
 }
 
 /// A place in the queue, and then the lock. Dropping it gives up both.
-pub(super) struct Ticket {
+pub(crate) struct Ticket {
     locks: Arc<Locks>,
-    pub(super) name: String,
+    pub(crate) name: String,
     number: u64,
 }
 
 impl Locks {
-    pub(super) fn new(store: Arc<Store>, needs_lease: bool) -> Arc<Locks> {
+    pub(crate) fn new(store: Arc<Store>, needs_lease: bool) -> Arc<Locks> {
         Arc::new(Locks {
             store,
             needs_lease,
@@ -160,7 +160,7 @@ impl Locks {
     }
 
     /// Grants no more locks, and revokes the early ones. Returns whether another process still has one.
-    pub(super) fn close(&self) -> bool {
+    pub(crate) fn close(&self) -> bool {
         self.is_closing.store(true, Ordering::Relaxed);
         let mut all = self.all.lock();
         let mut is_held = false;
@@ -172,12 +172,12 @@ impl Locks {
     }
 
     /// A number that is greater than all earlier ones.
-    pub(super) fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.next_number.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Waits for the lock of `name`. A request that is repeated with the same `number` keeps its place.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         self: &Arc<Self>,
         name: &str,
         (number, thread): (u64, Option<ThreadId>),
@@ -220,7 +220,7 @@ impl Locks {
     }
 
     /// Takes the lock of `name` if that needs no wait.
-    pub(super) fn try_acquire(
+    pub(crate) fn try_acquire(
         self: &Arc<Self>,
         name: &str,
         is_early: bool,
@@ -238,7 +238,7 @@ impl Locks {
     }
 
     /// Takes the lock of `name` from the connection on `thread`.
-    pub(super) fn revoke(&self, name: &str, thread: ThreadId) {
+    pub(crate) fn revoke(&self, name: &str, thread: ThreadId) {
         self.change(name, |lock| {
             if let Some(holder) = lock.holder.take_if(|holder| holder.thread == Some(thread)) {
                 self.store.memory().take_early_lock(holder.early);
@@ -247,7 +247,7 @@ impl Locks {
     }
 
     /// Calls `change` on the lock of `name`, and then passes that on if possible.
-    pub(super) fn change<T>(&self, name: &str, change: impl FnOnce(&mut Lock) -> T) -> T {
+    pub(crate) fn change<T>(&self, name: &str, change: impl FnOnce(&mut Lock) -> T) -> T {
         let mut all = self.all.lock();
         let lock = match all.get_mut(name) {
             Some(lock) => lock,
@@ -275,7 +275,7 @@ impl Locks {
     ///
     /// On a disk that hangs, a thread can block in a write to the shared memory while it has the mutex. The
     /// status must still be available then.
-    pub(super) fn usage(&self) -> (Option<Duration>, u64) {
+    pub(crate) fn usage(&self) -> (Option<Duration>, u64) {
         let attempt = |_| {
             let all = self.all.try_lock();
             all.is_none().then(|| env::block_for(STALL_TIME / USAGE_ATTEMPTS));
@@ -286,12 +286,12 @@ impl Locks {
         (held, all.values().map(|lock| lock.waiters.len() as u64).sum())
     }
 
-    pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<String, Lock>> {
+    pub(crate) fn all(&self) -> MutexGuard<'_, BTreeMap<String, Lock>> {
         self.all.lock()
     }
 
     /// Grants a free lock to the first waiter, or else gives up or requests the lease.
-    pub(super) fn pass_on(&self, lock: &mut Lock) {
+    pub(crate) fn pass_on(&self, lock: &mut Lock) {
         if lock.holder.is_some() {
             return;
         }
@@ -341,7 +341,7 @@ impl Locks {
 
     /// How much longer the lock may pass between this node's waiters, if another node waits and it will pass
     /// on now. The pending commits are worth keeping back for that long.
-    pub(super) fn rest_of_time_slice(&self, lock: &Lock) -> Option<Duration> {
+    pub(crate) fn rest_of_time_slice(&self, lock: &Lock) -> Option<Duration> {
         let continues = lock.is_recalled()
             && !lock.is_time_slice_over()
             && !lock.is_blocked(&self.delays.lock());
@@ -352,7 +352,7 @@ impl Locks {
     }
 
     /// Takes an early lock from a holder that has stalled without confirming it.
-    pub(super) fn revoke_early(&self, lock: &mut Lock) {
+    pub(crate) fn revoke_early(&self, lock: &mut Lock) {
         lock.holder.take_if(|holder| {
             env::since(holder.since) >= STALL_TIME
                 && !InjectedBug::KeepEarlyLock.is_active()
@@ -366,7 +366,7 @@ impl Lock {
         self.holder.is_some_and(|holder| holder.ticket == number)
     }
 
-    pub(super) fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         self.holder.is_some()
     }
 
@@ -377,7 +377,7 @@ impl Lock {
     }
 
     /// Whether another node waits for the lease.
-    pub(super) fn is_recalled(&self) -> bool {
+    pub(crate) fn is_recalled(&self) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled)
     }
 
@@ -401,7 +401,7 @@ impl Lock {
 
     /// Returns the ID of the lease if the group in flight is the last of this node's turn. `has_committed`
     /// says that a holder will add no commit, unless it has asked to keep the lock.
-    pub(super) fn end_lease(&mut self, has_committed: bool) -> Option<u64> {
+    pub(crate) fn end_lease(&mut self, has_committed: bool) -> Option<u64> {
         let is_last = (has_committed || self.holder.is_none())
             && self.in_flight == self.pending.len()
             && !self.pending.iter().any(|it| it.keeps_lock)
@@ -411,12 +411,12 @@ impl Lock {
         Some(lease.id)
     }
 
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.holder.is_none() && self.waiters.is_empty() && self.pending.is_empty()
     }
 
     /// The state after the pending commits, if there are any.
-    pub(super) fn head(&self) -> Option<State> {
+    pub(crate) fn head(&self) -> Option<State> {
         self.changes().rev().filter(|change| !change.is_chunk).find_map(|change| change.state)
     }
 
@@ -427,7 +427,7 @@ impl Lock {
     }
 
     /// Fails the pending commits that are not in flight.
-    pub(super) fn fail_pending(&mut self, error: &Error) {
+    pub(crate) fn fail_pending(&mut self, error: &Error) {
         for later in self.pending.drain(self.in_flight..) {
             later.outcome.send_replace(Some(Err(error.clone())));
         }
@@ -453,12 +453,12 @@ impl Patience {
 
 impl Ticket {
     /// Whether this has the lock. If so, it cannot be revoked any more.
-    pub(super) fn confirm(&self) -> bool {
+    pub(crate) fn confirm(&self) -> bool {
         self.locks.change(&self.name, |lock| self.confirm_in(lock))
     }
 
     /// Whether a writer on any node waits for the lock.
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         self.locks.change(&self.name, |lock| {
             lock.waiters.values().any(|waiter| !waiter.is_early) || lock.is_recalled()
         })
@@ -466,14 +466,14 @@ impl Ticket {
 
     /// The log index that must be applied before the holder begins, and whether another node waits.
     /// `None` if the lock has been revoked.
-    pub(super) fn requirement(&self) -> Option<(u64, bool)> {
+    pub(crate) fn requirement(&self) -> Option<(u64, bool)> {
         self.locks.change(&self.name, |lock| {
             lock.is_held_by(self.number).then(|| (lock.index, lock.is_recalled()))
         })
     }
 
     /// Gives up the lock together with the lease.
-    pub(super) fn give_way(self) {
+    pub(crate) fn give_way(self) {
         self.locks.change(&self.name, |lock| {
             if lock.is_held_by(self.number) && lock.pending.is_empty() {
                 lock.lease = None;
@@ -482,7 +482,7 @@ impl Ticket {
         });
     }
 
-    pub(super) fn confirm_in(&self, lock: &Lock) -> bool {
+    pub(crate) fn confirm_in(&self, lock: &Lock) -> bool {
         self.locks.store.memory().take_early_lock(self.early(lock));
         lock.is_held_by(self.number)
     }
@@ -493,7 +493,7 @@ impl Ticket {
 
     /// Describes the lock for its holder, with the outcome of the last pending commit. Returns the log
     /// index instead if this node, which has `applied` up to some index, must first reach that.
-    pub(super) fn grant(&self, applied: u64) -> Result<(Grant, Option<Outcome>), u64> {
+    pub(crate) fn grant(&self, applied: u64) -> Result<(Grant, Option<Outcome>), u64> {
         self.locks.change(&self.name, |lock| {
             if lock.index > applied {
                 return Err(lock.index);

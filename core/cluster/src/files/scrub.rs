@@ -17,7 +17,7 @@ use quorumlite_base::host::files;
 use quorumlite_sqlite::{Connection, quick_check};
 use quorumlite_vfs::Options;
 
-use super::Databases;
+use crate::databases::Databases;
 
 /// Has the time of the last scrub in Unix seconds, so that restarts do not postpone the next. It is not
 /// synced: losing it only delays one.
@@ -27,7 +27,7 @@ const OVERDUE_DELAY: Duration = Duration::from_secs(60);
 
 impl Databases {
     /// Runs until it is dropped.
-    pub(super) async fn keep_scrubbing(self: &Arc<Self>, interval: Duration) {
+    pub(crate) async fn keep_scrubbing(self: &Arc<Self>, interval: Duration) {
         let file = self.store.places().dir().join(TIME_FILE);
         let since = {
             let file = file.clone();
