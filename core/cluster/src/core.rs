@@ -243,8 +243,8 @@ impl ClusterCore {
         let read_lease = ReadLeaseKeeper::new(&replica);
         let reads = Reads::new(&replica, &router, &read_lease, pool);
         let acknowledger = Acknowledger::new(&router, &read_lease);
-        let databases = Databases::new((&replica, &peers), &reads, &acknowledger, config);
-        let counters = databases.counters.clone();
+        let databases = Databases::new(&replica, &peers, &reads, &acknowledger, config);
+        let counters = databases.sessions.counters.clone();
         let writes = Writes::new(&replica, &peers, &databases, &acknowledger, request_ids);
         let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
         let membership = MembershipService::new(&replica, &peers, &router);
@@ -362,7 +362,7 @@ impl ClusterCore {
                         observer::start_polling(&core.observer);
                         network_check::start(
                             &core.peers,
-                            &core.databases.lease_table,
+                            &core.databases.write_locks.lease_table,
                             &resignation,
                             &core.client_tasks,
                             &core.stop_clients,

@@ -97,7 +97,7 @@ impl Handler for Dispatcher {
             && matches!(peer.lane, Lane::Control | Lane::Data)
         {
             if peer.lane == Lane::Control {
-                services.databases.lease_table.disconnected(&peer.node_id);
+                services.databases.write_locks.lease_table.disconnected(&peer.node_id);
             }
             services.peers.poll_soon();
             services.failover.disconnected(peer);
@@ -180,7 +180,8 @@ async fn answer_replica(
                     // A replica with the cluster's secret has no token, but may be as slow as one that has.
                     let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(&peer.node_id);
                     let device = peer.device.as_ref().map_or(name, |device| device.id);
-                    Box::pin(services.databases.serve_pages(body, Some(device))).await?
+                    Box::pin(services.databases.files.repairer.serve_pages(body, Some(device)))
+                        .await?
                 }
                 _ => services.source.handle(&peer, method, body).await?,
             };
@@ -242,16 +243,18 @@ impl Services {
             }
             Method::LeaseDatabases => {
                 let request = codec::decode(body, "leases")?;
-                Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
+                Ok(codec::encode(&self.databases.write_locks.lease_table.handle(&request).await?))
             }
-            Method::FetchDatabase => self.databases.serve_pages(body, None).await,
+            Method::FetchDatabase => self.databases.files.repairer.serve_pages(body, None).await,
             Method::ExchangeDisputes => {
                 let theirs = codec::decode(body, "a list of names")?;
-                Ok(codec::encode(&self.databases.update_disputes(Some(theirs)).await?))
+                Ok(codec::encode(&self.databases.files.disputes.update(Some(theirs)).await?))
             }
             Method::CompareFiles => {
                 let request = codec::decode(body, "a request for files")?;
-                Ok(codec::encode(&self.databases.answer_comparison(request).await?))
+                Ok(codec::encode(
+                    &self.databases.files.new_places.answer_comparison(request).await?,
+                ))
             }
             Method::Transfer => {
                 let request: proto::TransferRequest = codec::decode(body.clone(), "a transfer")?;

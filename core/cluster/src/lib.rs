@@ -1,7 +1,8 @@
 //! Commits, membership and request routing for one node, on top of [`quorumlite_consensus`].
 //!
 //! From the bottom up: `replica` and `peers` hold the state of the local node and of the other
-//! members; `routing` takes requests to the leader; `databases` replicates commits as pages;
+//! members; `routing` takes requests to the leader. `write_lock`, `commit`, `files` and `sessions`
+//! replicate the commits of SQLite connections as pages, and `databases` connects those four.
 //! `writes` runs SQL on the leader. `membership`, `backup`, `feeds`, `health`, `devices` and
 //! `bootstrap` build on these, and `dispatch` answers other nodes. [`ClusterCore`] connects them.
 //!
@@ -43,7 +44,8 @@ mod writes;
 
 pub use bootstrap::import::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
-pub use databases::{Channel, Databases, load_receipt, transaction_receipt};
+pub use commit::{load_receipt, transaction_receipt};
+pub use databases::Databases;
 pub use devices::Tokens;
 pub use directory::lock_file::LockFile;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
@@ -53,6 +55,7 @@ pub use peers::supervisors::Activity;
 pub use plain_file::file_stamp;
 pub use registry::{Registry, Slot};
 pub use routing::{Caller, ExternalId, RequestId, RequestIds, log_index};
+pub use sessions::Channel;
 pub use writes::{
     MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, Write, Writes,
     check_size, group_from_proto, group_to_proto,

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Effect, Result};
+use quorumlite_consensus::{Commit, not_ready};
 use quorumlite_system::leases::LONGEST_NAME;
 use quorumlite_system::proto::{Command, RequestId};
 use quorumlite_system::{Action, CommandResult, stored_error};
 
 use super::decider::Decider;
-use super::gates::{Entered, Subject};
+use super::gates::{Entered, Subject, exclusive};
 use crate::codec;
 use crate::proto::CommandRequest;
 use crate::routing::deadline::within;
-use quorumlite_consensus::{Commit, not_ready};
 
 impl Decider {
     /// Appends a command, and waits until its result may be sent.
@@ -28,40 +28,38 @@ impl Decider {
         let consensus = &self.replica.consensus;
         within(timeout_ms, async {
             consensus.leadership.check_leader()?;
-            let gates = self.gates.enter(changed_by(&action, id)?.into_iter().map(|it| (it, true)));
-            let gates = gates.await;
+            let entered = self.gates.enter(exclusive(changed_by(&action, id)?)).await;
             let term = self.current_term().await?;
             let command =
                 Command { id: Some(id), action: Some(action), fence, ..Command::default() };
-            let (commit, result) = self.detach(self.clone().append(command, term, gates)).await?;
+            let append = self.clone().append_command(command, term, entered);
+            let (commit, result) = self.detach(append).await?;
             // A retry finds the stored result.
             let paused =
                 || not_ready("the leader paused during the write").with_effect(Effect::Unknown);
             let result = result.ok_or_else(paused)?;
             if !InjectedBug::IgnoreReadLeases.is_active() {
                 // Only a success tells the sender the index that its own reads must include.
-                consensus
-                    .read_leases
-                    .wait(commit, if result.is_ok() { read_lease } else { 0 })
-                    .await;
+                let own_lease = if result.is_ok() { read_lease } else { 0 };
+                consensus.read_leases.wait(commit, own_lease).await;
             }
             result
         })
         .await
     }
 
-    async fn append(
+    async fn append_command(
         self: Arc<Self>,
         mut command: Command,
         term: u64,
-        _gates: Entered,
+        _entered: Entered,
     ) -> Result<(Commit, Option<CommandResult>)> {
         let consensus = &self.replica.consensus;
         match &command.action {
             Some(Action::TakeLock(claim)) => {
                 command.age = consensus.database().leases().age(&claim.name)
             }
-            Some(Action::CreateFeed(feed)) => match self.first_records(term, feed).await? {
+            Some(Action::CreateFeed(feed)) => match self.records.first_records(term, feed).await? {
                 Ok(records) => command.records = records,
                 Err(refusal) => command.action = Some(Action::Refuse(stored_error(&refusal))),
             },

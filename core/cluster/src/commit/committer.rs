@@ -1,81 +1,101 @@
-//! Takes the pending commits of a database to the leader, and finds out what has become of them.
+//! [`Committer`]: takes the pending commits of a database to the leader, and reports their outcome.
 //!
-//! One group is on its way at a time, and the commits that arrive meanwhile form the next. If a group
-//! fails, so do all later commits, because they have built on it. So a commit that the leader may refuse keeps
-//! the write lock, and a caller's deadline ends only its own wait.
+//! A commit goes through these steps:
 //!
-//! While another node waits for the write lock, a node's time slice should take one round trip. So the commits of
-//! that turn wait for each other and form one group, which also returns the lease to the leader.
+//! 1. [`Committer::submit`] adds it to the pending commits, and the write lock can pass on.
+//! 2. It leaves in a [`Group`]. One group is in flight at a time, and the commits that arrive
+//!    meanwhile form the next.
+//! 3. The group is **settled** once this node has applied it, or it has failed. It is then no
+//!    longer pending, and the next group leaves.
+//! 4. Its callers get the outcome when the leader has acknowledged it.
+//!
+//! If a group fails, so do all later commits, because they have built on it. So a commit that the
+//! leader may refuse keeps the write lock, and a caller's deadline ends only its own wait.
+//!
+//! While another node waits for the write lock, a node's time slice should take one round trip. So
+//! the commits of that time slice wait for each other and form one group, which also returns the
+//! lease to the leader.
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use quorumlite_base::env::{self, InjectedBug, TaskGroup};
 use quorumlite_base::error::{ConflictCause, Effect, Error, Result};
-use quorumlite_pages::proto::{CHUNK_BYTES, Change, Commit, Condition};
-use quorumlite_system::Fence;
+use quorumlite_base::sync::Mutex;
+use quorumlite_pages::proto::Commit;
+use quorumlite_pages::store::Store;
 use quorumlite_system::proto::{Receipt, Receipts};
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
 
-use super::decider::conflict;
+use super::confirmation::confirm_with_read_lease;
+use super::decider::Decider;
+use super::delivery::{Delivery, Sighting};
+use super::group::Group;
 use crate::codec;
-use crate::databases::Databases;
-use crate::proto::{CommitRequest, CommitResponse, LeaseId, Method};
-use crate::routing::deadline::{deadline_exceeded, remaining_ms};
-use crate::routing::leader::{Request, is_transient, maybe_applied};
-use crate::write_lock::locks::{Lock, Outcome, Pending, STALL_TIME, Ticket};
-use quorumlite_base::random::random_u64;
+use crate::proto::{CommitRequest, CommitResponse, Method};
+use crate::replica::Replica;
+use crate::routing::acknowledge::Acknowledger;
+use crate::routing::deadline::deadline_exceeded;
+use crate::routing::leader::{Request, is_transient};
+use crate::write_lock::{
+    APPLY_PATIENCE, HolderState, LeaseKeeper, Lock, Locks, Outcome, Pending, STALL_TIME, Ticket,
+    WriteLocks, conflict,
+};
 
 /// The timeout of a large commit grows by this much for each of its chunks, which it must apply.
 const CHUNK_TIME: Duration = Duration::from_secs(1);
-/// A caller waits a tenth of its timeout longer, up to this, so that it learns why its commit has failed.
+/// A caller waits a tenth of its timeout longer, up to this, so that it learns why its commit has
+/// failed.
 const MAX_ANSWER_TIME: Duration = Duration::from_millis(250);
-
-/// How long other nodes wait for this one to apply a commit on which it has built.
-pub(crate) const APPLY_PATIENCE: Duration = Duration::from_secs(1);
-
-/// How long after the end of a turn its commits wait for that of the last holder.
+/// How long after the end of a time slice its commits wait for that of the last holder.
 const LAST_HOLDER_TIME: Duration = Duration::from_millis(5);
 
-/// The consecutive commits of one request.
-struct Group {
-    name: String,
-    changes: Vec<Change>,
-    fence: Option<Fence>,
-    conditions: Vec<Condition>,
-    receipts: Bytes,
-    skips_read_leases: bool,
-    ends_lease: Option<LeaseId>,
-    /// See `CommitRequest.creates_after`.
-    creates_after: Option<u64>,
-    /// See `CommitRequest.inherited_term`.
-    inherited_term: Option<u64>,
-    /// See `Commit.id`. A commit that needs it is conditional, and so alone in its group.
-    id: u64,
-    may_use_read_lease: bool,
-    sent: Instant,
-    /// The last deadline of its callers.
-    deadline: Instant,
-    outcomes: Vec<Outcome>,
+pub(crate) struct Committer {
+    replica: Arc<Replica>,
+    store: Arc<Store>,
+    acknowledger: Arc<Acknowledger>,
+    decider: Arc<Decider>,
+    locks: Arc<Locks>,
+    leases: Arc<LeaseKeeper>,
+    /// How long a group is pursued for the sake of others than its callers.
+    timeout: Duration,
+    /// Why this node's last commit has failed, if it has.
+    last_error: Mutex<Option<Error>>,
 }
 
-impl Group {
-    fn is_chunk(&self) -> bool {
-        self.changes.iter().any(|change| change.is_chunk)
+impl Committer {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        acknowledger: &Arc<Acknowledger>,
+        decider: &Arc<Decider>,
+        write_locks: &WriteLocks,
+        timeout: Duration,
+    ) -> Arc<Committer> {
+        Arc::new(Committer {
+            replica: replica.clone(),
+            store: replica.store().clone(),
+            acknowledger: acknowledger.clone(),
+            decider: decider.clone(),
+            locks: write_locks.locks.clone(),
+            leases: write_locks.leases.clone(),
+            timeout,
+            last_error: Mutex::default(),
+        })
     }
 
-    /// The version of the database after the group, unless it changes no page.
-    fn version(&self) -> Option<u64> {
-        self.changes.iter().rev().find_map(|change| Some(change.state?.version))
+    /// The tasks that send groups and wait for them. They also run on the threads that wake them.
+    pub(crate) fn tasks(&self) -> &TaskGroup {
+        &self.replica.consensus.pages.commit_tasks
     }
-}
 
-impl Databases {
+    /// See `Status::commit_error`.
+    pub(crate) fn last_error(&self) -> Option<String> {
+        self.last_error.lock().as_ref().map(|error| error.message().to_owned())
+    }
+
     /// Queues a commit of the holder of `ticket`, who may then release the lock.
     ///
     /// # Errors
@@ -87,70 +107,35 @@ impl Databases {
         timeout: Duration,
     ) -> Result<Outcome> {
         self.replica.check_not_claimed()?;
-        let deadline = env::now() + commit_timeout(&commit, timeout);
+        let name = &ticket.name;
         let is_confirmation = commit.is_confirmation();
-        let Commit { change, keeps_lock, conditions, receipts, fence, id, is_linearizable, .. } =
-            commit;
-        let mut change = codec::present(change, "a commit")?;
-
-        let decoded: Receipts = codec::decode(receipts.clone(), "a commit")?;
-        change.is_replacement =
-            decoded.forgets_keys && change.base_version != 0 && change.result().exists();
-        if change.discards_data() {
-            change.sent_at =
-                env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        }
-        let is_fenced_out = self.replica.consensus.database().leases().check_fence(fence).is_err();
-        let has_conditions = is_fenced_out
-            || !conditions.is_empty()
-            || decoded.receipts.iter().any(Receipt::has_conditions);
-        let keeps_lock = keeps_lock
-            || change.is_chunk
-            || change.chunks > 0
-            || change.state.is_some() && change.changes_header();
-        let limits = self.size_limits();
-        self.locks.change(&ticket.name, |lock| {
-            let head = lock.head().unwrap_or_else(|| self.store.state(&ticket.name));
-            if !ticket.confirm_in(lock)
-                || change.database != ticket.name
-                || change.base_version != head.version
-            {
+        let mut pending = self.prepare(commit, timeout)?;
+        let limits = self.leases.size_limits();
+        self.locks.change(name, |lock| {
+            let change = &pending.change;
+            let head = lock.pending.head().unwrap_or_else(|| self.store.state(name));
+            let continues_head = change.database == *name && change.base_version == head.version;
+            if !ticket.confirm_in(lock) || !continues_head {
                 return Err(conflict());
             }
-            let growth = limits.check_growth(head, change.result());
-            let growth = growth.inspect_err(|error| self.record_failure(&ticket.name, error))?;
-            let is_conditional =
-                has_conditions || !is_confirmation && limits.may_lack_space(growth);
-            if let Some(state) = change.state.filter(|_| !change.is_chunk) {
+            let growth = limits
+                .check_growth(head, change.result())
+                .inspect_err(|error| self.record_failure(name, error))?;
+            if let Some(state) = change.state
+                && !change.is_chunk
+            {
                 self.store.memory().recent_commits.record(change.base_version, state.version);
             }
-            let outcome = Outcome::default();
-            lock.pending.push_back(Pending {
-                change,
-                fence,
-                conditions,
-                receipts,
-                skips_read_leases: decoded.skips_read_leases,
-                is_conditional,
-                keeps_lock: keeps_lock || is_conditional,
-                id,
-                may_use_read_lease: is_confirmation && !is_linearizable,
-                deadline,
-                outcome: outcome.clone(),
-            });
+            if !is_confirmation && limits.may_lack_space(growth) {
+                pending.is_conditional = true;
+            }
+            let outcome = pending.outcome.clone();
+            lock.pending.push(pending);
             match self.locks.rest_of_time_slice(lock) {
-                None => self.send_next(&ticket.name, lock, true),
-                // The next holder may not commit.
-                Some(time) if lock.pending.len() == 1 => {
-                    let this = self.clone();
-                    let name = ticket.name.clone();
-                    let outcome = outcome.clone();
-                    self.replica.runtime.spawn(async move {
-                        if env::timeout(time + LAST_HOLDER_TIME, result_of(&outcome)).await.is_err()
-                        {
-                            this.send_pending(&name);
-                        }
-                    });
+                None => self.send_next(name, lock, HolderState::HasCommitted),
+                Some(rest) if lock.pending.own().len() == 1 => {
+                    // The next holder may not commit, and then nothing else would send this.
+                    self.send_later(name, &outcome, rest + LAST_HOLDER_TIME);
                 }
                 Some(_) => {}
             }
@@ -158,91 +143,45 @@ impl Databases {
         })
     }
 
-    /// Sends the commits that wait for the end of this node's time slice.
-    pub(crate) fn send_pending(self: &Arc<Self>, name: &str) {
-        self.locks.change(name, |lock| self.send_next(name, lock, false));
-    }
-
-    /// `has_committed` says that the holder of the lock, if any, will add no commit.
-    fn send_next(self: &Arc<Self>, name: &str, lock: &mut Lock, has_committed: bool) {
-        let Some(first) = lock.pending.front().filter(|_| lock.in_flight == 0) else { return };
-        let Pending { fence, id, .. } = *first;
-        let mut bytes = first.change.delta.len();
-        let conditions = first.conditions.clone();
-        let joins = |next: &&Pending| {
-            bytes += next.change.delta.len();
-            next.fence == fence
-                && bytes <= CHUNK_BYTES
-                && !next.change.is_chunk
-                && next.change.chunks == 0
-                && !next.is_conditional
-                // The replicas save the version before it, which must be the end of an entry.
-                && !next.change.is_replacement
-                && next.change.state.is_none_or(|state| state.exists())
-        };
-        lock.in_flight = 1 + lock.pending.iter().skip(1).take_while(joins).count();
-        let ends_lease = lock
-            .end_lease(has_committed)
-            .map(|id| LeaseId { instance: self.lease_table.instance, id });
-        let members = lock.pending.iter().take(lock.in_flight);
-        let receipts = match lock.in_flight {
-            1 => lock.pending[0].receipts.clone(),
-            _ => members.clone().flat_map(|it| &it.receipts).copied().collect(),
-        };
-        let skips_read_leases = members.clone().all(|it| it.skips_read_leases);
-        let may_use_read_lease = members.clone().all(|commit| commit.may_use_read_lease);
-        let creates = members.clone().any(|commit| commit.change.is_creation());
-        let creates_after = creates.then(|| lock.index.max(self.store.applied()));
-        let sent = env::now();
-        let deadline = members.clone().map(|commit| commit.deadline).fold(sent, Instant::max);
-        let (changes, outcomes) = members.map(|it| (it.change.clone(), it.outcome.clone())).unzip();
-        let this = self.clone();
-        let group = Group {
-            name: name.to_owned(),
-            changes,
-            fence,
-            conditions,
-            receipts,
-            skips_read_leases,
-            ends_lease,
-            creates_after,
-            inherited_term: lock.inherited.as_ref().map(|inherited| inherited.term),
-            id,
+    /// Finds out all about `commit` that does not depend on the lock.
+    fn prepare(&self, commit: Commit, timeout: Duration) -> Result<Pending> {
+        let deadline = env::now() + commit_timeout(&commit, timeout);
+        let may_use_read_lease = commit.is_confirmation() && !commit.is_linearizable;
+        let mut change = codec::present(commit.change, "a commit")?;
+        let receipts: Receipts = codec::decode(commit.receipts.clone(), "a commit")?;
+        change.is_replacement =
+            receipts.forgets_keys && change.base_version != 0 && change.result().exists();
+        if change.discards_data() {
+            change.sent_at =
+                env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        }
+        let is_fenced_out =
+            self.replica.consensus.database().leases().check_fence(commit.fence).is_err();
+        let is_conditional = is_fenced_out
+            || !commit.conditions.is_empty()
+            || receipts.receipts.iter().any(Receipt::has_conditions);
+        let keeps_lock = commit.keeps_lock
+            || change.is_chunk
+            || change.chunks > 0
+            || (change.state.is_some() && change.changes_header());
+        Ok(Pending {
+            change,
+            fence: commit.fence,
+            conditions: commit.conditions,
+            receipts: commit.receipts,
+            skips_read_leases: receipts.skips_read_leases,
+            is_conditional,
+            keeps_lock,
+            id: commit.id,
             may_use_read_lease,
-            sent,
             deadline,
-            outcomes,
-        };
-        let task = async move {
-            let outcome = this.commit(&group).await;
-            // A refused condition is the caller's business.
-            let fault = outcome
-                .clone()
-                .err()
-                .filter(|error| error.index().is_none() || group.fence.is_some());
-            if let Some(error) = &fault {
-                tracing::warn!(database = group.name, %error, "a commit has failed");
-            }
-            // A confirmation does not show that commits work again.
-            if !group.may_use_read_lease {
-                *this.commit_error.lock() = fault.map(|error| error.context(&group.name));
-            }
-            group.outcomes.iter().for_each(|it| _ = it.send_replace(Some(outcome.clone())));
-        };
-        // A panic must not reach the thread that happens to run the group.
-        self.commit_tasks().spawn(AssertUnwindSafe(task).catch_unwind().map(drop));
+            outcome: Outcome::default(),
+        })
     }
 
-    fn record_failure(&self, name: &str, error: &Error) {
-        *self.commit_error.lock() = Some(error.clone().context(name));
-    }
-
-    pub(crate) fn commit_tasks(&self) -> &TaskGroup {
-        &self.replica.consensus.pages.commit_tasks
-    }
-
-    /// Waits for the log index of a commit, for a caller with that `timeout`. The commit itself continues
-    /// afterwards. The timer runs in the task group, so the result may be polled outside the runtime.
+    /// Waits for the log index of a commit, for a caller with that `timeout`. The commit itself
+    /// continues afterwards. The timer runs in the task group, so the result may be polled outside
+    /// the runtime.
     pub(crate) fn result_within(
         &self,
         outcome: Outcome,
@@ -250,148 +189,145 @@ impl Databases {
     ) -> impl Future<Output = Result<u64>> + use<> {
         let limit = env::now() + timeout + MAX_ANSWER_TIME.min(timeout / 10);
         let (sender, receiver) = oneshot::channel();
-        let wait = async move {
-            let result = env::timeout_at(limit, result_of(&outcome)).await;
+        self.spawn(async move {
+            let result = env::timeout_at(limit, outcome.wait()).await;
             _ = sender.send(result.unwrap_or_else(|_| Err(deadline_exceeded())));
-        };
-        self.commit_tasks().spawn(AssertUnwindSafe(wait).catch_unwind().map(drop));
+        });
         let closed = |_| Err(Error::closed().with_effect(Effect::Unknown));
         receiver.map(move |received| received.unwrap_or_else(closed))
     }
 
-    /// Returns the log index once the group is acknowledged. The next one leaves as soon as it is applied here.
+    /// Sends the commits that wait for the end of this node's time slice.
+    pub(crate) fn send_pending(self: &Arc<Self>, name: &str) {
+        self.locks.change(name, |lock| self.send_next(name, lock, HolderState::MayCommit));
+    }
+
+    /// Sends the pending commits after `delay`, unless `outcome` is known by then.
+    fn send_later(self: &Arc<Self>, name: &str, outcome: &Outcome, delay: Duration) {
+        let committer = self.clone();
+        let name = name.to_owned();
+        let outcome = outcome.clone();
+        self.replica.runtime.spawn(async move {
+            if env::timeout(delay, outcome.wait()).await.is_err() {
+                committer.send_pending(&name);
+            }
+        });
+    }
+
+    /// Sends the next group, unless one is in flight.
+    fn send_next(self: &Arc<Self>, name: &str, lock: &mut Lock, holder: HolderState) {
+        let instance = self.leases.instance();
+        let Some(group) = Group::take_next(name, lock, holder, instance, &self.store) else {
+            return;
+        };
+        let committer = self.clone();
+        self.spawn(async move {
+            let result = committer.commit(&group).await;
+            committer.report(&group, &result);
+        });
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // A panic must not reach the thread that happens to run the task.
+        self.tasks().spawn(AssertUnwindSafe(task).catch_unwind().map(drop));
+    }
+
+    /// Settles `group`, and returns its log index once it is acknowledged.
     async fn commit(self: &Arc<Self>, group: &Group) -> Result<u64> {
+        let name = &group.database;
         if group.may_use_read_lease
-            && let Some(index) = self.confirm_with_read_lease(&group.changes[0], group.fence)
+            && let Some(index) =
+                confirm_with_read_lease(&self.replica, &group.changes[0], group.fence)
         {
-            self.settle(&group.name, index, None);
+            self.settle(name, index, None);
             if !InjectedBug::EmptyCommitIgnoresReadLeases.is_active() {
                 self.acknowledger.acknowledge(index, group.deadline).await?;
             }
             return Ok(index);
         }
-        let is_chunk = group.is_chunk();
-        let id = match group.version().unwrap_or(group.id) {
-            0 => random_u64().map(|id| id.max(1)),
-            id => Ok(id),
-        };
-        let id = id.inspect_err(|error| self.settle(&group.name, 0, Some(error)))?;
+
+        let id = group.choose_id().inspect_err(|error| self.settle(name, 0, Some(error)))?;
         let mut watch = self.replica.consensus.pages.watch(id);
-        let mut is_unknown = false;
-        let mut request = Box::pin(self.keep_asking_leader(
-            group,
-            if is_chunk { 0 } else { id },
-            &mut is_unknown,
-        ));
-        let mut has_skipped = false;
-        let mut applied = None;
+        let mut delivery = self.deliver(group, id, &mut watch.applied).await;
+        let index = delivery.answer_index();
+        if delivery.is_accepted() {
+            self.replica.memory().read_lease.require(index);
+            if !group.is_chunk() && !group.skips_read_leases {
+                self.acknowledger.remember(index);
+            }
+        }
+
+        let deadline = group.deadline.max(group.sent + self.timeout);
+        if delivery.applied_index().is_none() {
+            let has_caught_up = self.catch_up(group, &delivery, deadline).await;
+            delivery.entry = delivery.entry.update(&mut watch.applied);
+            let failure = delivery.failure(group, has_caught_up);
+            self.settle(name, index.max(delivery.applied_index().unwrap_or(0)), failure.as_ref());
+            if let Some(failure) = failure {
+                return Err(failure);
+            }
+        }
+
+        if !delivery.is_accepted()
+            && let Some(applied) = delivery.applied_index()
+        {
+            // An attempt whose answer was lost has succeeded.
+            self.acknowledger.acknowledge(applied, deadline).await?;
+            return Ok(applied);
+        }
+        Ok(index)
+    }
+
+    /// Gets the leader's answer. If the group's entry is `applied` here before that, this settles
+    /// the group at once, so that the next one can leave.
+    async fn deliver(
+        self: &Arc<Self>,
+        group: &Group,
+        id: u64,
+        applied: &mut oneshot::Receiver<u64>,
+    ) -> Delivery {
+        let mut has_unknown_attempt = false;
+        let mut entry = Sighting::NotSeen;
+        let mut request = Box::pin(self.keep_asking_leader(group, id, &mut has_unknown_attempt));
         let response = loop {
             tokio::select! {
                 biased;
-                index = &mut watch.applied, if applied.is_none() && !has_skipped => {
-                    (has_skipped, applied) = (index.is_err(), index.ok());
-                    applied.inspect(|index| self.settle(&group.name, *index, None));
+                index = &mut *applied, if entry == Sighting::NotSeen => {
+                    entry = index.map_or(Sighting::Unknowable, Sighting::Applied);
+                    if let Sighting::Applied(index) = entry {
+                        self.settle(&group.database, index, None);
+                    }
                 }
                 response = &mut request => break response,
             }
         };
         drop(request);
-        let index = response.as_ref().map_or(0, |response| response.index);
-        let is_accepted = response.as_ref().is_ok_and(|response| response.refusal.is_none());
-        if is_accepted {
-            self.replica.memory().read_lease.require(index);
-        }
-        if is_accepted && !is_chunk && !group.skips_read_leases {
-            self.acknowledger.remember(index);
-        }
-        let deadline = group.deadline.max(group.sent + self.timeout);
-        if applied.is_none() {
-            // After a refusal, this shows whether another copy of the request has committed.
-            let waits = is_accepted || is_unknown || response.as_ref().is_ok_and(is_conflict);
-            let begun = env::now();
-            self.locks.change(&group.name, |lock| lock.is_decided = response.is_ok() && !is_chunk);
-            let has_caught_up = !waits
-                || tokio::select! {
-                    biased;
-                    applied = self.replica.wait_applied(index, deadline) => applied.is_ok(),
-                    never = self.yield_when_stalled(&group.name) => match never {},
-                };
-            if self.locks.change(&group.name, |lock| lock.is_recalled()) {
-                self.locks.delays.lock().record(Duration::ZERO, env::since(begun), env::now());
-            }
-            if !has_caught_up {
-                // The next holder here would keep the other nodes waiting for the same entry.
-                self.locks.delays.lock().missed_index = index;
-            }
-            let seen =
-                if has_skipped { Err(TryRecvError::Closed) } else { watch.applied.try_recv() };
-            applied = seen.clone().ok();
-            let failure = match &response {
-                _ if is_accepted || applied.is_some() => None,
-                // A chunk has no effect of its own.
-                Err(error) if is_chunk => Some(error.clone().with_effect(Effect::None)),
-                Err(error) => Some(error.clone()),
-                Ok(response)
-                    if !waits || is_chunk || has_caught_up && seen == Err(TryRecvError::Empty) =>
-                {
-                    // The reason may be the request ID of another commit in the group.
-                    let is_own = group.outcomes.len() == 1 || group.receipts.is_empty();
-                    Some(
-                        response
-                            .refusal
-                            .clone()
-                            .filter(|_| is_own)
-                            .map_or_else(conflict, Error::from),
-                    )
-                }
-                Ok(_) => {
-                    Some(maybe_applied("this node has not seen whether the commit is in the log"))
-                }
-            };
-            self.settle(&group.name, index.max(applied.unwrap_or(0)), failure.as_ref());
-            failure.map_or(Ok(()), Err)?;
-        }
-        match applied.filter(|_| !is_accepted) {
-            Some(index) => self.acknowledger.acknowledge(index, deadline).await.map(|()| index),
-            None => Ok(index),
-        }
+        Delivery { response, has_unknown_attempt, entry }
     }
 
-    /// Runs while this node has yet to apply the group in flight. The later commits cannot leave until
-    /// then, so they fail if that keeps another node from the write lock for long.
-    async fn yield_when_stalled(&self, name: &str) -> Infallible {
-        env::sleep(APPLY_PATIENCE).await;
-        loop {
-            self.locks.change(name, |lock| {
-                if lock.is_decided && lock.is_recalled() {
-                    lock.fail_pending(
-                        &conflict().with_advice("this node is slow to apply the log"),
-                    );
-                }
-            });
-            env::sleep(STALL_TIME).await;
-        }
-    }
-
-    /// Asks until the deadline of the group's callers, and then for as long as others need its outcome.
+    /// Asks until the deadline of the group's callers, and then for as long as others need its
+    /// outcome.
     async fn keep_asking_leader(
         &self,
         group: &Group,
         id: u64,
-        is_unknown: &mut bool,
+        has_unknown_attempt: &mut bool,
     ) -> Result<CommitResponse> {
         let mut deadline = group.deadline;
         loop {
-            let response = self.ask_leader(group, id, is_unknown, deadline).await;
+            let response = self.ask_leader(group, id, has_unknown_attempt, deadline).await;
             if response.is_ok() || env::now() < deadline || group.is_chunk() {
                 return response;
             }
-            deadline = self.locks.change(&group.name, |lock| {
-                // The holder has built on the group. If that may commit, later holders must do so too.
-                let is_base = group.version().is_some() && (lock.is_held() || *is_unknown);
-                let callers = lock.pending.iter().map(|commit| commit.deadline);
-                let holders = is_base.then_some(group.sent + self.timeout);
-                callers.chain(holders).fold(deadline, Instant::max)
+            self.locks.change(&group.database, |lock| {
+                for commit in lock.pending.own() {
+                    deadline = deadline.max(commit.deadline);
+                }
+                // The holder has built on the group. If that may commit, later holders must do so
+                // too.
+                if group.version().is_some() && (lock.is_held() || *has_unknown_attempt) {
+                    deadline = deadline.max(group.sent + self.timeout);
+                }
             });
             if deadline < env::now() + MAX_ANSWER_TIME {
                 return response;
@@ -403,71 +339,111 @@ impl Databases {
         &self,
         group: &Group,
         id: u64,
-        is_unknown: &mut bool,
+        has_unknown_attempt: &mut bool,
         deadline: Instant,
     ) -> Result<CommitResponse> {
-        let request = || CommitRequest {
-            database: group.name.clone(),
-            changes: group.changes.clone(),
-            id,
-            conditions: group.conditions.clone(),
-            receipts: group.receipts.clone(),
-            fence: group.fence,
-            read_lease: self.acknowledger.read_lease.id(),
-            timeout_ms: remaining_ms(deadline),
-            skips_read_leases: false,
-            ends_lease: group.ends_lease,
-            creates_after: group.creates_after,
-            inherited_term: group.inherited_term,
-        };
-        // The leader itself need not encode the pages, unless it is replaced meanwhile.
-        let me = self.replica.node_id();
         let router = &self.acknowledger.router;
-        if self.replica.consensus.leadership.is_leader() && !*is_unknown {
+        let request = || group.request(id, self.acknowledger.read_lease.id(), deadline);
+        // The leader itself need not encode the pages, unless it is replaced meanwhile.
+        if self.replica.consensus.leadership.is_leader() && !*has_unknown_attempt {
+            let me = self.replica.node_id();
             let skips_read_leases = group.skips_read_leases;
             let decided = self.decider.handle(CommitRequest { skips_read_leases, ..request() });
             match router.unless_replaced(me, "", deadline, decided).await {
-                Some(Ok(Err(error))) if error.effect() == Effect::None && is_transient(&error) => {}
-                Some(Ok(Err(error))) if error.effect() == Effect::None => return Err(error),
                 Some(Ok(Ok(response))) => return Ok(response),
-                _ => *is_unknown = true,
+                Some(Ok(Err(error))) if error.effect() == Effect::None => {
+                    if !is_transient(&error) {
+                        return Err(error);
+                    }
+                }
+                _ => *has_unknown_attempt = true,
             }
         }
         let remote = Request::new(Method::CommitPages, codec::encode(&request()));
         let local = || self.decider.handle(request());
         let decode = |body| codec::decode(body, "the outcome of a commit");
-        router.track_attempts(is_unknown, deadline, remote, local, decode).await
+        router.track_attempts(has_unknown_attempt, deadline, remote, local, decode).await
     }
 
-    /// Removes the group in flight, after which the lock's next holder must see the log up to `index`.
+    /// Waits until this node has applied the log up to the leader's answer, if the group may be in
+    /// it. Returns false if that has failed.
+    async fn catch_up(&self, group: &Group, delivery: &Delivery, deadline: Instant) -> bool {
+        let name = &group.database;
+        let index = delivery.answer_index();
+        let begun = env::now();
+        self.locks.change(name, |lock| {
+            if delivery.response.is_ok() && !group.is_chunk() {
+                lock.pending.mark_decided();
+            }
+        });
+        let has_caught_up = !delivery.may_be_in_log()
+            || tokio::select! {
+                biased;
+                applied = self.replica.wait_applied(index, deadline) => applied.is_ok(),
+                never = self.yield_when_stalled(name) => match never {},
+            };
+        if self.locks.change(name, |lock| lock.is_recalled()) {
+            self.locks.record_delay(env::since(begun));
+        }
+        if !has_caught_up {
+            // The next holder here would keep the other nodes waiting for the same entry.
+            self.locks.record_missed(index);
+        }
+        has_caught_up
+    }
+
+    /// Runs while this node has yet to apply the group in flight. The later commits cannot leave
+    /// until then, so they fail if that keeps another node from the write lock for long.
+    async fn yield_when_stalled(&self, name: &str) -> Infallible {
+        env::sleep(APPLY_PATIENCE).await;
+        loop {
+            self.locks.change(name, |lock| {
+                if lock.pending.is_group_decided() && lock.is_recalled() {
+                    let error = conflict().with_advice("this node is slow to apply the log");
+                    lock.pending.fail_unsent(&error);
+                }
+            });
+            env::sleep(STALL_TIME).await;
+        }
+    }
+
+    /// Removes the group in flight, after which the lock's next holder must see the log up to
+    /// `index`. The later commits then leave, or fail if the group has.
     fn settle(self: &Arc<Self>, name: &str, index: u64, failure: Option<&Error>) {
         self.locks.change(name, |lock| {
-            lock.pending.drain(..std::mem::take(&mut lock.in_flight));
-            lock.is_decided = false;
-            // An answer of the leader has a log index that includes the inherited commits, unless they are lost.
-            lock.inherited.take_if(|it| index > 0 || it.outcome.borrow().is_some());
-            lock.index = lock.index.max(index);
-            lock.moved.0 = env::now();
-            if let Some(cause) = failure {
-                if !lock.pending.is_empty() {
-                    self.record_failure(name, cause);
-                }
-                let mut error = conflict();
-                if cause.code() != error.code() {
-                    let cause = cause.message();
-                    error =
-                        error.with_advice(format_args!("the earlier commit failed with: {cause}"));
-                }
-                lock.fail_pending(&error);
+            lock.pending.remove_group(index);
+            lock.require(index);
+            lock.record_progress();
+            if let Some(cause) = failure
+                && lock.pending.has_own()
+            {
+                self.record_failure(name, cause);
+                lock.pending.fail_unsent(&conflict_after(cause));
             }
-            self.send_next(name, lock, false);
+            self.send_next(name, lock, HolderState::MayCommit);
         });
     }
-}
 
-fn is_conflict(response: &CommitResponse) -> bool {
-    let refusal = response.refusal.clone().map(Error::from);
-    refusal.is_some_and(|error| error.has_cause(ConflictCause::StaleBase))
+    /// Gives the callers of `group` their result.
+    fn report(&self, group: &Group, result: &Result<u64>) {
+        // A refused condition is the caller's business.
+        let is_fault = |error: &&Error| error.index().is_none() || group.fence.is_some();
+        let fault = result.as_ref().err().filter(is_fault);
+        if let Some(error) = fault {
+            tracing::warn!(database = group.database, %error, "a commit has failed");
+        }
+        // A confirmation does not show that commits work again.
+        if !group.may_use_read_lease {
+            *self.last_error.lock() = fault.map(|error| error.clone().context(&group.database));
+        }
+        for outcome in &group.outcomes {
+            outcome.set(result.clone());
+        }
+    }
+
+    fn record_failure(&self, name: &str, error: &Error) {
+        *self.last_error.lock() = Some(error.clone().context(name));
+    }
 }
 
 /// How long a caller with that `timeout` waits for `commit`.
@@ -476,9 +452,11 @@ pub(crate) fn commit_timeout(commit: &Commit, timeout: Duration) -> Duration {
     timeout + CHUNK_TIME * last_part.map_or(0, |change| change.chunks)
 }
 
-/// Waits for the log index of a commit.
-pub(crate) async fn result_of(outcome: &Outcome) -> Result<u64> {
-    let mut results = outcome.subscribe();
-    let result = results.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-    result.unwrap_or_else(|| Err(Error::closed().with_effect(Effect::Unknown)))
+/// The error of a commit that has built on one that has failed with `cause`.
+fn conflict_after(cause: &Error) -> Error {
+    let error = conflict();
+    if cause.has_cause(ConflictCause::StaleBase) {
+        return error;
+    }
+    error.with_advice(format_args!("the earlier commit failed with: {}", cause.message()))
 }

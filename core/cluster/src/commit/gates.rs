@@ -1,7 +1,8 @@
-//! [`Gates`]: makes the leader's applied state equal to the end of its log, for what a decision needs.
+//! [`Gates`]: makes the leader's applied state equal to the end of its log, for what a decision
+//! needs.
 //!
-//! An entry that changes a [`Subject`] holds its gate exclusively until it is applied or its term is
-//! over. A decision that only depends on the subject shares the gate for as long.
+//! An entry that changes a [`Subject`] holds its gate exclusively until it is applied or its term
+//! is over. A decision that only depends on the subject shares the gate for as long.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -24,29 +25,38 @@ pub(crate) enum Subject {
     Token(String),
 }
 
-/// Whether each subject is changed.
-pub(crate) type Subjects = BTreeMap<Subject, bool>;
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// The caller depends on the subject.
+    Shared,
+    /// The caller changes it.
+    Exclusive,
+}
+
+pub(crate) type Subjects = BTreeMap<Subject, Mode>;
 
 #[derive(Default)]
 pub(crate) struct Gates(Mutex<BTreeMap<Subject, Weak<RwLock<()>>>>);
 
 /// Leaves the gates when it is dropped.
 #[derive(Default)]
-pub(crate) struct Entered(Vec<OwnedRwLockReadGuard<()>>, Vec<OwnedRwLockWriteGuard<()>>);
+pub(crate) struct Entered {
+    shared: Vec<OwnedRwLockReadGuard<()>>,
+    exclusive: Vec<OwnedRwLockWriteGuard<()>>,
+}
 
 impl Gates {
     /// The caller may hold only the gate of a database, and must then not name one.
-    pub(crate) async fn enter(
-        &self,
-        subjects: impl IntoIterator<Item = (Subject, bool)>,
-    ) -> Entered {
+    pub(crate) async fn enter(&self, subjects: Subjects) -> Entered {
         let mut entered = Entered::default();
-        for (subject, changes) in Subjects::from_iter(subjects) {
+        for (subject, mode) in subjects {
             let is_ignored =
                 InjectedBug::IgnoreGates.is_active() && !matches!(subject, Subject::Database(_));
-            match (self.gate(subject), changes && !is_ignored) {
-                (gate, true) => entered.1.push(gate.write_owned().await),
-                (gate, false) => entered.0.push(gate.read_owned().await),
+            let gate = self.gate(subject);
+            if mode == Mode::Exclusive && !is_ignored {
+                entered.exclusive.push(gate.write_owned().await);
+            } else {
+                entered.shared.push(gate.read_owned().await);
             }
         }
         entered
@@ -54,13 +64,23 @@ impl Gates {
 
     fn gate(&self, subject: Subject) -> Arc<RwLock<()>> {
         let mut all = self.0.lock();
-        all.get(&subject).and_then(Weak::upgrade).unwrap_or_else(|| {
-            if all.len().is_power_of_two() {
-                all.retain(|_, gate| gate.strong_count() > 0);
-            }
-            let gate = Arc::default();
-            all.insert(subject, Arc::downgrade(&gate));
-            gate
-        })
+        if let Some(gate) = all.get(&subject).and_then(Weak::upgrade) {
+            return gate;
+        }
+        if all.len().is_power_of_two() {
+            all.retain(|_, gate| gate.strong_count() > 0);
+        }
+        let gate = Arc::default();
+        all.insert(subject, Arc::downgrade(&gate));
+        gate
     }
+}
+
+/// The gates for a change of all `subjects`.
+pub(crate) fn exclusive(subjects: impl IntoIterator<Item = Subject>) -> Subjects {
+    let mut all = Subjects::new();
+    for subject in subjects {
+        all.insert(subject, Mode::Exclusive);
+    }
+    all
 }

@@ -1,9 +1,31 @@
 //! Takes a commit from the holder of a write lock into the log.
+//!
+//! On the writer's node, the [`committer`] queues the commit, and sends the commits that wait
+//! together to the leader as one [`group`]. [`delivery`] says what has become of that, if the
+//! answer is a refusal or is lost.
+//!
+//! On the leader, the [`decider`] checks the group and appends it, with the [`records`] of feeds.
+//! It also appends the [`commands`] that change locks, tokens and feeds. The [`gates`] keep the
+//! state on which it has decided from changing meanwhile.
 
-pub(crate) mod commands;
-pub(crate) mod committer;
-pub(crate) mod confirmation;
-pub(crate) mod decider;
+mod commands;
+mod committer;
+mod confirmation;
+mod decider;
+mod delivery;
 pub(crate) mod gates;
-pub(crate) mod records;
-pub(crate) mod size_limits;
+mod group;
+mod receipts;
+mod records;
+mod size_limits;
+
+use std::time::Duration;
+
+pub(crate) use self::committer::{Committer, commit_timeout};
+pub(crate) use self::confirmation::not_confirmed;
+pub(crate) use self::decider::Decider;
+pub use self::receipts::{load_receipt, transaction_receipt};
+pub(crate) use self::size_limits::check_space;
+
+/// A commit is refused if its last chunk is older. The replicas keep chunks for twice as long.
+const UPLOAD_TIME: Duration = Duration::from_secs(60);

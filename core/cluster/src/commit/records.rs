@@ -1,16 +1,20 @@
-//! Derives the records of feeds from pages, on the leader and while it holds the gate of their database.
+//! [`RecordDeriver`]: derives the records of feeds from pages, on the leader and while it holds the
+//! gate of their database.
 //!
-//! Records that do not fit into the entry of their commit go ahead in entries of their own. Changes that
-//! cannot be derived make the feeds lost, so that the database can still be written.
+//! Records that do not fit into the entry of their commit go ahead in entries of their own. Changes
+//! that cannot be derived make the feeds lost, so that the database can still be written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::changes::Change as RowChange;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::random::random_u64;
+use quorumlite_base::sync::Mutex;
 use quorumlite_changes::{RecordWriter, TableMap};
+use quorumlite_consensus::{not_ready, with_callback};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change};
 use quorumlite_pages::{MAIN, Pages, check_name};
 use quorumlite_system::feeds::{self, FeedState, RECORD_OVERHEAD};
@@ -18,15 +22,26 @@ use quorumlite_system::proto::{
     Commits, CreateFeed, FeedRecords, RecordPart, RecordsEnd, StoredFeed,
 };
 
-use super::decider::{Decider, UPLOAD_TIME};
+use super::UPLOAD_TIME;
 use crate::codec;
-use quorumlite_base::random::random_u64;
-use quorumlite_consensus::{not_ready, with_callback};
+use crate::replica::Replica;
 
 /// A larger record is stored in several parts.
 const PART_BYTES: usize = 256 << 10;
 /// The records of a commit with chunks must be ready before those expire.
 const CHUNKED_TIME: Duration = UPLOAD_TIME.saturating_sub(Duration::from_secs(15));
+
+pub(super) struct RecordDeriver {
+    replica: Arc<Replica>,
+    /// For each database with feeds.
+    maps: Mutex<BTreeMap<String, KnownMap>>,
+}
+
+/// The tables of the pages at one version of a database.
+struct KnownMap {
+    version: u64,
+    map: TableMap,
+}
 
 /// Appends records ahead of their commit.
 type Stage<'a> = &'a dyn Fn(Vec<FeedRecords>) -> Result<()>;
@@ -49,9 +64,13 @@ struct Recording {
     end: RecordsEnd,
 }
 
-impl Decider {
+impl RecordDeriver {
+    pub(super) fn new(replica: &Arc<Replica>) -> Arc<RecordDeriver> {
+        Arc::new(RecordDeriver { replica: replica.clone(), maps: Mutex::default() })
+    }
+
     /// The records that must be in the entry of `changes`, which continue the applied state.
-    pub(crate) async fn derive_records(
+    pub(super) async fn derive(
         self: &Arc<Self>,
         term: u64,
         database: &str,
@@ -64,14 +83,14 @@ impl Decider {
         {
             return Ok(Vec::new());
         }
-        let this = self.clone();
+        let deriver = self.clone();
         let name = database.to_owned();
         let changes = changes.to_vec();
         let derive = move |stage: Stage<'_>| {
             let first = &changes[0];
             let last = changes[changes.len() - 1].result();
             let mut map =
-                known.filter(|(version, _)| *version == first.base_version).map(|it| it.1);
+                known.filter(|known| known.version == first.base_version).map(|known| known.map);
             let deadline = (first.chunks > 0).then(|| env::now() + CHUNKED_TIME);
             let check_time = || {
                 if deadline.is_some_and(|deadline| env::now() > deadline) {
@@ -89,38 +108,47 @@ impl Decider {
                 let count = recorder.feeds.len();
                 for at in (0..count).chain(0..if repeats { count } else { 0 }) {
                     recorder.record(at, |wanted, emit| {
-                        difference.changes(old, new, wanted, &mut |it| check_time().and(emit(it)))
+                        difference.changes(old, new, wanted, &mut |row| check_time().and(emit(row)))
                     })?;
                 }
                 check_time()
             };
-            let derived = match this.replica.consensus.store().preview(&name, &changes, each) {
-                Err(error) if first.result().is_independent() && this.is_beyond_repair(&name) => {
+            let derived = match deriver.replica.consensus.store().preview(&name, &changes, each) {
+                Err(error)
+                    if first.result().is_independent() && deriver.is_beyond_repair(&name) =>
+                {
                     Err(error)
                 }
                 previewed => previewed?,
             };
             match (derived, recorder.fault.take()) {
                 (_, Some(fault)) => return Err(fault),
-                (Ok(()), _) => this.maps.lock().extend(map.map(|map| (name, (last.version, map)))),
+                (Ok(()), _) => {
+                    if let Some(map) = map {
+                        deriver.maps.lock().insert(name, KnownMap { version: last.version, map });
+                    }
+                }
                 (Err(error), _) => {
                     tracing::error!(database = name, %error, "a commit has made the feeds lost");
-                    recorder.feeds.iter_mut().for_each(Recording::lose);
+                    for recording in &mut recorder.feeds {
+                        recording.lose();
+                    }
                 }
             }
-            Ok(recorder.finish().filter(|it| it.end.is_some_and(has_news)).collect())
+            Ok(recorder.finish().filter(|records| records.end.is_some_and(has_news)).collect())
         };
         with_callback(derive, |records| self.stage(term, database, records)).await
     }
 
-    /// Whether the current pages of `database` are gone, so that no other leader could read them either.
+    /// Whether the current pages of `database` are gone, so that no other leader could read them
+    /// either.
     fn is_beyond_repair(&self, database: &str) -> bool {
         let is_changed = self.replica.consensus.store().replicas().is_undecided(database);
         is_changed && self.replica.has_only_copy() || self.replica.file_faults.is_refused(database)
     }
 
     /// The ID and the snapshot of a new feed, or `None` if it exists. The inner error is a refusal.
-    pub(crate) async fn first_records(
+    pub(super) async fn first_records(
         self: &Arc<Self>,
         term: u64,
         CreateFeed { name, definition, .. }: &CreateFeed,
@@ -153,7 +181,8 @@ impl Decider {
                 let map = lists.map(|pages| TableMap::scan(pages)).transpose()?.unwrap_or_default();
                 match feed.tables.iter().find(|table| !map.has_table(table)) {
                     Some(table) => Err(feeds::invalid(format!(
-                        "no such table: {table}. A feed cannot list views, shadow tables or internal tables"
+                        "no such table: {table}. A feed cannot list views, shadow tables or \
+                         internal tables"
                     ))),
                     None => Ok(()),
                 }
@@ -204,7 +233,8 @@ impl<'a> Recorder<'a> {
         Recorder { feeds: feeds.into_iter().map(recording).collect(), stage, bytes: 0, fault: None }
     }
 
-    /// Adds a commit to the feed `at`. `derive` gets the choice of tables, and a sink for their changes.
+    /// Adds a commit to the feed `at`. `derive` gets the choice of tables, and a sink for their
+    /// changes.
     fn record(
         &mut self,
         at: usize,
@@ -217,8 +247,9 @@ impl<'a> Recorder<'a> {
             return Ok(());
         }
         let tables = self.feeds[at].feed.tables.clone();
-        let wanted =
-            |name: &str| tables.is_empty() || tables.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let wanted = |name: &str| {
+            tables.is_empty() || tables.iter().any(|table| table.eq_ignore_ascii_case(name))
+        };
         let derived = derive(&wanted, &mut |change| match self.feeds[at].writer.push(&change) {
             Some(record) => self.add(at, &record, false),
             None => Ok(()),
@@ -243,14 +274,17 @@ impl<'a> Recorder<'a> {
         }
         for (part, changes) in (0..).zip(record.chunks(PART_BYTES)) {
             if self.bytes >= CHUNK_BYTES {
-                let staged = self.feeds.iter_mut().filter(|it| !it.parts.is_empty()).map(|it| {
-                    it.end.was_staged = true;
-                    FeedRecords {
-                        feed: it.feed.id,
-                        parts: std::mem::take(&mut it.parts),
-                        end: None,
-                    }
-                });
+                let staged =
+                    self.feeds.iter_mut().filter(|recording| !recording.parts.is_empty()).map(
+                        |recording| {
+                            recording.end.was_staged = true;
+                            FeedRecords {
+                                feed: recording.feed.id,
+                                parts: std::mem::take(&mut recording.parts),
+                                end: None,
+                            }
+                        },
+                    );
                 (self.stage)(staged.collect())
                     .inspect_err(|fault| self.fault = Some(fault.clone()))?;
                 self.bytes = 0;
@@ -274,8 +308,11 @@ impl<'a> Recorder<'a> {
     }
 
     fn finish(self) -> impl Iterator<Item = FeedRecords> + use<> {
-        let records =
-            |it: Recording| FeedRecords { feed: it.feed.id, parts: it.parts, end: Some(it.end) };
+        let records = |recording: Recording| FeedRecords {
+            feed: recording.feed.id,
+            parts: recording.parts,
+            end: Some(recording.end),
+        };
         self.feeds.into_iter().map(records)
     }
 }

@@ -1,5 +1,5 @@
-//! Checks the size of a commit before the write lock passes on, because a refusal by the leader would
-//! also fail the commits that have built on it.
+//! Checks the size of a commit before the write lock passes on, because a refusal by the leader
+//! would also fail the commits that have built on it.
 
 use std::iter::once;
 
@@ -8,8 +8,8 @@ use quorumlite_base::host::disk::Space;
 use quorumlite_pages::proto::{Commit, State};
 use quorumlite_system::no_space;
 
-use crate::databases::Databases;
 use crate::proto::SizeLimits;
+use crate::replica::Replica;
 
 /// The free space is measured only for a commit that makes the file cross a multiple of this.
 const MEASURE_BYTES: u64 = 256 << 10;
@@ -21,7 +21,7 @@ impl SizeLimits {
     ///
     /// # Errors
     /// `SQLITE_FULL` if it grows beyond `max_database_bytes`.
-    pub(crate) fn check_growth(&self, base: State, result: State) -> Result<u64> {
+    pub(super) fn check_growth(&self, base: State, result: State) -> Result<u64> {
         let bytes = result.shape().bytes();
         let growth = bytes.saturating_sub(base.shape().bytes());
         if growth > 0 && self.max_database_bytes.is_some_and(|max| bytes > max) {
@@ -33,49 +33,41 @@ impl SizeLimits {
     }
 
     /// Whether the leader may lack the disk space for a commit with a `growth` of so many bytes.
-    pub(crate) fn may_lack_space(&self, growth: u64) -> bool {
+    pub(super) fn may_lack_space(&self, growth: u64) -> bool {
         self.free_bytes.is_some_and(|free| free < growth + SPACE_MARGIN_BYTES)
     }
 }
 
-impl Databases {
-    /// The limits of the leader, as far as this node knows them.
-    pub(crate) fn size_limits(&self) -> SizeLimits {
-        if self.locks.needs_lease { *self.leader_limits.lock() } else { self.replica.size_limits() }
+/// Refuses a commit before it is submitted. The leader knows only the space in the data
+/// directories, and a place may be on another volume.
+///
+/// # Errors
+/// `SQLITE_FULL`.
+pub(crate) fn check_space(replica: &Replica, commit: &Commit) -> Result<()> {
+    let Some(change) = commit.change.as_ref().filter(|_| !commit.is_confirmation()) else {
+        return Ok(());
+    };
+    let store = replica.store();
+    // The only node would pause, and then refuse even deletions.
+    let is_low = replica.consensus.database().usage().is_low();
+    if replica.has_only_copy() && !store.wals().have_space(once((u64::MAX, change)), is_low) {
+        return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
     }
-
-    /// Refuses a commit before it is submitted. The leader knows only the space in the data directories, and
-    /// a place may be on another volume.
-    ///
-    /// # Errors
-    /// `SQLITE_FULL`.
-    pub(crate) fn check_space(&self, commit: &Commit) -> Result<()> {
-        let Some(change) = commit.change.as_ref().filter(|_| !commit.is_confirmation()) else {
-            return Ok(());
-        };
-        // The only node would pause, and then refuse even deletions.
-        let is_low = self.replica.consensus.database().usage().is_low();
-        if self.replica.has_only_copy()
-            && !self.store.wals().have_space(once((u64::MAX, change)), is_low)
-        {
-            return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
+    let old_bytes = store.state(&change.database).shape().bytes();
+    let new_bytes = change.result().shape().bytes();
+    if new_bytes / MEASURE_BYTES <= old_bytes / MEASURE_BYTES {
+        return Ok(());
+    }
+    let path = store.places().paths(&change.database).database;
+    // The leader's own check hands over to a voter that has the space.
+    if path.starts_with(store.places().dir()) && replica.leads_other_voters() {
+        return Ok(());
+    }
+    // New pages are written to the WAL first.
+    match path.parent().and_then(Space::at) {
+        Some(space) if space.free < 2 * (new_bytes - old_bytes) + space.reserve() => {
+            Err(no_space(&format!("free space on the disk of {}", path.display())))
         }
-        let old = self.store.state(&change.database).shape().bytes();
-        let new = change.result().shape().bytes();
-        if new / MEASURE_BYTES <= old / MEASURE_BYTES {
-            return Ok(());
-        }
-        let path = self.store.places().paths(&change.database).database;
-        // The leader's own check hands over to a voter that has the space.
-        if path.starts_with(self.store.places().dir()) && self.replica.leads_other_voters() {
-            return Ok(());
-        }
-        // New pages are written to the WAL first.
-        match path.parent().and_then(Space::at) {
-            Some(space) if space.free < 2 * (new - old) + space.reserve() => {
-                Err(no_space(&format!("free space on the disk of {}", path.display())))
-            }
-            _ => Ok(()),
-        }
+        _ => Ok(()),
     }
 }

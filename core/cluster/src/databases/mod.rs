@@ -1,215 +1,207 @@
-//! [`Databases`]: replicates the application's databases as pages.
+//! [`Databases`]: connects the modules that replicate the application's databases as pages, and
+//! orders their start and stop.
 //!
-//! Each SQLite connection, in any process, has a [`session`] here. To write, it takes the database's
-//! write lock from this node's queue ([`locks`]), for which the node needs a lease from the leader
-//! ([`leases`], [`lease_table`]). Its commit goes to the leader ([`commits`]), which checks it and
-//! appends it ([`decider`]), and the next node builds on it at once ([`inherited`]). Every node then applies it to its own file. [`files`] deals with what
-//! other programs do to the files.
+//! From the bottom up, these are [`write_lock`](crate::write_lock), [`commit`](crate::commit),
+//! [`files`](crate::files) and [`sessions`](crate::sessions). Each SQLite connection has a session.
+//! To write, it takes the database's write lock. Its commit goes to the leader, which checks it and
+//! appends it, and every node then applies it to its own file.
 
-mod drop;
 mod written;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
-use std::thread::ThreadId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug, blocking};
-use quorumlite_base::error::{Effect, Error, Result};
-use quorumlite_base::metrics::Counters;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::read_lease::ReadLease;
-use quorumlite_base::sync::Mutex;
-use quorumlite_pages::proto::Supervise;
-use quorumlite_pages::store::Store;
-use quorumlite_system::proto::{Receipt, Receipts, RequestId};
+use quorumlite_pages::proto::Commit;
+use quorumlite_pages::{ChangeEncoder, MAIN, names};
+use quorumlite_system::proto::Receipts;
 use quorumlite_system::{Fence, Key};
 use quorumlite_transport::hex;
-use quorumlite_vfs::Mount;
 use sha2::{Digest, Sha256};
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use self::written::Tracker;
+use self::written::WrittenTables;
 use crate::codec;
-pub(crate) use crate::commit::decider::Decider;
+use crate::commit::{Committer, Decider};
 use crate::config::Config;
 use crate::files::Files;
 use crate::identity::scoped_id;
 use crate::peers::Peers;
-use crate::proto::SizeLimits;
 use crate::replica::Replica;
-use crate::routing::ExternalId;
 use crate::routing::acknowledge::Acknowledger;
 use crate::routing::reads::Reads;
-use crate::sessions::grace_period::GracePeriod;
-pub use crate::sessions::socket::Channel;
-pub(crate) use crate::write_lock::lease_table::LeaseTable;
-use crate::write_lock::locks::Locks;
-
-/// If `quorumlite run` has not connected after this long, the node runs without it.
-const SUPERVISOR_DELAY: Duration = Duration::from_secs(10);
-/// How long closing waits for other processes that have a write lock, and then for a leader.
-const CLOSING_TIME: Duration = Duration::from_secs(5);
+use crate::sessions::{self, Channel, Sessions};
+use crate::write_lock::WriteLocks;
 
 /// The databases of one node.
 pub struct Databases {
-    pub(crate) replica: Arc<Replica>,
-    pub(crate) peers: Arc<Peers>,
+    replica: Arc<Replica>,
     pub(crate) reads: Arc<Reads>,
-    pub(crate) acknowledger: Arc<Acknowledger>,
-    pub(crate) counters: Arc<Counters>,
-    pub(crate) mount: Arc<Mount>,
-    pub(crate) store: Arc<Store>,
-    pub(crate) locks: Arc<Locks>,
+    acknowledger: Arc<Acknowledger>,
+    pub(crate) write_locks: WriteLocks,
     /// Checks and appends commits while this node leads.
     pub decider: Arc<Decider>,
-    pub(crate) lease_table: Arc<LeaseTable>,
-    /// The commands of `quorumlite run` on this machine, and the programs that have called `replicate`.
-    pub(crate) runners: watch::Sender<Vec<Supervise>>,
-    /// The fence of the last active instance of which a failover has lost a commit.
-    pub(crate) lost_commit: Mutex<Option<Fence>>,
-    /// Is cancelled once `runners` can be trusted. Until then, a supervisor may have yet to connect.
-    pub(crate) knows_supervisors: CancellationToken,
-    pub(crate) grace_period: GracePeriod,
-    /// What the leader has sent with its last answer about leases.
-    pub(crate) leader_limits: Mutex<SizeLimits>,
-    pub(crate) files: Files,
-    /// Why this node's last commit has failed, if it has.
-    pub(crate) commit_error: Mutex<Option<Error>>,
+    pub(crate) committer: Arc<Committer>,
+    pub(crate) files: Arc<Files>,
+    pub(crate) sessions: Arc<Sessions>,
+    written: WrittenTables,
     /// The timeout of work that no connection has asked for.
     pub(crate) timeout: Duration,
-    /// The sessions, which end before the node's other tasks.
-    pub(crate) sessions: (TaskTracker, CancellationToken),
-    /// Interrupts a scrub.
-    pub(crate) closing: Cancel,
-    /// The background work has ended, perhaps with its runtime. Nothing will answer a session any more.
-    pub(crate) ended: CancellationToken,
-    /// Signals that a file was opened or closed, which may leave work to do.
-    pub(crate) activity: watch::Sender<()>,
-    /// By database.
-    pub(crate) trackers: Mutex<BTreeMap<String, Weak<Tracker>>>,
-    /// See `Status::checked_index`.
-    pub(crate) checked_index: AtomicU64,
-    pub(crate) scrub_failures: AtomicU64,
+    /// Is cancelled when the background work has ended, perhaps with its runtime.
+    ended: CancellationToken,
 }
 
 impl Databases {
     pub(crate) fn new(
-        (replica, peers): (&Arc<Replica>, &Arc<Peers>),
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
         reads: &Arc<Reads>,
         acknowledger: &Arc<Acknowledger>,
         config: &Config,
     ) -> Arc<Databases> {
-        let store = replica.consensus.store().clone();
-        let is_alone = replica.server.is_none() && !replica.is_dial_out();
-        let knows_supervisors = CancellationToken::new();
-        if !config.socket || store.places().is_empty() {
-            knows_supervisors.cancel();
-        }
-        let lease_table = Arc::new(LeaseTable::new(replica, &peers.paths));
+        let timeout = config.timeout;
+        let ended = CancellationToken::new();
+        let write_locks = WriteLocks::new(replica, peers, &acknowledger.router, timeout, &ended);
+        let decider = Decider::new(replica, &write_locks.lease_table);
+        let committer = Committer::new(replica, acknowledger, &decider, &write_locks, timeout);
+        let files = Files::new(replica, reads, &write_locks, &decider, &committer, config);
+        let sessions =
+            Sessions::new(peers, reads, acknowledger, &write_locks, &committer, &files, &ended);
         Arc::new(Databases {
             replica: replica.clone(),
-            peers: peers.clone(),
             reads: reads.clone(),
             acknowledger: acknowledger.clone(),
-            counters: Arc::default(),
-            mount: reads.pool.mount().clone(),
-            locks: Locks::new(store.clone(), !is_alone),
-            decider: Decider::new(replica, &lease_table),
-            lease_table,
-            store,
-            runners: watch::Sender::default(),
-            lost_commit: Mutex::default(),
-            knows_supervisors,
-            grace_period: GracePeriod::default(),
-            leader_limits: Mutex::default(),
-            files: Files::new(config),
-            commit_error: Mutex::default(),
-            timeout: config.timeout,
-            sessions: Default::default(),
-            closing: Cancel::new(),
-            ended: CancellationToken::new(),
-            activity: watch::Sender::default(),
-            trackers: Mutex::default(),
-            checked_index: AtomicU64::new(0),
-            scrub_failures: AtomicU64::new(0),
+            write_locks,
+            decider,
+            committer,
+            files,
+            sessions,
+            written: WrittenTables::new(replica),
+            timeout,
+            ended,
         })
     }
 
-    /// Starts serving connections, and the background work. The node must have caught up with its log.
+    /// Starts serving connections, and the background work. The node must have caught up with its
+    /// log.
     pub(crate) fn start(
         self: &Arc<Self>,
         config: &Config,
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) {
-        let this = self.clone();
+        // An empty group would have to wake the runtime for each commit.
+        self.committer.tasks().spawn(self.ended.clone().cancelled_owned());
+        let databases = self.clone();
         let scrub_interval = config.check_interval;
         let ended = self.ended.clone().drop_guard();
-        // An empty group would have to wake the runtime for each commit.
-        self.commit_tasks().spawn(self.ended.clone().cancelled_owned());
         let work = async move {
             let _ended = ended;
-            tokio::join!(
-                this.keep_leases(),
-                this.keep_syncing(),
-                async {
-                    env::sleep(SUPERVISOR_DELAY).await;
-                    this.knows_supervisors.cancel();
-                },
-                this.keep_checking(),
-                this.keep_exchanging_disputes(),
-                this.keep_scrubbing(scrub_interval)
-            )
+            databases.run(scrub_interval).await;
         };
         env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(work).in_current_span());
 
-        if !self.locks.needs_lease {
+        if !self.write_locks.locks.needs_lease {
             // No other node can commit, so connections may read even while this process is gone.
             let index = self.replica.consensus.commit_index();
             self.replica.memory().read_lease.renew(index, ReadLease::now() + env::FOREVER);
         }
         self.replica.memory().set_dial_out(self.replica.is_dial_out());
-        let open_writes = self.replica.memory().open_writes.swap(0, Ordering::SeqCst);
-        if config.socket {
-            self.grace_period.begin(open_writes);
-        }
-        self.connect_mount();
-        if config.socket {
-            self.listen();
-        }
+        self.sessions.start(config.socket);
+    }
+
+    /// The background work, which runs until it is dropped.
+    async fn run(&self, scrub_interval: Duration) {
+        let files = &self.files;
+        tokio::join!(
+            self.write_locks.leases.run(),
+            files.checker.keep_syncing(),
+            files.runners.complete_later(),
+            files.checker.keep_checking(),
+            files.disputes.keep_exchanging(),
+            // Closing waits for the sessions, and so also until a scrub has left the files.
+            files.scrubber.run(scrub_interval, &self.sessions.tasks),
+        );
     }
 
     /// Ends the sessions, after their commits have been answered.
     pub(crate) async fn stop(&self) {
-        let (tasks, stop) = &self.sessions;
-        self.closing.close();
-        let limit = env::now() + CLOSING_TIME;
-        while self.locks.close() && self.replica.stopped().is_none() && env::now() < limit {
-            env::sleep(Duration::from_millis(5)).await;
-        }
-        stop.cancel();
-        tasks.close();
-        while env::timeout(CLOSING_TIME, tasks.wait()).await.is_err() {
-            // Without a leader, the commits would run until their timeouts.
-            if !self.replica.is_connected() {
-                let unknown = Some(Err(Error::closed().with_effect(Effect::Unknown)));
-                for commit in self.locks.all().values().flat_map(|lock| &lock.pending) {
-                    commit.outcome.send_replace(unknown.clone());
-                }
-            }
-        }
-        self.release_leases().await;
+        self.files.scrubber.close();
+        self.sessions.stop().await;
+        self.write_locks.leases.release_all().await;
     }
 
-    /// Takes the write lock of `name` from the connection on `thread`, whose commit would then conflict.
-    pub(crate) fn revoke_lock(&self, name: &str, thread: ThreadId) {
-        self.locks.revoke(name, thread);
+    /// Runs a session for a connection of another process, until that ends or the node closes.
+    /// `stopped` returns the ID of the process while it is stopped.
+    pub fn serve(
+        &self,
+        channel: impl Channel,
+        stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
+    ) {
+        sessions::serve(&self.sessions, channel, stopped);
+    }
+
+    /// Whether the supervisor must end the instance that has `fence`.
+    pub fn has_lost_commit(&self, fence: Fence) -> bool {
+        self.sessions.has_lost_commit(fence)
+    }
+
+    /// Returns a log index that local reads include from now on, and the tables of the database
+    /// `name` that the commits after the index `after` and up to that one have written. Their names
+    /// are in ASCII lower case, and may be too many. `None` means that anything may have changed.
+    /// Without `after`, that is the answer. If it should `wait`, this returns only once something
+    /// has changed.
+    ///
+    /// # Errors
+    /// `Closed`; `Unavailable` or `Corruption` while the database cannot be read on this node.
+    pub async fn written_tables(
+        &self,
+        name: &str,
+        after: Option<u64>,
+        wait: bool,
+    ) -> Result<(u64, Option<BTreeSet<String>>)> {
+        self.written.find(name, after, wait).await
+    }
+
+    /// Drops the database `name` with its feeds and keys, and removes it from the tokens that name
+    /// it. This waits for its write lock, and reads no page. Returns the log index.
+    ///
+    /// # Errors
+    /// `CONFIG_INVALID` for `main`; `CONFIG_DATABASE_UNKNOWN`; those of a commit.
+    pub async fn drop_database(
+        &self,
+        name: &str,
+        fence: Option<Fence>,
+        deadline: Instant,
+    ) -> Result<u64> {
+        if name == MAIN {
+            let message =
+                "the database \"main\" cannot be dropped: use load() to replace its content";
+            return Err(Error::invalid(message));
+        }
+        let existing_state = || {
+            let state = self.replica.store().state(name);
+            if state.exists() { Ok(state) } else { Err(names::unknown(name)) }
+        };
+        self.reads.refresh_files(Consistency::Linearizable, deadline).await?;
+        existing_state()?;
+
+        let ticket = self.write_locks.acquirer.lock_settled(name, deadline).await?;
+        let receipts = Receipts { forgets_keys: true, drops_database: true, ..Receipts::default() };
+        let commit = Commit {
+            change: Some(ChangeEncoder::drop(name, existing_state()?)?),
+            keeps_lock: true,
+            fence,
+            receipts: codec::encode(&receipts),
+            ..Commit::default()
+        };
+        self.committer.submit(&ticket, commit, self.timeout)?.wait().await
     }
 
     /// Fails if this replica knows that a transaction on `database` has used `key`. Every read at
@@ -217,9 +209,10 @@ impl Databases {
     ///
     /// # Errors
     /// `ALREADY_COMMITTED` or `CONFIG_KEY_REUSED`, with the log index; `TIMEOUT_MAYBE_APPLIED`.
-    pub async fn check_key(&self, database: &str, key: Key, deadline: Instant) -> Result<()> {
-        let token = self.replica.identity.token();
-        let key = token.map_or(key, |it| Key { name: scoped_id(it.device_id, &key.name), ..key });
+    pub async fn check_key(&self, database: &str, mut key: Key, deadline: Instant) -> Result<()> {
+        if let Some(token) = self.replica.identity.token() {
+            key.name = scoped_id(token.device_id, &key.name);
+        }
         let consensus = self.replica.consensus.clone();
         let database = database.to_owned();
         let look_up =
@@ -231,16 +224,16 @@ impl Databases {
         Err(error)
     }
 
-    /// A hash of the pages of all databases, and the log index at which this replica has them. It comes
-    /// from the checksums in the log, and reads no file.
+    /// A hash of the pages of all databases, and the log index at which this replica has them. It
+    /// comes from the checksums in the log, and reads no file.
     pub async fn content_hash(&self) -> Result<(String, u64)> {
+        let store = self.replica.store();
         let mut applied = self.replica.consensus.apply.applied();
         loop {
-            let (index, catalog) = (*applied.borrow_and_update(), self.store.catalog());
+            let index = *applied.borrow_and_update();
+            let catalog = store.catalog();
             // The store may be in the middle of some entries.
-            if catalog.iter().all(|(_, state)| state.index <= index)
-                && self.store.applied() == index
-            {
+            if catalog.iter().all(|(_, state)| state.index <= index) && store.applied() == index {
                 let mut hash = Sha256::new();
                 for (name, state) in catalog {
                     hash.update([name.as_bytes(), &[0], &state.checksum.to_le_bytes()].concat());
@@ -251,35 +244,4 @@ impl Databases {
             applied.changed().await.map_err(|_| Error::closed())?;
         }
     }
-
-    /// See `Status::write_lock_holder` and the two fields after it.
-    pub(crate) fn write_locks(&self) -> (Option<String>, Option<Duration>, u64) {
-        let (held, waiters) = self.locks.usage();
-        let own = held.map(|_| self.replica.node_id().to_owned());
-        (own.or_else(|| self.lease_table.other_holder()), held, waiters)
-    }
-
-    /// See `Status::commit_error`.
-    pub(crate) fn commit_error(&self) -> Option<String> {
-        self.commit_error.lock().as_ref().map(|error| error.message().to_owned())
-    }
-}
-
-/// The receipts for the commit of a native transaction. The cluster then commits at most one transaction
-/// with this `id`, and one with this `key`.
-pub fn transaction_receipt(id: Option<ExternalId>, key: Option<Key>) -> Bytes {
-    let mut receipts = Vec::new();
-    if id.is_some() || key.is_some() {
-        let id = id.map(|id| RequestId::new(id.client, id.sequence, id.acked_below));
-        let mut receipt =
-            Receipt { id, key: key.map(Key::to_bytes).unwrap_or_default(), ..Receipt::default() };
-        receipt.set_result(&Ok(Vec::new()), usize::MAX);
-        receipt.append_to(&mut receipts);
-    }
-    receipts.into()
-}
-
-/// The receipts for the commit of a load, an adoption or a drop, which undoes the writes that have used idempotency keys.
-pub fn load_receipt() -> Bytes {
-    codec::encode(&Receipts { forgets_keys: true, ..Receipts::default() })
 }

@@ -1,10 +1,10 @@
-//! Finds the tables that commits have written, for live queries.
+//! [`WrittenTables`]: finds the tables that commits have written, for live queries.
 //!
-//! From the first question about a database, the apply thread notes the numbers of its written pages.
-//! Each question maps those to tables. If nobody asks any more, the notes soon overflow and all is
-//! dropped. Their chain of versions shows any gap, as after a snapshot.
+//! From the first question about a database, the apply thread notes the numbers of its written
+//! pages. Each question maps those to tables. If nobody asks any more, the notes soon overflow and
+//! all is dropped. Their chain of versions shows any gap, as after a snapshot.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 use quorumlite_base::env::blocking;
@@ -14,7 +14,7 @@ use quorumlite_changes::TableMap;
 use quorumlite_pages::proto::{Change, State};
 use quorumlite_pages::store::Store;
 
-use super::Databases;
+use crate::replica::Replica;
 
 /// The most page numbers that wait for a question. A change counts as at least [`CHANGE_COST`].
 const MAX_NOTED: usize = 1 << 20;
@@ -22,11 +22,23 @@ const CHANGE_COST: usize = 64;
 /// The number of steps for which the tables are remembered.
 const HISTORY: usize = 64;
 
+pub(super) struct WrittenTables {
+    replica: Arc<Replica>,
+    /// By database.
+    trackers: Mutex<BTreeMap<String, Weak<Tracker>>>,
+}
+
 #[derive(Default)]
-pub(crate) struct Tracker {
-    /// Oldest first, and their cost.
-    notes: Mutex<(VecDeque<Note>, usize)>,
+struct Tracker {
+    notes: Mutex<Notes>,
     known: Arc<tokio::sync::Mutex<Known>>,
+}
+
+#[derive(Default)]
+struct Notes {
+    /// Oldest first.
+    notes: VecDeque<Note>,
+    cost: usize,
 }
 
 /// What one change has done.
@@ -50,32 +62,31 @@ struct Known {
     steps: VecDeque<(u64, BTreeSet<String>)>,
 }
 
-impl Databases {
-    /// Returns a log index that local reads include from now on, and the tables of the database `name`
-    /// that the commits after the index `after` and up to that one have written. Their names are in ASCII
-    /// lower case, and may be too many. `None` means that anything may have changed. Without `after`,
-    /// that is the answer. If it should `wait`, this returns only once something has changed.
-    ///
-    /// # Errors
-    /// `Closed`; `Unavailable` or `Corruption` while the database cannot be read on this node.
-    pub async fn written_tables(
+impl WrittenTables {
+    pub(super) fn new(replica: &Arc<Replica>) -> WrittenTables {
+        WrittenTables { replica: replica.clone(), trackers: Mutex::default() }
+    }
+
+    /// See [`Databases::written_tables`](super::Databases::written_tables).
+    pub(super) async fn find(
         &self,
         name: &str,
         after: Option<u64>,
         wait: bool,
     ) -> Result<(u64, Option<BTreeSet<String>>)> {
+        let store = self.replica.store();
         let mut changes = self.replica.consensus.apply.applied();
         loop {
             let tracker = self.tracker(name);
             let applied = *changes.borrow_and_update();
             let mut known = tracker.known.clone().lock_owned().await;
-            let state = self.store.state(name);
+            let state = store.state(name);
             match known.state {
                 None => known.restart(state, applied),
                 // The file is ahead of the log after a restart or a transfer.
-                Some(own) if own == state || own.index > self.store.applied() => {}
+                Some(own) if own == state || own.index > store.applied() => {}
                 Some(_) => {
-                    let store = self.store.clone();
+                    let store = store.clone();
                     let name = name.to_owned();
                     let advance = move || known.advance(&store, &name, &tracker).map(|()| known);
                     known = blocking(advance).await?;
@@ -89,8 +100,8 @@ impl Databases {
                 // The store has a state just before its file.
                 let index = applied.max(last).max(known.since);
                 drop(known);
-                if index <= self.store.applied() {
-                    let is_written = |_: &u64| self.store.memory().applied() >= index;
+                if index <= store.applied() {
+                    let is_written = |_: &u64| store.memory().applied() >= index;
                     changes.wait_for(is_written).await.map_err(|_| Error::closed())?;
                 }
                 return Ok((index, tables));
@@ -117,7 +128,7 @@ impl Databases {
 impl Tracker {
     /// Returns false if the notes have overflowed.
     fn note(&self, index: u64, changes: &[Change]) -> bool {
-        let (notes, cost) = &mut *self.notes.lock();
+        let Notes { notes, cost } = &mut *self.notes.lock();
         for change in changes {
             let mut pages: Vec<_> = change.ranges().map(|(number, ..)| number).collect();
             pages.dedup();
@@ -128,9 +139,10 @@ impl Tracker {
         *cost <= MAX_NOTED
     }
 
-    /// Removes the notes up to the state `to`, and returns the pages that may differ from those of `from`.
+    /// Removes the notes up to the state `to`, and returns the pages that may differ from those of
+    /// `from`.
     fn take(&self, from: State, to: State) -> Option<BTreeSet<u32>> {
-        let (notes, cost) = &mut *self.notes.lock();
+        let Notes { notes, cost } = &mut *self.notes.lock();
         let mut pages = BTreeSet::new();
         let mut reached = Some(from);
         for note in notes.drain(..notes.partition_point(|note| note.index <= to.index)) {
@@ -156,8 +168,7 @@ impl Known {
     /// Takes a step to the state of the file. Blocks.
     fn advance(&mut self, store: &Store, name: &str, tracker: &Tracker) -> Result<()> {
         let from = self.state.unwrap_or_default();
-        let snapshot = store.snapshot(name)?;
-        let Some((mut pages, to)) = snapshot else {
+        let Some((mut pages, to)) = store.snapshot(name)? else {
             self.map = None;
             self.restart(State::default(), store.applied());
             return Ok(());

@@ -1,33 +1,54 @@
-//! Commits what has happened to a file: its content, its deletion or its new name.
+//! [`Adopter`]: commits what has happened to a file: its content, its deletion or its new name.
 //!
-//! A rename sends the pages in chunks, like any adoption, and its last entry both creates the new name
-//! and drops the old one. So no replica has to rename a file in step with its log.
+//! A rename sends the pages in chunks, like any adoption, and its last entry both creates the new
+//! name and drops the old one. So no replica has to rename a file in step with its log.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_consensus::with_callback;
 use quorumlite_pages::proto::{Change, Commit, Load};
 use quorumlite_pages::store::{Examined, Store};
 use quorumlite_pages::{ChangeEncoder, check_name};
 use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
 
-use crate::commit::committer::result_of;
-use crate::databases::{Databases, load_receipt};
-use crate::write_lock::locks::Ticket;
-use quorumlite_consensus::with_callback;
+use super::context::Context;
+use crate::commit::{Committer, Decider, check_space, load_receipt};
+use crate::write_lock::{Acquirer, Locks, Ticket, WriteLocks};
 
 /// Commits one change, and waits for that.
 type SendChange<'a> = &'a dyn Fn(Change) -> Result<()>;
 
-impl Databases {
+pub(crate) struct Adopter {
+    context: Context,
+    locks: Arc<Locks>,
+    acquirer: Arc<Acquirer>,
+    decider: Arc<Decider>,
+    committer: Arc<Committer>,
+}
+
+impl Adopter {
+    pub(super) fn new(
+        context: &Context,
+        write_locks: &WriteLocks,
+        decider: &Arc<Decider>,
+        committer: &Arc<Committer>,
+    ) -> Arc<Adopter> {
+        Arc::new(Adopter {
+            context: context.clone(),
+            locks: write_locks.locks.clone(),
+            acquirer: write_locks.acquirer.clone(),
+            decider: decider.clone(),
+            committer: committer.clone(),
+        })
+    }
+
     /// Drops the database of `ticket`, whose file is gone.
     pub(super) async fn commit_deletion(
-        self: &Arc<Self>,
+        &self,
         ticket: &Ticket,
         fence: Option<Fence>,
     ) -> Result<()> {
@@ -41,7 +62,7 @@ impl Databases {
 
     /// Makes the file at the path of the database of `ticket` its content.
     pub(super) async fn commit_file(
-        self: &Arc<Self>,
+        &self,
         ticket: &Ticket,
         file: Examined,
         fence: Option<Fence>,
@@ -56,13 +77,13 @@ impl Databases {
 
     /// Gives the database of `old` the name of `new`, which its file already has.
     pub(super) async fn commit_rename(
-        self: &Arc<Self>,
+        &self,
         old: &Ticket,
         new: &Ticket,
         file: Examined,
         fence: Option<Fence>,
     ) -> Result<()> {
-        let state = self.store.state(&old.name);
+        let state = self.context.store.state(&old.name);
         let drop =
             Change { renamed_to: new.name.clone(), ..ChangeEncoder::drop(&old.name, state)? };
         let is_atomic = self.decider.can_rename(&old.name);
@@ -96,49 +117,50 @@ impl Databases {
         if !is_atomic {
             return self.commit_change(old, fence, drop).await;
         }
-        let index = self.locks.change(&new.name, |lock| lock.index);
-        self.locks.change(&old.name, |lock| lock.index = lock.index.max(index));
+        let index = self.locks.change(&new.name, |lock| lock.required_index());
+        self.locks.change(&old.name, |lock| lock.require(index));
         Ok(())
     }
 
-    /// Adopts the file `name` without asking the rules, unless the cluster has that database by now.
-    pub(super) async fn adopt_new(self: &Arc<Self>, name: &str) -> Result<()> {
-        let ticket = self.lock_settled(name, env::now() + self.timeout).await?;
-        if self.store.state(name).exists() {
+    /// Adopts the file `name` without asking the rules, unless the cluster has that database by
+    /// now.
+    pub(super) async fn adopt_new(&self, name: &str) -> Result<()> {
+        let ticket = self.acquirer.lock_settled(name, self.context.deadline()).await?;
+        if self.context.store.state(name).exists() {
             return Ok(());
         }
-        let file = Examined::at(&self.store.places().paths(name).database);
+        let file = Examined::at(&self.context.store.places().paths(name).database);
         self.commit_file(&ticket, file, None).await
     }
 
     /// Answers a [`Load`] with the log index.
-    pub(crate) async fn load(self: &Arc<Self>, load: Load, deadline: Instant) -> Result<u64> {
+    pub(crate) async fn load(&self, load: Load, deadline: Instant) -> Result<u64> {
         check_name(&load.database)?;
-        self.refresh(Consistency::Linearizable, deadline).await?;
-        let ticket = self.lock_settled(&load.database, deadline).await?;
-        let file = self.store.places().dir().join(load.path);
+        self.context.refresh(deadline).await?;
+        let ticket = self.acquirer.lock_settled(&load.database, deadline).await?;
+        let file = self.context.store.places().dir().join(load.path);
         self.commit_changes(&ticket, load.fence, move |store, name, send| {
             store.adoption().load(name, &file, |path| prepare_plain_file(path, false), send)
         })
         .await?;
-        Ok(self.locks.change(&ticket.name, |lock| lock.index))
+        Ok(self.locks.change(&ticket.name, |lock| lock.required_index()))
     }
 
     /// Runs `work` on a blocking thread, with the name of the database of `ticket`.
     async fn commit_changes(
-        self: &Arc<Self>,
+        &self,
         ticket: &Ticket,
         fence: Option<Fence>,
         work: impl FnOnce(&Store, &str, SendChange<'_>) -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        let store = self.store.clone();
+        let store = self.context.store.clone();
         let name = ticket.name.clone();
         let work = move |send: SendChange<'_>| work(&store, &name, send);
         with_callback(work, |change| self.commit_change(ticket, fence, change)).await
     }
 
     async fn commit_change(
-        self: &Arc<Self>,
+        &self,
         ticket: &Ticket,
         fence: Option<Fence>,
         change: Change,
@@ -147,7 +169,7 @@ impl Databases {
         let receipts = if replaces { load_receipt() } else { Bytes::new() };
         let commit =
             Commit { change: Some(change), keeps_lock: true, fence, receipts, ..Commit::default() };
-        self.check_space(&commit)?;
-        result_of(&self.submit(ticket, commit, self.timeout)?).await.map(drop)
+        check_space(&self.context.replica, &commit)?;
+        self.committer.submit(ticket, commit, self.context.timeout)?.wait().await.map(drop)
     }
 }

@@ -1,16 +1,21 @@
-//! Looks at the files once a second, and whenever a command of `quorumlite run` starts or ends.
+//! [`Checker`]: looks at the files once a second, and whenever a command of `quorumlite run` starts
+//! or ends.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
 use quorumlite_pages::markers;
 use quorumlite_pages::proto::{Runner, Supervise};
 use quorumlite_pages::store::Store;
+use tokio::sync::watch;
 
-use crate::databases::Databases;
+use super::context::Context;
+use super::reconcile::Reconciler;
+use super::runners::Runners;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// On average, a check looks at no more idle files than this. Opening one checks it too.
@@ -25,59 +30,70 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// A database outside the places that is gone sooner than this was a temporary one.
 const TEMPORARY_TIME: Duration = Duration::from_secs(3);
 
-impl Databases {
+pub(crate) struct Checker {
+    context: Context,
+    runners: Arc<Runners>,
+    reconciler: Arc<Reconciler>,
+    /// Signals that a file was opened or closed, which may leave work to do.
+    activity: watch::Sender<()>,
+    /// The SQLite files in the places that were not replicated at the last search.
+    pub(super) unreplicated: Mutex<BTreeSet<String>>,
+}
+
+impl Checker {
+    pub(super) fn new(
+        context: &Context,
+        runners: &Arc<Runners>,
+        reconciler: &Arc<Reconciler>,
+    ) -> Arc<Checker> {
+        Arc::new(Checker {
+            context: context.clone(),
+            runners: runners.clone(),
+            reconciler: reconciler.clone(),
+            activity: watch::Sender::default(),
+            unreplicated: Mutex::default(),
+        })
+    }
+
+    /// Wakes the regular checks, because a file was opened or closed.
+    pub(crate) fn note_activity(&self) {
+        self.activity.send_replace(());
+    }
+
     /// Answers a [`Supervise`]. `current` is what the same connection has announced before.
     pub(crate) async fn supervise(
-        self: &Arc<Self>,
+        &self,
         request: Supervise,
         current: &mut Option<Supervise>,
     ) -> Result<()> {
         // Whatever has happened until now is judged by what was running then.
-        let has_others = self.runners.borrow().len() > usize::from(current.is_some());
+        let has_others = self.runners.all().len() > usize::from(current.is_some());
         self.check_files(if has_others { SETTLE_TIME } else { Duration::ZERO }, true).await?;
         if current.is_some() {
             // A commit that another task has begun needs the fence until it ends.
-            drop(self.files.committing.write().await);
-            self.on_store(|store| store.written().report(Duration::ZERO)).await?;
+            self.reconciler.await_commits().await;
+            self.context.on_store(|store| store.written().report(Duration::ZERO)).await?;
         }
         let next = Some(request).filter(|request| request.runner() != Runner::None);
-        if next.is_some() && self.runners.borrow().is_empty() {
-            self.on_store(|store| store.watcher().forget_recent_changes()).await?;
+        if next.is_some() && self.runners.is_empty() {
+            self.context.on_store(|store| store.watcher().forget_recent_changes()).await?;
         }
         // `run` watches this folder.
-        self.on_store(Store::note_use).await?;
+        self.context.on_store(Store::note_use).await?;
         if request.is_instance {
             self.set_leftovers_aside().await?;
         }
-        self.set_runner(current, next);
+        self.runners.replace(current, next);
         Ok(())
-    }
-
-    /// Replaces the `current` entry of one connection among the runners.
-    pub(crate) fn set_runner(&self, current: &mut Option<Supervise>, next: Option<Supervise>) {
-        if *current == next {
-            return;
-        }
-        self.runners.send_modify(|runners| {
-            if let Some(own) = runners.iter().position(|runner| Some(*runner) == *current) {
-                runners.remove(own);
-            }
-            runners.extend(next);
-        });
-        // A command that runs once says nothing about the supervisor beside it.
-        if next.is_some_and(|runner| runner.fence.is_some()) {
-            self.knows_supervisors.cancel();
-        }
-        *current = next;
     }
 
     /// The application must not find databases that it did not have on the previous machine.
     async fn set_leftovers_aside(&self) -> Result<()> {
-        if self.on_store(|store| markers::ran_last(store.places().dir())).await? {
+        if self.context.on_store(|store| markers::ran_last(store.places().dir())).await? {
             return Ok(());
         }
-        if !self.replica.has_only_copy() && !self.replica.is_dial_out() {
-            self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+        if !self.context.replica.has_only_copy() && !self.context.replica.is_dial_out() {
+            self.context.refresh(self.context.deadline()).await?;
             let set_aside = |store: &Store| {
                 let mut leftovers = store.watcher().find_new(store.places());
                 for (name, _) in store.undo().disputes() {
@@ -85,37 +101,38 @@ impl Databases {
                 }
                 leftovers.iter().try_for_each(|name| store.repair().set_aside_foreign(name))
             };
-            self.on_store(set_aside).await??;
+            self.context.on_store(set_aside).await??;
         }
-        self.on_store(|store| markers::set_ran_last(store.places().dir(), true)).await?
+        self.context.on_store(|store| markers::set_ran_last(store.places().dir(), true)).await?
     }
 
     /// Deals with the files that have a problem, and have not changed for `settle_time`.
     pub(super) async fn check_files(
-        self: &Arc<Self>,
+        &self,
         settle_time: Duration,
         includes_idle: bool,
     ) -> Result<()> {
         let names = self
+            .context
             .on_store(move |store| store.watcher().find_suspects(settle_time, includes_idle))
             .await?;
-        let patience = if self.runners.borrow().is_empty() { CHECK_INTERVAL } else { self.timeout };
+        let patience = if self.runners.is_empty() { CHECK_INTERVAL } else { self.context.timeout };
         for name in names {
             // The failure stays the database's problem.
-            _ = self.reconcile(&name, None, env::now() + patience).await;
+            _ = self.reconciler.reconcile(&name, None, env::now() + patience).await;
         }
         Ok(())
     }
 
     /// Runs until it is dropped.
-    pub(crate) async fn keep_checking(self: &Arc<Self>) {
-        _ = self.on_store(|store| store.kept().find_earlier()).await;
-        let has_places = !self.store.places().is_empty();
+    pub(crate) async fn keep_checking(&self) {
+        _ = self.context.on_store(|store| store.kept().find_earlier()).await;
+        let has_places = !self.context.store.places().is_empty();
         let mut next_scan = env::now();
         for round in 0_usize.. {
             self.pause(CHECK_INTERVAL).await;
             let includes_idle =
-                round.is_multiple_of(1 + self.store.known_databases() / IDLE_PER_CHECK);
+                round.is_multiple_of(1 + self.context.store.known_databases() / IDLE_PER_CHECK);
             _ = self.check_files(SETTLE_TIME, includes_idle).await;
             if has_places && env::now() >= next_scan {
                 let begun = env::now();
@@ -123,8 +140,8 @@ impl Databases {
                     store.written().report(TEMPORARY_TIME);
                     store.watcher().find_new(store.places())
                 };
-                let names = self.on_store(scan).await.unwrap_or_default();
-                *self.files.unreplicated.lock() = names;
+                let names = self.context.on_store(scan).await.unwrap_or_default();
+                *self.unreplicated.lock() = names;
                 next_scan = env::now() + MAX_SCAN_INTERVAL.min(env::since(begun) * SCAN_SHARE);
             }
         }
@@ -134,17 +151,19 @@ impl Databases {
     pub(crate) async fn keep_syncing(&self) {
         loop {
             self.pause(SYNC_INTERVAL).await;
-            _ = self.on_store(Store::sync).await;
+            _ = self.context.on_store(Store::sync).await;
         }
     }
 
-    /// Waits for `interval`. A node without work waits for more, since a phone should not wake up for it.
+    /// Waits for `interval`. A node without work waits for more, since a phone should not wake up
+    /// for it.
     async fn pause(&self, interval: Duration) {
-        let mut applied = self.replica.consensus.apply.applied();
+        let mut applied = self.context.replica.consensus.apply.applied();
         let mut activity = self.activity.subscribe();
         applied.mark_unchanged();
-        let is_watched = !self.store.places().is_empty() || self.replica.server.is_some();
-        if !is_watched && !self.store.has_work() {
+        let is_watched =
+            !self.context.store.places().is_empty() || self.context.replica.server.is_some();
+        if !is_watched && !self.context.store.has_work() {
             tokio::select! {
                 biased;
                 _ = applied.changed() => {}

@@ -1,9 +1,10 @@
-//! Makes all members refuse a name that one of them has found [reused](quorumlite_pages::store::Undo::is_reused).
+//! [`DisputeExchange`]: makes all members refuse a name that one of them has found
+//! [reused](quorumlite_pages::store::Undo::is_reused).
 //!
-//! A deployment can delete a database, put an old file in its place, and then stop the machine. The next
-//! machine has neither, so its application would start on an empty database. Each member therefore tells
-//! the others which names it **disputes**, and they remember that until it takes it back, or until the
-//! database exists again.
+//! A deployment can delete a database, put an old file in its place, and then stop the machine. The
+//! next machine has neither, so its application would start on an empty database. Each member
+//! therefore tells the others which names it **disputes**, and they remember that until it takes it
+//! back, or until the database exists again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,63 +12,68 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
+use quorumlite_consensus::MemberEntry;
 use quorumlite_pages::store::Store;
 
-use crate::databases::Databases;
+use super::context::Context;
 use crate::proto::{Disputes, Method};
-use quorumlite_consensus::MemberEntry;
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Databases {
+pub(crate) struct DisputeExchange {
+    context: Context,
+}
+
+impl DisputeExchange {
+    pub(super) fn new(context: &Context) -> Arc<DisputeExchange> {
+        Arc::new(DisputeExchange { context: context.clone() })
+    }
+
     /// Runs until it is dropped.
-    pub(crate) async fn keep_exchanging_disputes(self: &Arc<Self>) {
-        while !self.store.places().is_empty() {
+    pub(crate) async fn keep_exchanging(&self) {
+        while !self.context.store.places().is_empty() {
             env::sleep(env::coalesced_delay(EXCHANGE_INTERVAL)).await;
-            _ = self.exchange_disputes().await;
+            _ = self.exchange().await;
         }
     }
 
     /// Does nothing unless this member knows of a dispute.
-    pub(super) async fn exchange_disputes(&self) -> Result<()> {
-        if self.store.undo().disputes().is_empty() {
+    pub(super) async fn exchange(&self) -> Result<()> {
+        if self.context.store.undo().disputes().is_empty() {
             return Ok(());
         }
-        let own = self.update_disputes(None).await?;
-        let is_member = !self.replica.is_dial_out();
+        let own = self.update(None).await?;
+        let is_member = !self.context.replica.is_dial_out();
         let others: Vec<_> =
-            self.replica.consensus.membership.others().filter(|_| is_member).collect();
-        let answers = self.send_disputes(&others, &own).await;
+            self.context.replica.consensus.membership.others().filter(|_| is_member).collect();
+        let answers = self.send(&others, &own).await;
         for (member, theirs) in others.iter().zip(answers) {
             if theirs.is_some() {
-                self.update_disputes(theirs).await?;
+                self.update(theirs).await?;
                 continue;
             }
             // A member that was down meanwhile must learn the disputes of one that is down now.
-            let mut remembered = disputes_of(&self.store, member.node_id.clone());
+            let mut remembered = disputes_of(&self.context.store, member.node_id.clone());
             remembered.is_relayed = true;
             if !remembered.names.is_empty() {
                 let rest = others.iter().filter(|other| other.node_id != member.node_id);
-                self.send_disputes(&rest.cloned().collect::<Vec<_>>(), &remembered).await;
+                self.send(&rest.cloned().collect::<Vec<_>>(), &remembered).await;
             }
         }
         Ok(())
     }
 
-    async fn send_disputes(
-        &self,
-        members: &[MemberEntry],
-        disputes: &Disputes,
-    ) -> Vec<Option<Disputes>> {
-        let ask =
-            |member| self.ask_member(member, Method::ExchangeDisputes, disputes, EXCHANGE_INTERVAL);
+    async fn send(&self, members: &[MemberEntry], disputes: &Disputes) -> Vec<Option<Disputes>> {
+        let ask = |member| {
+            self.context.ask_member(member, Method::ExchangeDisputes, disputes, EXCHANGE_INTERVAL)
+        };
         let calls: Vec<_> = members.iter().map(ask).collect();
         join_all(calls).await
     }
 
     /// Records the disputes of another member, and returns those that this one still has.
-    pub(crate) async fn update_disputes(&self, theirs: Option<Disputes>) -> Result<Disputes> {
-        let node_id = self.replica.node_id().to_owned();
+    pub(crate) async fn update(&self, theirs: Option<Disputes>) -> Result<Disputes> {
+        let node_id = self.context.replica.node_id().to_owned();
         let update = move |store: &Store| {
             store.undo().change_disputes(|all| {
                 if let Some(theirs) = theirs {
@@ -78,38 +84,44 @@ impl Databases {
             })?;
             Ok(disputes_of(store, node_id))
         };
-        self.on_store(update).await?
+        self.context.on_store(update).await?
     }
 
     /// Begins a dispute about `name`, whose file is on this machine.
-    pub(super) async fn dispute(&self, name: &str) -> Result<()> {
-        let dispute = (name.to_owned(), self.replica.node_id().to_owned());
-        if self.store.undo().disputes().contains(&dispute) {
+    pub(super) async fn begin(&self, name: &str) -> Result<()> {
+        let dispute = (name.to_owned(), self.context.replica.node_id().to_owned());
+        if self.context.store.undo().disputes().contains(&dispute) {
             return Ok(());
         }
-        self.on_store(|store| store.undo().change_disputes(|all| _ = all.insert(dispute)))
+        self.context
+            .on_store(|store| store.undo().change_disputes(|all| _ = all.insert(dispute)))
             .await??;
-        self.exchange_disputes().await
+        self.exchange().await
     }
 
     /// What the user must know if a member disputes `name`.
-    pub(super) fn describe_dispute(&self, name: &str) -> Option<String> {
-        let (_, member) =
-            self.store.undo().disputes().into_iter().find(|(disputed, _)| disputed == name)?;
+    pub(super) fn describe(&self, name: &str) -> Option<String> {
+        let (_, member) = self
+            .context
+            .store
+            .undo()
+            .disputes()
+            .into_iter()
+            .find(|(disputed, _)| disputed == name)?;
         Some(format!(
-            "the database {name:?} was dropped, and another program's file then took its name \
-             on {member}, so both are kept until you choose. To use that file, run `quorumlite adopt` \
+            "the database {name:?} was dropped, and another program's file then took its name on \
+             {member}, so both are kept until you choose. To use that file, run `quorumlite adopt` \
              there. To get the old database back, {}",
-            self.way_back(name)
+            way_back(&self.context.store, name)
         ))
     }
+}
 
-    /// How to undo the last drop of `name`.
-    pub(super) fn way_back(&self, name: &str) -> String {
-        match self.store.undo().last_copy_of(name) {
-            Some(copy) => format!("run: {}", self.store.places().load_command(&copy, name)),
-            None => "follow the line about it in the logs of the machines".to_owned(),
-        }
+/// How to undo the last drop of `name`.
+pub(super) fn way_back(store: &Store, name: &str) -> String {
+    match store.undo().last_copy_of(name) {
+        Some(copy) => format!("run: {}", store.places().load_command(&copy, name)),
+        None => "follow the line about it in the logs of the machines".to_owned(),
     }
 }
 

@@ -1,46 +1,46 @@
-//! Adopts the files that exist when a place is new: at a cluster's first start, or after the user has
-//! added a `--database`.
+//! [`NewPlaces`]: adopts the files that exist when a place is new: at a cluster's first start, or
+//! after the user has added a `--database`.
 //!
-//! Each `run` repeats [`Databases::compare_files`] before it starts its command. All of them
-//! [choose](super::sources) from the same answers, and each adopts its own share. A place stops being new
-//! when nothing is left to adopt, or when any member says that it has: the files of a machine that joins
-//! later are leftovers.
+//! Each `run` repeats [`NewPlaces::compare_files`] before it starts its command. All of them
+//! [choose](super::sources) from the same answers, and each adopts its own share. A place stops
+//! being new when nothing is left to adopt, or when any member says that it has: the files of a
+//! machine that joins later are leftovers.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::markers;
-use quorumlite_pages::proto::Supervise;
 use quorumlite_pages::store::{FILES_TARGET, Store};
 
+use super::adopter::Adopter;
+use super::checks::Checker;
+use super::context::Context;
+use super::offers::Offers;
+use super::runners::Runners;
 use super::sources::{Answers, Choice, choose, highest_standing, sources};
-use crate::databases::Databases;
-use crate::plain_file::{content_hash, file_stamp};
+use crate::config::Config;
 use crate::proto::{CompareFilesRequest, CompareFilesResponse, Method, OfferedFile, Standing};
 
 /// A member that needs longer to hash its files continues, and has them ready for a later request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Default)]
-pub(super) struct NewPlaces {
+pub(crate) struct NewPlaces {
+    context: Context,
+    runners: Arc<Runners>,
+    adopter: Arc<Adopter>,
+    checker: Arc<Checker>,
+    offers: Arc<Offers>,
     /// The number of members with which the cluster is meant to start.
-    pub(super) initial_members: usize,
-    /// Is locked while the stored list of new places changes.
-    list: Mutex<()>,
-    /// The stamp and the hash of each file that was compared.
-    hashes: Mutex<BTreeMap<String, (String, String)>>,
+    initial_members: usize,
     /// The user has named this machine as the source.
     is_chosen: AtomicBool,
     /// The result of the last comparison.
-    pub(super) obstacle: Mutex<Option<Obstacle>>,
+    obstacle: Mutex<Option<Obstacle>>,
 }
 
 /// Why the application cannot start here yet.
@@ -61,43 +61,70 @@ impl Obstacle {
     }
 }
 
-impl Databases {
+impl NewPlaces {
+    pub(super) fn new(
+        context: &Context,
+        runners: &Arc<Runners>,
+        adopter: &Arc<Adopter>,
+        checker: &Arc<Checker>,
+        config: &Config,
+    ) -> NewPlaces {
+        NewPlaces {
+            context: context.clone(),
+            runners: runners.clone(),
+            adopter: adopter.clone(),
+            checker: checker.clone(),
+            offers: Arc::default(),
+            initial_members: BTreeSet::from_iter(&config.peers).len(),
+            is_chosen: AtomicBool::new(false),
+            obstacle: Mutex::default(),
+        }
+    }
+
+    /// What has kept the application from starting at the last comparison.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        self.obstacle.lock().clone()
+    }
+
     /// Does this machine's part, and returns why the application must still wait, if it must.
     ///
     /// # Errors
     /// `CONFIG_DATABASES` if the members' options give one file two names; disk and network errors.
-    pub(crate) async fn compare_files(self: &Arc<Self>) -> Result<Option<String>> {
+    pub(crate) async fn compare_files(&self) -> Result<Option<String>> {
         let obstacle = self.find_obstacle().await?;
-        self.files.new_places.obstacle.lock().clone_from(&obstacle);
+        self.obstacle.lock().clone_from(&obstacle);
         if obstacle.is_none() {
             // This locks the files before the next regular check would.
-            self.on_store(|store| store.watcher().find_suspects(Duration::ZERO, true)).await?;
+            self.context
+                .on_store(|store| store.watcher().find_suspects(Duration::ZERO, true))
+                .await?;
         }
         Ok(obstacle.map(|obstacle| obstacle.reason))
     }
 
     /// Adopts every file of this machine that the cluster does not have, and returns their names.
-    pub(crate) async fn adopt_all(self: &Arc<Self>) -> Result<Vec<String>> {
-        self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+    pub(crate) async fn adopt_all(&self) -> Result<Vec<String>> {
+        self.context.refresh(self.context.deadline()).await?;
         // A file that was just renamed is not new.
-        self.check_files(Duration::ZERO, true).await?;
-        let names = self.on_store(|store| store.watcher().find_new(store.places())).await?;
+        self.checker.check_files(Duration::ZERO, true).await?;
+        let names = self.context.on_store(|store| store.watcher().find_new(store.places())).await?;
         self.announce_adoption(names.iter()).await?;
         for name in &names {
-            self.adopt_new(name).await?;
+            self.adopter.adopt_new(name).await?;
         }
-        self.files.new_places.is_chosen.store(true, Ordering::SeqCst);
+        self.is_chosen.store(true, Ordering::SeqCst);
         Ok(names.into_iter().collect())
     }
 
-    async fn find_obstacle(self: &Arc<Self>) -> Result<Option<Obstacle>> {
+    async fn find_obstacle(&self) -> Result<Option<Obstacle>> {
         let mut hashed = Vec::new();
         loop {
-            let places = self.on_store(|store| markers::new_places(store.places().dir())).await??;
-            if places.is_empty() || self.replica.is_dial_out() {
+            let places =
+                self.context.on_store(|store| markers::new_places(store.places().dir())).await??;
+            if places.is_empty() || self.context.replica.is_dial_out() {
                 return Ok(None);
             }
-            self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+            self.context.refresh(self.context.deadline()).await?;
             let request = CompareFilesRequest {
                 places: places.clone(),
                 hashed: hashed.clone(),
@@ -112,7 +139,7 @@ impl Databases {
             };
             let finished: Vec<_> = places.iter().filter(is_finished).cloned().collect();
             if !finished.is_empty() {
-                self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+                self.context.refresh(self.context.deadline()).await?;
                 self.answer_comparison(CompareFilesRequest { finished, ..Default::default() })
                     .await?;
                 continue;
@@ -120,20 +147,22 @@ impl Databases {
             let has_places = |answer: &CompareFilesResponse| {
                 places.iter().all(|key| answer.places.contains(key))
             };
-            if self.files.new_places.is_chosen.load(Ordering::SeqCst) {
+            if self.is_chosen.load(Ordering::SeqCst) {
                 answers.retain(|_, answer| has_places(answer));
             } else if !silent.is_empty() && highest_standing(&answers) != Standing::Runs {
                 // One of those may have run the application since any that has answered.
                 return Ok(self.wait_for(&format!("{} to compare files", silent.join(", "))));
             }
             let is_outdated = |answer: &CompareFilesResponse| {
-                // The only instance may yet create such a file. Other instances would wait for each other.
+                // The only instance may yet create such a file. Other instances would wait for each
+                // other.
                 let may_get_files = answer.standing() != Standing::None && !answer.runs_everywhere;
                 !has_places(answer) && (may_get_files || !answer.files.is_empty())
             };
             if let Some((member, _)) = sources(&answers).find(|(_, answer)| is_outdated(answer)) {
                 return Ok(self.wait_for(&format!(
-                    "{member} to restart with the added --database, because it has the application's files"
+                    "{member} to restart with the added --database, because it has the \
+                     application's files"
                 )));
             }
             match choose(&answers) {
@@ -147,20 +176,20 @@ impl Databases {
         }
     }
 
-    /// Adopts the files for which this member is among the `adopters`, and finishes the `places` if no
-    /// other has any left.
+    /// Adopts the files for which this member is among the `adopters`, and finishes the `places` if
+    /// no other has any left.
     async fn adopt_share(
-        self: &Arc<Self>,
+        &self,
         places: Vec<String>,
         adopters: BTreeMap<String, String>,
     ) -> Result<Option<Obstacle>> {
         let (own, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            adopters.into_iter().partition(|(_, member)| member == self.replica.node_id());
+            adopters.into_iter().partition(|(_, member)| member == self.context.replica.node_id());
         self.announce_adoption(own.keys()).await?;
         for name in own.keys() {
-            let Err(error) = self.adopt_new(name).await else { continue };
+            let Err(error) = self.adopter.adopt_new(name).await else { continue };
             let reason = format!("{name:?} is not replicated: {}", error.message());
-            if self.replica.has_only_copy() {
+            if self.context.replica.has_only_copy() {
                 // No other machine could start the application without this file.
                 tracing::warn!(target: FILES_TARGET, "{reason}");
             } else if error.retryable() {
@@ -174,29 +203,23 @@ impl Databases {
         if let Some(member) = others.values().next() {
             return Ok(Obstacle::passing(format!("waiting for {member} to copy its files")));
         }
-        self.refresh(Consistency::Linearizable, env::now() + self.timeout).await?;
+        self.context.refresh(self.context.deadline()).await?;
         self.ask_members(CompareFilesRequest { finished: places, ..Default::default() }).await?;
         Ok(None)
     }
 
     /// Tells the other members about those of the files `names` that were compared.
-    async fn announce_adoption(
-        self: &Arc<Self>,
-        names: impl Iterator<Item = &String>,
-    ) -> Result<()> {
+    async fn announce_adoption(&self, names: impl Iterator<Item = &String>) -> Result<()> {
         let names: Vec<_> = names.cloned().collect();
-        let this = self.clone();
+        let offers = self.offers.clone();
         let describe = move |store: &Store| -> Vec<_> {
             let offer = |name: String| {
-                let hash = this
-                    .files
-                    .new_places
-                    .known_hash(&name, &store.places().paths(&name).database)?;
+                let hash = offers.known_hash(&name, &store.places().paths(&name).database)?;
                 Some(OfferedFile { name, hash: Some(hash) })
             };
             names.into_iter().filter_map(offer).collect()
         };
-        let adopted = self.on_store(describe).await?;
+        let adopted = self.context.on_store(describe).await?;
         if !adopted.is_empty() {
             self.ask_members(CompareFilesRequest { adopted, ..Default::default() }).await?;
         }
@@ -206,15 +229,15 @@ impl Databases {
     fn wait_for(&self, event: &str) -> Option<Obstacle> {
         Obstacle::passing(format!(
             "waiting for {event}. To start with this machine's files instead, run: {}",
-            self.store.places().adopt_command()
+            self.context.store.places().adopt_command()
         ))
     }
 
     fn differs(&self, name: &str, members: &[String]) -> Option<Obstacle> {
-        let places = self.store.places();
+        let places = self.context.store.places();
         Obstacle::lasting(format!(
-            "the copies of {} on {} differ, so the application does not start until you choose one. The \
-             others will be set aside. On the machine that has the right files, run: {}",
+            "the copies of {} on {} differ, so the application does not start until you choose \
+             one. The others will be set aside. On the machine that has the right files, run: {}",
             places.paths(name).database.display(),
             members.join(" and "),
             places.adopt_command()
@@ -222,15 +245,15 @@ impl Databases {
     }
 
     fn check_same_names(&self, answers: &Answers) -> Result<()> {
-        let places = self.store.places();
+        let places = self.context.store.places();
         for (member, answer) in answers {
             if let Some(file) =
                 places.file_with_two_names(answer.main_file.as_deref(), &answer.places)
             {
                 let message = format!(
-                    "the first --database of {member} differs from this machine's, so {file} would be \
-                     two databases. Remove {}, and give all machines the same first --database. You can \
-                     add others after it",
+                    "the first --database of {member} differs from this machine's, so {file} would \
+                     be two databases. Remove {}, and give all machines the same first --database. \
+                     You can add others after it",
                     places.dir().display()
                 );
                 return Err(Error::new(ErrorCode::ConfigDatabases, message));
@@ -240,19 +263,18 @@ impl Databases {
     }
 
     /// Returns the answers, including this member's, and who has not answered.
-    async fn ask_members(
-        self: &Arc<Self>,
-        request: CompareFilesRequest,
-    ) -> Result<(Answers, Vec<String>)> {
-        let membership = &self.replica.consensus.membership;
+    async fn ask_members(&self, request: CompareFilesRequest) -> Result<(Answers, Vec<String>)> {
+        let membership = &self.context.replica.consensus.membership;
         let others: Vec<_> = membership.others().collect();
-        let ask = |member| self.ask_member(member, Method::CompareFiles, &request, ANSWER_TIMEOUT);
+        let ask = |member| {
+            self.context.ask_member(member, Method::CompareFiles, &request, ANSWER_TIMEOUT)
+        };
         let calls: Vec<_> = others.iter().map(ask).collect();
         let calls = join_all(calls);
         let own =
             self.answer_comparison(CompareFilesRequest { adopted: Vec::new(), ..request.clone() });
         let (own, responses) = tokio::join!(own, calls);
-        let mut answers = Answers::from([(self.replica.node_id().to_owned(), own?)]);
+        let mut answers = Answers::from([(self.context.replica.node_id().to_owned(), own?)]);
         let mut silent = Vec::new();
         for (member, response) in others.iter().zip(responses) {
             match response {
@@ -260,98 +282,24 @@ impl Databases {
                 None => silent.push(member.node_id.clone()),
             }
         }
-        if others.len() + 1 < self.files.new_places.initial_members {
+        if others.len() + 1 < self.initial_members {
             silent.push("the peers that have not joined".to_owned());
         }
         answers.retain(|_, answer| !answer.places.is_empty());
         for answer in answers.values_mut() {
             // That member may be behind this one.
-            answer.files.retain(|file| !self.store.state(&file.name).exists());
+            answer.files.retain(|file| !self.context.store.state(&file.name).exists());
         }
         Ok((answers, silent))
     }
 
     /// Answers any member, including this one.
     pub(crate) async fn answer_comparison(
-        self: &Arc<Self>,
+        &self,
         request: CompareFilesRequest,
     ) -> Result<CompareFilesResponse> {
-        let this = self.clone();
-        let runners = self.runners.borrow().clone();
-        blocking(move || this.files.new_places.answer(&this.store, &request, &runners)).await
-    }
-}
-
-impl NewPlaces {
-    fn answer(
-        &self,
-        store: &Store,
-        request: &CompareFilesRequest,
-        runners: &[Supervise],
-    ) -> Result<CompareFilesResponse> {
-        let own = store.places();
-        if own.is_empty() {
-            return Ok(CompareFilesResponse::default());
-        }
-        for OfferedFile { name, hash } in &request.adopted {
-            let known = self.known_hash(name, &own.paths(name).database);
-            if known.is_some_and(|known| known.is_empty() || Some(known) == *hash) {
-                store.kept().note_duplicate(name);
-            }
-        }
-        let asked = own.with_keys(&request.places);
-        let offer = |name: String| {
-            let path = asked.paths(&name).database;
-            let hash = request.hashed.binary_search(&name).ok().map(|_| self.hash(&name, &path));
-            OfferedFile { name, hash }
-        };
-        let files = store.watcher().find_new(&asked).into_iter().map(offer).collect();
-        let instance = runners.iter().find(|runner| runner.is_instance);
-        let standing = if !markers::ran_last(own.dir()) {
-            Standing::None
-        } else if instance.is_some() {
-            Standing::Runs
-        } else {
-            Standing::RanLast
-        };
-        Ok(CompareFilesResponse {
-            places: own.keys(),
-            new_places: self.finish(store, &request.finished)?,
-            main_file: own.main_file().map(str::to_owned),
-            standing: standing.into(),
-            runs_everywhere: instance.is_some_and(|runner| runner.fence.is_none()),
-            files,
-        })
-    }
-
-    /// Records that the places `finished` are no longer new, and returns those that are.
-    fn finish(&self, store: &Store, finished: &[String]) -> Result<Vec<String>> {
-        let _locked = self.list.lock();
-        let dir = store.places().dir();
-        let mut places = markers::new_places(dir)?;
-        if places.iter().any(|key| finished.contains(key)) {
-            places.retain(|key| !finished.contains(key));
-            markers::set_new_places(dir, &places)?;
-        }
-        Ok(places)
-    }
-
-    fn known_hash(&self, name: &str, path: &Path) -> Option<String> {
-        let (stamp, hash) = self.hashes.lock().get(name).cloned()?;
-        (stamp == file_stamp(path)).then_some(hash)
-    }
-
-    /// See `OfferedFile.hash`. A file that cannot be read differs from every other.
-    fn hash(&self, name: &str, path: &Path) -> String {
-        if let Some(hash) = self.known_hash(name, path) {
-            return hash;
-        }
-        // Later requests wait for this result.
-        let mut hashes = self.hashes.lock();
-        let stamp = file_stamp(path);
-        let Ok(hash) = content_hash(path) else { return format!("unreadable: {stamp}") };
-        let hash = hash.unwrap_or_default();
-        hashes.insert(name.to_owned(), (stamp, hash.clone()));
-        hash
+        let offers = self.offers.clone();
+        let runners = self.runners.all().clone();
+        self.context.on_store(move |store| offers.answer(store, &request, &runners)).await?
     }
 }

@@ -1,25 +1,51 @@
-//! Gathers the facts about a file, asks the [rules](super::rules), and carries out their answer.
+//! [`Reconciler`]: gathers the facts about a file, asks the [rules](super::rules), and carries out
+//! their answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::{Access, Runner, Supervise};
 use quorumlite_pages::store::{Difference, Examined, Finding, Found};
 use quorumlite_system::Fence;
+use tokio::sync::RwLock;
 
-use super::RETRY_INTERVAL;
+use super::adopter::Adopter;
+use super::context::Context;
+use super::disputes::DisputeExchange;
+use super::repair::Repairer;
 use super::rules::{Action, Circumstances, decide};
-use crate::commit::gates::Subject;
-use crate::databases::Databases;
+use super::runners::Runners;
+use crate::commit::gates::{Gates, Subject, exclusive};
+use crate::write_lock::Acquirer;
 
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// One call gives up if the files keep changing for this many steps.
 const MAX_STEPS: usize = 200;
 /// Another program may be about to fill an empty file, as `git` and `cp` do.
 const FILL_TIME: Duration = Duration::from_millis(500);
+
+pub(super) struct Reconciler {
+    context: Context,
+    acquirer: Arc<Acquirer>,
+    runners: Arc<Runners>,
+    adopter: Arc<Adopter>,
+    repairer: Arc<Repairer>,
+    disputes: Arc<DisputeExchange>,
+    /// Only one task at a time acts on the file of a database.
+    gates: Gates,
+    /// Is read-locked while a change to a file is being committed.
+    committing: RwLock<()>,
+}
+
+pub(super) enum Reconciled {
+    /// The file agrees with the log.
+    Agrees,
+    /// The file is not replicated, and stays so.
+    NotReplicated,
+}
 
 /// The next thing to do about a file.
 struct Step {
@@ -52,30 +78,53 @@ impl Step {
     }
 }
 
-impl Databases {
-    /// Brings the file of `name` and the log into agreement. `access` is set if a connection is opening
-    /// the file. Returns false if it is not replicated, and stays so.
+impl Reconciler {
+    pub(super) fn new(
+        context: &Context,
+        acquirer: &Arc<Acquirer>,
+        runners: &Arc<Runners>,
+        adopter: &Arc<Adopter>,
+        repairer: &Arc<Repairer>,
+        disputes: &Arc<DisputeExchange>,
+    ) -> Arc<Reconciler> {
+        Arc::new(Reconciler {
+            context: context.clone(),
+            acquirer: acquirer.clone(),
+            runners: runners.clone(),
+            adopter: adopter.clone(),
+            repairer: repairer.clone(),
+            disputes: disputes.clone(),
+            gates: Gates::default(),
+            committing: RwLock::default(),
+        })
+    }
+
+    /// Waits for the commits of changed files that have begun.
+    pub(super) async fn await_commits(&self) {
+        drop(self.committing.write().await);
+    }
+
+    /// Brings the file of `name` and the log into agreement. `access` is set if a connection is
+    /// opening the file.
     pub(super) async fn reconcile(
         self: &Arc<Self>,
         name: &str,
         access: Option<Access>,
         deadline: Instant,
-    ) -> Result<bool> {
+    ) -> Result<Reconciled> {
         // After a power cut, the file may have commits that this node has not applied again yet.
-        self.refresh(Consistency::Linearizable, deadline).await?;
+        self.context.refresh(deadline).await?;
         let filled_by = env::now() + FILL_TIME;
         let mut has_restored = false;
         for _ in 0..MAX_STEPS {
-            let Some(step) = self.plan(name, access).await? else { return Ok(true) };
+            let Some(step) = self.plan(name, access).await? else { return Ok(Reconciled::Agrees) };
             match step.action {
-                Action::Leave => return Ok(false),
+                Action::Leave => return Ok(Reconciled::NotReplicated),
                 Action::Refuse => {
-                    if step.difference == Difference::NewAfterDrop
-                        && !self.runners.borrow().is_empty()
-                    {
-                        self.dispute(&step.name).await?;
+                    if step.difference == Difference::NewAfterDrop && !self.runners.is_empty() {
+                        self.disputes.begin(&step.name).await?;
                     }
-                    return Err(self.refuse(&step.name, step.problem));
+                    return Err(self.repairer.refuse(&step.name, step.problem));
                 }
                 _ if step.file.is_empty
                     && access != Some(Access::Create)
@@ -93,7 +142,8 @@ impl Databases {
         Err(in_progress())
     }
 
-    /// Carries `step` out, unless the facts about the file of `name` change while it waits for its locks.
+    /// Carries `step` out, unless the facts about the file of `name` change while it waits for its
+    /// locks.
     async fn take_step(
         self: &Arc<Self>,
         step: &Step,
@@ -101,16 +151,16 @@ impl Databases {
         access: Option<Access>,
         deadline: Instant,
     ) -> Result<()> {
-        let subjects: Vec<_> =
-            step.names().into_iter().map(|name| (Subject::Database(name.into()), true)).collect();
-        let entered = env::timeout_at(deadline, self.files.gates.enter(subjects)).await;
+        let names = step.names().into_iter();
+        let subjects = exclusive(names.map(|name| Subject::Database(name.to_owned())));
+        let entered = env::timeout_at(deadline, self.gates.enter(subjects)).await;
         let _entered = entered.map_err(|_| in_progress())?;
         let mut tickets = Vec::new();
         let mut _committing = None;
         if step.action != Action::Restore {
-            _committing = Some(self.files.committing.read().await);
+            _committing = Some(self.committing.read().await);
             for name in step.names() {
-                tickets.push(self.lock_settled(name, deadline).await?);
+                tickets.push(self.acquirer.lock_settled(name, deadline).await?);
             }
         }
         if !self.plan(name, access).await?.is_some_and(|now| now.is_same(step)) {
@@ -118,63 +168,65 @@ impl Databases {
         }
         tickets.sort_by_key(|ticket| ticket.name != step.name);
         let committed = match (step.action, &tickets[..]) {
-            (Action::Drop, [ticket]) => self.commit_deletion(ticket, step.fence).await,
-            (Action::Adopt, [ticket]) => self.commit_file(ticket, step.file, step.fence).await,
+            (Action::Drop, [ticket]) => self.adopter.commit_deletion(ticket, step.fence).await,
+            (Action::Adopt, [ticket]) => {
+                self.adopter.commit_file(ticket, step.file, step.fence).await
+            }
             (Action::Rename, [old, new]) => {
-                self.commit_rename(old, new, step.file, step.fence).await
+                self.adopter.commit_rename(old, new, step.file, step.fence).await
             }
-            _ => {
-                return self
-                    .restore(&step.name, step.new_name(), step.file, step.problem.clone())
-                    .await;
-            }
+            _ => return self.restore(step).await,
         };
         drop(tickets);
         match committed {
-            Err(error) if step.problem.is_some() && is_bad_file(&error) => {
-                self.restore(&step.name, step.new_name(), step.file, step.problem.clone()).await
-            }
+            Err(error) if step.problem.is_some() && is_bad_file(&error) => self.restore(step).await,
             committed => committed,
         }
     }
 
+    async fn restore(&self, step: &Step) -> Result<()> {
+        self.repairer.restore(&step.name, step.new_name(), step.file, step.problem.clone()).await
+    }
+
     /// Returns `None` if the file of `name` agrees with the log.
     async fn plan(self: &Arc<Self>, name: &str, access: Option<Access>) -> Result<Option<Step>> {
-        let this = self.clone();
+        let reconciler = self.clone();
         let name = name.to_owned();
-        blocking(move || this.plan_blocking(&name, access)).await
+        blocking(move || reconciler.plan_blocking(&name, access)).await
     }
 
     fn plan_blocking(&self, opened: &str, access: Option<Access>) -> Result<Option<Step>> {
-        let mut found = self.store.inspect(opened);
+        let mut found = self.context.store.inspect(opened);
         if let Ok(Found::New) = found {
-            self.store.repair().drop_leftover(opened)?;
-            found = self.store.inspect(opened);
+            self.context.store.repair().drop_leftover(opened)?;
+            found = self.context.store.inspect(opened);
         }
         if let Ok(Found::Ready(_)) = found {
             return Ok(None);
         }
         let name = self.first_to_rename(opened);
         if name != opened {
-            found = self.store.inspect(&name);
+            found = self.context.store.inspect(&name);
         }
         let finding = match &found {
             Ok(Found::Ready(_)) => return Err(in_progress()),
             // Whatever is at the old path does not matter then.
-            Err(_) if self.store.watcher().new_name_of(&name).is_some() => {
-                self.store.watcher().examine(&name)?
+            Err(_) if self.context.store.watcher().new_name_of(&name).is_some() => {
+                self.context.store.watcher().examine(&name)?
             }
             Err(error) if error.kind() != ErrorKind::Corruption => {
-                if !self.store.replicas().has_bad_sector(&name) || self.replica.has_only_copy() {
+                if !self.context.store.replicas().has_bad_sector(&name)
+                    || self.context.replica.has_only_copy()
+                {
                     return Err(error.clone());
                 }
-                let file = Examined::at(&self.store.places().paths(&name).database);
+                let file = Examined::at(&self.context.store.places().paths(&name).database);
                 Finding { difference: Difference::Damaged, is_recent: false, file }
             }
-            _ => self.store.watcher().examine(&name)?,
+            _ => self.context.store.watcher().examine(&name)?,
         };
         // Someone who removes or moves the data directory too does not mean to change the database.
-        self.replica.consensus.database().check_files()?;
+        self.context.replica.consensus.database().check_files()?;
         let (circumstances, fence) =
             self.circumstances(&name, &finding, access.filter(|_| name == opened));
         let action = decide(&finding.difference, circumstances);
@@ -188,17 +240,18 @@ impl Databases {
         }))
     }
 
-    /// The database to deal with first: the one whose file is now at the path of `name`, or else `name`.
-    /// If that was renamed onto a database that was itself renamed, as in a rotation, it is the last one.
+    /// The database to deal with first: the one whose file is now at the path of `name`, or else
+    /// `name`. If that was renamed onto a database that was itself renamed, as in a rotation, it is
+    /// the last one.
     fn first_to_rename(&self, name: &str) -> String {
-        let path = self.store.places().paths(name).database;
+        let path = self.context.store.places().paths(name).database;
         let mut current =
-            self.store.watcher().old_name_of(&path).unwrap_or_else(|| name.to_owned());
+            self.context.store.watcher().old_name_of(&path).unwrap_or_else(|| name.to_owned());
         let mut visited = BTreeSet::from([current.clone()]);
-        while let Some(next) = self.store.watcher().new_name_of(&current)
+        while let Some(next) = self.context.store.watcher().new_name_of(&current)
             && visited.insert(next.clone())
-            && self.store.inspect(&next).is_err()
-            && self.store.watcher().new_name_of(&next).is_some()
+            && self.context.store.inspect(&next).is_err()
+            && self.context.store.watcher().new_name_of(&next).is_some()
         {
             current = next;
         }
@@ -211,17 +264,17 @@ impl Databases {
         finding: &Finding,
         access: Option<Access>,
     ) -> (Circumstances, Option<Fence>) {
-        let places = self.store.places();
-        let runners = self.runners.borrow();
+        let places = self.context.store.places();
+        let runners = self.runners.all();
         let rank =
             |runner: &&Supervise| (runner.runner() == Runner::Command, runner.fence.is_some());
         let first = runners.iter().max_by_key(rank).copied().unwrap_or_default();
         let mut circumstances = Circumstances {
-            is_standalone: self.replica.has_only_copy()
+            is_standalone: self.context.replica.has_only_copy()
                 || InjectedBug::AdoptChangedFile.is_active(),
             runner: first.runner(),
             // A dial-out replica has no fence.
-            is_recent: finding.is_recent && !self.replica.is_dial_out(),
+            is_recent: finding.is_recent && !self.context.replica.is_dial_out(),
             adopts_replaced: runners.iter().any(|runner| runner.adopts_replaced),
             is_named: places.names_file(name),
             access,

@@ -1,7 +1,8 @@
 //! [`decide`]: what follows when a file differs from the log. `docs/files.md` has the same table.
 //!
-//! In a cluster, one machine's file never overrules the others, unless the application that runs there
-//! has clearly asked for that. A standalone node has no other copy, so it accepts what SQLite would.
+//! In a cluster, one machine's file never overrules the others, unless the application that runs
+//! there has clearly asked for that. A standalone node has no other copy, so it accepts what SQLite
+//! would.
 
 use quorumlite_pages::proto::{Access, Runner};
 use quorumlite_pages::store::Difference;

@@ -59,7 +59,8 @@ mod tests {
     use super::*;
     use crate::proto::OfferedFile;
 
-    /// Each member has a standing, and the file `a` with a hash: `-` for no file, and `?` for no hash.
+    /// Each member has a standing, and the file `a` with a hash: `-` for no file, and `?` for no
+    /// hash.
     fn choice(members: [(Standing, &str); 3]) -> Choice {
         let answer = |(standing, hash): (Standing, &str)| {
             let file = OfferedFile { name: "a".into(), hash: (hash != "?").then(|| hash.into()) };

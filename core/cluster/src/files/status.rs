@@ -1,22 +1,23 @@
 //! What the status says about the application's files.
 
-use crate::databases::Databases;
+use super::Files;
 
 /// A list in the status has at most this many files.
 const MAX_LISTED: usize = 100;
 
-impl Databases {
+impl Files {
     /// See `Status::database_error`.
     pub(crate) fn error(&self) -> Option<String> {
-        let obstacle = self.files.new_places.obstacle.lock().clone();
+        let obstacle = self.new_places.obstacle();
         let obstacle = obstacle.filter(|obstacle| obstacle.needs_user);
         obstacle.map(|obstacle| obstacle.reason).or_else(|| self.refusal())
     }
 
     /// See `Status::database_warning`.
     pub(crate) fn warning(&self) -> Option<String> {
-        let obstacle = self.files.new_places.obstacle.lock().clone();
-        let shared_damage = self.replica.file_faults.findings.borrow().shared_damage.clone();
+        let obstacle = self.new_places.obstacle();
+        let shared_damage =
+            self.context.replica.file_faults.findings.borrow().shared_damage.clone();
         let warnings = [
             obstacle.map(|obstacle| obstacle.reason),
             self.refusal().or_else(|| self.describe_problem()),
@@ -29,45 +30,54 @@ impl Databases {
 
     /// See `Status::kept_files`.
     pub(crate) fn kept_files(&self) -> Vec<String> {
-        let kept = self.store.kept().list().into_iter();
+        let kept = self.context.store.kept().list().into_iter();
         kept.map(|(path, _)| path.display().to_string()).collect()
     }
 
     /// See `Status::unreplicated_files`.
     pub(crate) fn unreplicated_files(&self) -> Vec<String> {
-        let names = self.files.unreplicated.lock();
-        let unknown = names.iter().filter(|name| !self.store.state(name).exists());
+        let names = self.checker.unreplicated.lock();
+        let unknown = names.iter().filter(|name| !self.context.store.state(name).exists());
         unknown.take(MAX_LISTED).cloned().collect()
     }
 
     fn refusal(&self) -> Option<String> {
         let dispute = || {
-            self.store.undo().disputes().iter().find_map(|(name, _)| self.describe_dispute(name))
+            self.context
+                .store
+                .undo()
+                .disputes()
+                .iter()
+                .find_map(|(name, _)| self.disputes.describe(name))
         };
-        self.replica.file_faults.refusal().or_else(dispute)
+        self.context.replica.file_faults.refusal().or_else(dispute)
     }
 
     fn describe_problem(&self) -> Option<String> {
-        let problems = self.store.problems();
+        let problems = self.context.store.problems();
         let (_, error) = problems.first()?;
-        let full =
-            self.store.places().full_folder().map_or("", |_| " Its disk is full: free some space.");
+        let full = self
+            .context
+            .store
+            .places()
+            .full_folder()
+            .map_or("", |_| " Its disk is full: free some space.");
         let others = if problems.len() > 1 { " Other databases have problems too" } else { "" };
         Some(format!("{}.{full}{others}", error.message()))
     }
 
     fn describe_kept(&self) -> Option<String> {
-        let (path, name) = self.store.kept().list().pop()?;
-        Some(self.store.kept().describe(&path, &name))
+        let (path, name) = self.context.store.kept().list().pop()?;
+        Some(self.context.store.kept().describe(&path, &name))
     }
 
     fn describe_unplaced(&self) -> Option<String> {
-        let places = Some(self.store.places()).filter(|places| !places.is_empty())?;
-        let name = self.store.find(|name| !places.has_place(name))?;
+        let places = Some(self.context.store.places()).filter(|places| !places.is_empty())?;
+        let name = self.context.store.find(|name| !places.has_place(name))?;
         Some(format!(
             "the cluster has the database {name:?}, which no --database of this machine covers, so \
-             the application cannot find it here. Give all machines the same --database options, in \
-             the same order"
+             the application cannot find it here. Give all machines the same --database options, \
+             in the same order"
         ))
     }
 }

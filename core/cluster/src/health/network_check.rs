@@ -11,8 +11,8 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use super::resignation::{Fault, Resignation};
-use crate::databases::LeaseTable;
 use crate::peers::Peers;
+use crate::write_lock::LeaseTable;
 use quorumlite_consensus::MemberEntry;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(400);

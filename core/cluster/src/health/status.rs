@@ -93,18 +93,18 @@ impl Reporter {
         });
         let is_dial_out = self.replica.is_dial_out();
         let (local, remote) = self.replica.memory().read_lease.reads();
-        let (write_lock_holder, held, write_lock_waiters) = self.databases.write_locks();
+        let write_locks = self.databases.write_locks.status();
         Status {
-            write_lock_holder,
-            write_lock_held_us: held.map(|held| held.as_micros() as u64),
-            write_lock_waiters,
+            write_lock_holder: write_locks.holder,
+            write_lock_held_us: write_locks.held_for.map(|held| held.as_micros() as u64),
+            write_lock_waiters: write_locks.waiters,
             local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
-            database_error: self.databases.error(),
-            kept_files: self.databases.kept_files(),
-            unreplicated_files: self.databases.unreplicated_files(),
-            database_warning: self.databases.warning(),
-            commit_error: self.databases.commit_error(),
+            database_error: self.databases.files.error(),
+            kept_files: self.databases.files.kept_files(),
+            unreplicated_files: self.databases.files.unreplicated_files(),
+            database_warning: self.databases.files.warning(),
+            commit_error: self.databases.committer.last_error(),
             wal_bytes: self.consensus.store().wals().bytes(),
             wal_warning: self.consensus.store().wals().warning(),
             failover_warning: self.failover_warning(&tolerance),
@@ -126,7 +126,7 @@ impl Reporter {
             waiting_entries: commit_index - applied_index,
 
             address: self.replica.address().map(str::to_owned),
-            checked_index: self.databases.checked_index.load(Ordering::Acquire),
+            checked_index: self.databases.files.scrubber.checked_index(),
             last_refusal: self.last_refusal(),
             clock_warning: self.clock_warning(&members),
             backup_index: backups.as_ref().map_or(0, |report| report.index),
@@ -325,13 +325,13 @@ impl Reporter {
         Totals {
             local_reads,
             remote_reads,
-            counters: &self.databases.counters,
+            counters: &self.databases.sessions.counters,
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),
             snapshots_installed: transfers.installed(),
             repairs: self.consensus.database().repairs() + self.replica.file_faults.repairs(),
-            scrub_failures: self.databases.scrub_failures.load(Ordering::Relaxed),
+            scrub_failures: self.databases.files.scrubber.failures(),
             log_syncs: self.consensus.log_syncs(),
         }
     }

@@ -8,10 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::changes::Commit;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::MemoryGuard;
+use quorumlite_pages::store::Store;
 use quorumlite_transport::{Client, Server};
 
 use crate::codec;
@@ -74,6 +75,20 @@ impl Replica {
             closed: AtomicBool::new(false),
             identity,
         })
+    }
+
+    /// This node's files of the application's databases.
+    pub(crate) fn store(&self) -> &Arc<Store> {
+        self.consensus.store()
+    }
+
+    /// Runs `work` on a blocking thread.
+    pub(crate) async fn on_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T> {
+        let store = self.store().clone();
+        blocking(move || Ok(work(&store))).await
     }
 
     /// What the node shares with its connections in all processes, such as the read lease.
@@ -373,6 +388,12 @@ impl Replica {
                 result => return result,
             }
         }
+    }
+
+    /// As [`Replica::wait_applied`], but the wait continues beyond `deadline` while this node is
+    /// applying a large commit.
+    pub(crate) async fn catch_up(&self, index: u64, deadline: Instant) -> Result<()> {
+        self.wait_while_applying(index, deadline.saturating_duration_since(env::now())).await
     }
 
     pub(crate) async fn reach_index(&self, index: u64, deadline: Instant) -> Result<()> {

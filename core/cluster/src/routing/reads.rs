@@ -59,6 +59,12 @@ impl Reads {
         })
     }
 
+    /// Waits until the files have what a read at `level` must include.
+    pub(crate) async fn refresh_files(&self, level: Consistency, deadline: Instant) -> Result<()> {
+        let index = self.shared_read_index(level, deadline).await?;
+        self.replica.catch_up(index, deadline).await
+    }
+
     /// The log index that covers everything committed before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
         Ok(self.read_indexes(deadline).await?.committed)

@@ -1,4 +1,5 @@
-//! [`GracePeriod`]: lets the transactions that an owner's crash has interrupted commit before new ones.
+//! [`GracePeriod`]: lets the transactions that an owner's crash has interrupted commit before new
+//! ones.
 //!
 //! Their write locks have ended with that owner, and any other commit would make them conflict. NFS
 //! servers let their clients reclaim locks in the same way (RFC 7530, section 9.6.2).
@@ -12,11 +13,12 @@ use tokio::sync::watch;
 
 /// How long to wait for a transaction, which may have rolled back or ended with the owner.
 const GRACE_TIME: Duration = Duration::from_secs(1);
-/// How long new writers wait at most, while the commits that have arrived wait for a leader or a lock.
+/// How long new writers wait at most, while the commits that have arrived wait for a leader or a
+/// lock.
 const MAX_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(crate) struct GracePeriod(watch::Sender<State>);
+pub(super) struct GracePeriod(watch::Sender<State>);
 
 #[derive(Default)]
 struct State {
@@ -28,23 +30,23 @@ struct State {
 }
 
 /// Prolongs the grace period while it lives.
-pub(crate) struct Arrival<'a>(&'a GracePeriod);
+pub(super) struct Arrival<'a>(&'a GracePeriod);
 
 /// While this lives, a next owner expects one more commit.
-pub(crate) struct OpenWrite<'a>(&'a Store);
+pub(super) struct OpenWrite<'a>(&'a Store);
 
 impl GracePeriod {
     /// Starts to wait for the commits of `open_writes` transactions.
-    pub(crate) fn begin(&self, open_writes: u64) {
+    pub(super) fn begin(&self, open_writes: u64) {
         self.0.send_replace(State { began: Some(env::now()), expected: open_writes, running: 0 });
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         self.0.borrow().end().is_none()
     }
 
     /// Counts a commit, unless it comes too late.
-    pub(crate) fn arrive(&self) -> Option<Arrival<'_>> {
+    pub(super) fn arrive(&self) -> Option<Arrival<'_>> {
         let is_in_time = self.0.send_if_modified(|state| {
             if state.end().is_none() {
                 return false;
@@ -57,7 +59,7 @@ impl GracePeriod {
     }
 
     /// Waits for the end of the period. Returns false if `deadline` comes first.
-    pub(crate) async fn wait(&self, deadline: Instant) -> bool {
+    pub(super) async fn wait(&self, deadline: Instant) -> bool {
         let mut changes = self.0.subscribe();
         loop {
             let Some(end) = self.0.borrow().end() else { return true };
@@ -87,7 +89,7 @@ impl Drop for Arrival<'_> {
 }
 
 impl<'a> OpenWrite<'a> {
-    pub(crate) fn new(store: &'a Store) -> OpenWrite<'a> {
+    pub(super) fn new(store: &'a Store) -> OpenWrite<'a> {
         store.memory().open_writes.fetch_add(1, Ordering::SeqCst);
         OpenWrite(store)
     }

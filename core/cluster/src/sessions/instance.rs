@@ -1,42 +1,55 @@
-//! Keeps a commit that a failover has lost from returning to the active instance of `quorumlite run`.
+//! [`InstanceGuard`]: keeps a commit that a failover has lost from returning to the active instance
+//! of `quorumlite run`.
 //!
-//! `INSERT … RETURNING` commits when the driver resets the statement, and several drivers ignore that
-//! result. The application would take the rows for saved. So the commit waits for its outcome, and if it
-//! is lost, the supervisor kills the instance while it still waits. To the application, that is a crash.
+//! `INSERT … RETURNING` commits when the driver resets the statement, and several drivers ignore
+//! that result. The application would take the rows for saved. So the commit waits for its outcome,
+//! and if it is lost, the supervisor kills the instance while it still waits. To the application,
+//! that is a crash.
 //!
-//! When another process takes the node over, the instance's commits can reach it before the supervisor
-//! does. A new owner therefore assumes at first that every fence is supervised.
+//! When another process takes the node over, the instance's commits can reach it before the
+//! supervisor does. A new owner therefore assumes at first that every fence is supervised.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, Result};
-use quorumlite_pages::proto::Supervise;
+use quorumlite_base::sync::Mutex;
 use quorumlite_system::Fence;
 
-use crate::databases::Databases;
+use crate::files::Runners;
 
-/// The shortest timeout of an instance's commit. Without a majority, the supervisor ends the instance
-/// much sooner.
-pub(crate) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The shortest timeout of an instance's commit. Without a majority, the supervisor ends the
+/// instance much sooner.
+pub(super) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Databases {
-    /// Whether the supervisor must end the instance that has `fence`.
-    pub fn has_lost_commit(&self, fence: Fence) -> bool {
+pub(super) struct InstanceGuard {
+    runners: Arc<Runners>,
+    /// The fence of the last active instance of which a failover has lost a commit.
+    lost_commit: Mutex<Option<Fence>>,
+}
+
+impl InstanceGuard {
+    pub(super) fn new(runners: &Arc<Runners>) -> InstanceGuard {
+        InstanceGuard { runners: runners.clone(), lost_commit: Mutex::default() }
+    }
+
+    pub(super) fn has_lost_commit(&self, fence: Fence) -> bool {
         *self.lost_commit.lock() == Some(fence)
     }
 
     /// Whether a supervisor on this machine may be running the instance that has `fence`.
-    pub(crate) fn may_be_supervised(&self, fence: Fence) -> bool {
-        !self.knows_supervisors.is_cancelled() || has_fence(&self.runners.borrow(), fence)
+    pub(super) fn may_be_supervised(&self, fence: Fence) -> bool {
+        !self.runners.is_complete() || self.runners.has_fence(fence)
     }
 
-    /// Runs a `commit` of the instance with `fence`. If it is lost, this waits until the supervisor has acted.
+    /// Runs a `commit` of the instance with `fence`. If it is lost, this waits until the supervisor
+    /// has acted.
     ///
     /// # Errors
-    /// A refusal of the commit; `CLOSED` once the supervision has ended. If that is because this node
-    /// closes, the connection takes the commit to the next owner.
-    pub(crate) async fn commit_or_end_instance(
+    /// A refusal of the commit; `CLOSED` once the supervision has ended. If that is because this
+    /// node closes, the connection takes the commit to the next owner.
+    pub(super) async fn commit_or_end(
         &self,
         fence: Fence,
         commit: impl Future<Output = Result<u64>>,
@@ -55,18 +68,11 @@ impl Databases {
         tokio::select! {
             biased;
             result = unless_lost => result,
-            () = self.supervision_ended(fence) => Err(Error::closed().with_effect(Effect::Unknown)),
+            () = self.runners.await_end_of(fence) => {
+                Err(Error::closed().with_effect(Effect::Unknown))
+            }
         }
     }
-
-    async fn supervision_ended(&self, fence: Fence) {
-        self.knows_supervisors.cancelled().await;
-        _ = self.runners.subscribe().wait_for(|runners| !has_fence(runners, fence)).await;
-    }
-}
-
-fn has_fence(runners: &[Supervise], fence: Fence) -> bool {
-    runners.iter().any(|runner| runner.fence == Some(fence))
 }
 
 /// Whether a commit has failed with `error` through no fault of its own, rather than been refused.

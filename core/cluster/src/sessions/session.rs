@@ -1,4 +1,8 @@
 //! [`Session`]: answers the requests of one SQLite connection.
+//!
+//! A write transaction makes two requests. `Lock` returns a grant, which has the pending commits
+//! on which the transaction builds. `Commit` queues its change, releases the lock, and waits for
+//! the outcome. A large transaction first sends **chunks**, each as a `Commit` that keeps the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,507 +10,372 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{
-    Commit, Condition, Grant, Lock, Open, Opened, Reply, Request, Resume, Supervise,
+    Commit, Condition, Grant, Lock, Open, Opened, PlainFile, Reply, Request, Resume, Supervise,
 };
 use quorumlite_pages::store::User;
 use quorumlite_sqlite::with_stack;
 use quorumlite_system::proto::Receipts;
 
+use super::Sessions;
 use super::instance::INSTANCE_TIMEOUT;
 use crate::codec;
-use crate::commit::committer::{commit_timeout, result_of};
-use crate::commit::confirmation::not_confirmed;
-use crate::commit::decider::conflict;
-use crate::databases::Databases;
+use crate::commit::{check_space, commit_timeout, not_confirmed};
 use crate::routing::deadline::deadline;
-use crate::write_lock::lock_delays::LockDelays;
-use crate::write_lock::locks::{Outcome, Patience, Ticket};
-
-/// How often a holder that is catching up looks whether another node waits.
-const RECALL_INTERVAL: Duration = Duration::from_millis(20);
+use crate::write_lock::{Granted, LockRequest, Outcome, Ticket, conflict};
 
 #[derive(Default)]
-pub(crate) struct Session {
+pub(super) struct Session {
+    /// Has the name of the database, once the connection has opened one.
     user: Option<User>,
-    /// The number of a request for the lock that has given up, and keeps its place if it is repeated.
+    /// The number of a request for the lock that has given up, and keeps its place if it is
+    /// repeated.
     place: Option<u64>,
     /// Until then the lock's requests wait for a leader. Only the first of them has a timeout.
     lock_deadline: Option<Instant>,
-    pub(crate) lock: Option<Ticket>,
+    pub(super) lock: Option<Ticket>,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
-    /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
+    /// That of the holder's last chunk, which goes into the log while the connection encodes the
+    /// next.
     chunk: Option<Outcome>,
     /// What this connection has said to be running on this machine.
     runner: Option<Supervise>,
     /// The thread that uses the connection, if it is in this process.
-    pub(crate) thread: Option<ThreadId>,
-}
-
-impl Databases {
-    /// Waits for the write lock of `name`. If the request is a repeated one, `first_deadline` is that of
-    /// the first.
-    pub(crate) async fn lock(
-        &self,
-        name: &str,
-        (number, thread): (u64, Option<ThreadId>),
-        Lock { is_early, wait_us }: Lock,
-        (deadline, first_deadline): (Instant, Instant),
-    ) -> Result<Option<Ticket>> {
-        let patience = Patience {
-            is_early,
-            local: Duration::from_micros(wait_us).min(env::FOREVER),
-            remote: deadline.saturating_duration_since(env::now()),
-            round_trip: if self.locks.needs_lease {
-                self.peers.longest_round_trip()
-            } else {
-                Duration::ZERO
-            },
-        };
-        self.replica.check_running()?;
-        loop {
-            let begun = env::now();
-            let ticket = tokio::select! {
-                biased;
-                ticket = self.locks.acquire(name, (number, thread), patience) => ticket,
-                error = self.replica.offline_since(begun), if !is_early => return Err(error),
-            };
-            let Some(ticket) = ticket else {
-                // "Database is locked" would hide the reason. But a busy handler outlasts an election.
-                let has_timed_out = wait_us == 0 && env::now() >= deadline;
-                let refusal = self.locks.refusal.lock().clone();
-                return match refusal {
-                    _ if is_early => Ok(None),
-                    Some(refusal) => Err(refusal),
-                    None if has_timed_out && !self.replica.is_connected() => {
-                        Err(self.replica.no_leader())
-                    }
-                    None if has_timed_out => {
-                        let missed = self.locks.delays.lock().missed_index;
-                        self.replica.wait_applied(missed, deadline).await.map(|()| None)
-                    }
-                    None => Ok(None),
-                };
-            };
-            // The waits for the lock and for catching up share one timeout, unless a busy handler outlasts it.
-            let allowed = if begun < first_deadline { self.timeout / 8 } else { self.timeout };
-            let limit = first_deadline.max(env::now() + allowed);
-            let missed = match self.catch_up(ticket, env::since(begun), limit).await {
-                Ok(ticket) => return Ok(ticket),
-                Err(_) if is_early => return Ok(None),
-                Err(missed) => missed,
-            };
-            self.reach(missed, limit).await?;
-            if begun >= deadline {
-                return Ok(None);
-            }
-        }
-    }
-
-    /// Takes the write lock of `name` for the node itself, and waits until the store has the outcome of all
-    /// earlier commits.
-    pub(crate) async fn lock_settled(&self, name: &str, deadline: Instant) -> Result<Ticket> {
-        let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
-        let request = Lock { is_early: false, wait_us };
-        let place = (self.locks.next_number(), None);
-        let ticket = self.lock(name, place, request, (deadline, deadline)).await?.ok_or_else(|| {
-            let message = "database is locked: a transaction held its write lock until the timeout. Try again later";
-            Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message)
-        })?;
-        if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
-            _ = result_of(&predecessor).await;
-        }
-        Ok(ticket)
-    }
-
-    /// Keeps a lock for which it has `queued` while this node applies the commits of earlier holders,
-    /// unless that delays other nodes too much. The error is then the log index that it has missed.
-    async fn catch_up(
-        &self,
-        ticket: Ticket,
-        queued: Duration,
-        deadline: Instant,
-    ) -> Result<Option<Ticket>, u64> {
-        let mut recalled = None;
-        while let Some((index, is_recalled)) = ticket.requirement() {
-            let mut is_behind = self.store.memory().applied() < index;
-            recalled = recalled.or((is_behind && is_recalled).then(env::now));
-            let delay = recalled.map_or(Duration::ZERO, env::since);
-            let may_wait =
-                delay < LockDelays::limit(queued) || InjectedBug::CatchUpWithLock.is_active();
-            if is_behind && may_wait && env::now() < deadline {
-                match self.replica.wait_applied(index, env::now() + RECALL_INTERVAL).await {
-                    Err(error) if error.kind() == ErrorKind::Timeout => continue,
-                    Err(_) => {}
-                    Ok(()) => is_behind = false,
-                }
-            }
-            if recalled.is_some() || is_behind {
-                let mut delays = self.locks.delays.lock();
-                delays.record(queued, recalled.map_or(Duration::ZERO, env::since), env::now());
-                delays.missed_index = index;
-            }
-            if !is_behind {
-                return Ok(ticket.requirement().map(|_| ticket));
-            }
-            ticket.give_way();
-            return Err(index);
-        }
-        Ok(None)
-    }
-
-    /// Waits until this node has the commits of the lock's earlier holders.
-    pub(crate) async fn grant(
-        &self,
-        ticket: &Ticket,
-        deadline: Instant,
-    ) -> Result<(Grant, Option<Outcome>)> {
-        let mut applied = self.store.memory().applied();
-        loop {
-            match ticket.grant(applied) {
-                Ok(grant) => return Ok(grant),
-                Err(index) => {
-                    applied = self.reach(index, deadline.max(env::now() + self.timeout)).await?
-                }
-            }
-        }
-    }
-
-    /// Waits until the files have what a read at `level` must include.
-    pub(crate) async fn refresh(&self, level: Consistency, deadline: Instant) -> Result<()> {
-        self.reach(self.reads.shared_read_index(level, deadline).await?, deadline).await.map(drop)
-    }
-
-    /// The wait continues beyond `deadline` while this node is applying a large commit.
-    async fn reach(&self, index: u64, deadline: Instant) -> Result<u64> {
-        let timeout = deadline.saturating_duration_since(env::now());
-        self.replica.wait_while_applying(index, timeout).await.map(|()| index)
-    }
-
-    /// Checks `condition` on this replica, which first catches up if it may not know the subject yet.
-    async fn check(&self, condition: &Condition, deadline: Instant) -> Result<()> {
-        let system = self.replica.consensus.database();
-        let knows_token = condition.token <= system.applied_index();
-        match system.check_condition(condition) {
-            Err(error) if !knows_token || error.kind() == ErrorKind::Config => {}
-            checked => return checked.map_err(|error| error.with_index(self.store.applied())),
-        }
-        self.refresh(Consistency::Linearizable, deadline).await?;
-        system.check_condition(condition).map_err(|error| error.with_index(self.store.applied()))
-    }
-
-    /// Releases all that `session` holds. Does not block.
-    pub(crate) fn end_session(self: &Arc<Self>, mut session: Session) {
-        self.set_runner(&mut session.runner, None);
-        session.lock = None;
-        if session.user.is_some() {
-            let this = self.clone();
-            let close = async move { session.close(&this).await };
-            self.replica.runtime.spawn(self.sessions.0.track_future(close));
-        }
-    }
+    pub(super) thread: Option<ThreadId>,
 }
 
 impl Session {
     /// Returns `None` if the request has no reply, or the node closes.
-    pub(crate) async fn handle(
-        &mut self,
-        databases: &Arc<Databases>,
-        request: Request,
-    ) -> Option<Reply> {
-        let timeout_ms = request.timeout_ms;
-        let done = Reply::default();
-        let timeout = Duration::from_millis(timeout_ms).min(env::FOREVER);
+    pub(super) async fn handle(&mut self, node: &Arc<Sessions>, request: Request) -> Option<Reply> {
+        let timeout = Duration::from_millis(request.timeout_ms).min(env::FOREVER);
+        let with_index = |index| Reply { index, ..Reply::default() };
         let reply = match request.call {
             Some(Call::Unlock(_)) => {
                 self.lock = None;
                 return None;
             }
-            Some(Call::Commit(commit)) => {
-                self.commit(databases, commit, timeout).await.map(|index| Reply { index, ..done })
+            Some(Call::Commit(commit)) => self.commit(node, commit, timeout).await.map(with_index),
+            Some(Call::IsLockWanted(_)) => {
+                let is_lock_wanted = self.lock.as_ref().is_some_and(Ticket::is_wanted);
+                Ok(Reply { is_lock_wanted, ..Reply::default() })
             }
-            Some(Call::IsLockWanted(_)) => Ok(Reply {
-                is_lock_wanted: self.lock.as_ref().is_some_and(Ticket::is_wanted),
-                ..done
-            }),
             Some(Call::AwaitChunks(_)) => {
                 if let Some(chunk) = &self.chunk {
                     // The last part of the commit reports a failure.
-                    _ = result_of(chunk).await;
+                    _ = chunk.wait().await;
                 }
-                Ok(done)
+                Ok(Reply::default())
             }
-            Some(Call::AwaitPending(_)) => match &self.predecessor {
-                Some(predecessor) => {
-                    if let Some(user) = &self.user {
-                        databases.send_pending(user.name());
-                    }
-                    let result = databases.result_within(predecessor.clone(), timeout).await;
-                    result.map(|index| Reply { index, ..done })
-                }
-                None => Err(conflict()),
-            },
-            // Boxed, to keep an idle session small.
+            Some(Call::AwaitPending(_)) => self.await_pending(node, timeout).await.map(with_index),
             call => {
-                let answer = Box::pin(self.answer(databases, call, deadline(timeout_ms)));
-                databases.sessions.1.run_until_cancelled(answer).await?
+                // Boxed, to keep an idle session small.
+                let answer = Box::pin(self.answer(node, call, deadline(request.timeout_ms)));
+                node.stop.run_until_cancelled(answer).await?
             }
         };
-        Some(
-            reply.unwrap_or_else(|error| Reply {
-                failure: Some((&error).into()),
-                ..Reply::default()
-            }),
-        )
+        let failed = |error: Error| Reply { failure: Some((&error).into()), ..Reply::default() };
+        Some(reply.unwrap_or_else(failed))
     }
 
     /// Answers the requests that may wait for a timer.
     async fn answer(
         &mut self,
-        databases: &Arc<Databases>,
+        node: &Arc<Sessions>,
         call: Option<Call>,
         deadline: Instant,
     ) -> Result<Reply> {
+        let files = &node.files;
         let mut reply = Reply::default();
-        match call {
-            Some(Call::Open(open)) => reply.opened = self.open(databases, open, deadline).await?,
-            Some(Call::Refresh(true)) => {
-                databases.refresh(Consistency::Linearizable, deadline).await?
+        match call.ok_or_else(malformed)? {
+            Call::Open(open) => reply.opened = self.open(node, open, deadline).await?,
+            Call::Refresh(is_linearizable) => {
+                let level = if is_linearizable {
+                    Consistency::Linearizable
+                } else {
+                    Consistency::Acknowledged
+                };
+                node.reads.refresh_files(level, deadline).await?;
             }
-            Some(Call::Refresh(false)) => {
-                databases.refresh(Consistency::Acknowledged, deadline).await?
+            Call::Reach(index) => {
+                node.replica.catch_up(index, deadline).await?;
+                reply.index = index;
             }
-            Some(Call::Reach(index)) => reply.index = databases.reach(index, deadline).await?,
-            Some(Call::Lock(lock)) => reply.grant = self.lock(databases, lock, deadline).await?,
-            Some(Call::Resume(request)) => {
-                reply.index = self.resume(databases, request, deadline).await?
-            }
-            Some(Call::Check(condition)) => databases.check(&condition, deadline).await?,
-            Some(Call::Checkpoint(truncates)) => self.checkpoint(databases, truncates).await?,
-            Some(Call::RewindWal(_)) => reply.must_pause = self.rewind_wal(databases).await?,
-            Some(Call::Close(_)) => self.close(databases).await,
-            Some(Call::Supervise(request)) => {
-                databases.supervise(request, &mut self.runner).await?
-            }
-            Some(Call::CompareFiles(_)) => reply.waits_for = databases.compare_files().await?,
-            Some(Call::AdoptFiles(_)) => reply.adopted = databases.adopt_all().await?,
-            Some(Call::Load(load)) => reply.index = databases.load(load, deadline).await?,
-            Some(Call::PlainFile(file)) if file.is_written => {
-                databases.on_store(move |store| store.written().note(file.path.as_ref())).await?
-            }
-            Some(Call::PlainFile(file)) => {
-                databases
-                    .on_store(move |store| store.watcher().complete_if_moved(file.path.as_ref()))
-                    .await?
-            }
-            _ => return Err(codec::malformed("a request")),
+            Call::Lock(lock) => reply.grant = self.lock(node, lock, deadline).await?,
+            Call::Resume(request) => reply.index = self.resume(node, request, deadline).await?,
+            Call::Check(condition) => check_condition(node, &condition, deadline).await?,
+            Call::Checkpoint(truncates) => self.checkpoint(node, truncates).await?,
+            Call::RewindWal(_) => reply.must_pause = self.rewind_wal(node).await?,
+            Call::Close(_) => self.close(node).await,
+            Call::Supervise(request) => files.checker.supervise(request, &mut self.runner).await?,
+            Call::CompareFiles(_) => reply.waits_for = files.new_places.compare_files().await?,
+            Call::AdoptFiles(_) => reply.adopted = files.new_places.adopt_all().await?,
+            Call::Load(load) => reply.index = files.adopter.load(load, deadline).await?,
+            Call::PlainFile(file) => note_plain_file(node, file).await?,
+            _ => return Err(malformed()),
         }
         Ok(reply)
     }
 
     async fn open(
         &mut self,
-        databases: &Arc<Databases>,
+        node: &Sessions,
         open: Open,
         deadline: Instant,
     ) -> Result<Option<Opened>> {
         let access = open.access();
         let Open { database, is_damaged, .. } = open;
         check_name(&database)?;
+        let user = node.replica.store().replicas().add_user(&database);
         self.lock = None;
-        self.user = Some(databases.store.replicas().add_user(&database));
+        self.user = Some(user);
         if is_damaged {
             let name = database.clone();
             // Opening reports the result.
-            _ = databases.on_store(move |store| store.replicas().verify(&name)).await;
+            _ = node.replica.on_store(move |store| store.replicas().verify(&name)).await;
         }
-        let opened = databases.open(&database, access, deadline).await;
-        databases.activity.send_replace(());
+        let opened = node.files.opener.open(&database, access, deadline).await;
+        node.files.checker.note_activity();
         opened
     }
 
     /// Answers a request for the lock if that needs no wait.
-    pub(crate) fn try_lock(&mut self, databases: &Databases, request: &Lock) -> Option<Reply> {
-        if !databases.grace_period.is_over() {
+    pub(super) fn try_lock(&mut self, node: &Sessions, request: &Lock) -> Option<Reply> {
+        let is_new = self.lock.is_none() && self.place.is_none();
+        if !node.takeover.grace_period.is_over() || !is_new || node.replica.stopped().is_some() {
             return None;
         }
-        let is_new = self.lock.is_none() && self.place.is_none();
-        let user =
-            self.user.as_ref().filter(|_| is_new && databases.replica.stopped().is_none())?;
-        let ticket = databases.locks.try_acquire(user.name(), request.is_early, self.thread)?;
-        let (grant, predecessor) = ticket.grant(databases.store.memory().applied()).ok()?;
-        self.hold(ticket, predecessor);
-        Some(Reply { grant: Some(grant), ..Reply::default() })
+        let name = self.user.as_ref()?.name();
+        let ticket = Ticket::try_acquire(&node.locks, name, request.is_early, self.thread)?;
+        let granted = ticket.grant(node.replica.memory().applied()).ok()?;
+        Some(Reply { grant: Some(self.hold(ticket, granted)), ..Reply::default() })
     }
 
+    /// Returns `None` if the lock has not become free in time.
     async fn lock(
         &mut self,
-        databases: &Databases,
+        node: &Sessions,
         request: Lock,
         deadline: Instant,
     ) -> Result<Option<Grant>> {
-        let name = self.user.as_ref().ok_or_else(|| codec::malformed("a request"))?.name();
+        if self.user.is_none() {
+            return Err(malformed());
+        }
         let ticket = match self.lock.take().filter(Ticket::confirm) {
-            Some(ticket) => ticket,
-            None => {
-                let busy_until =
-                    env::now() + Duration::from_micros(request.wait_us).min(env::FOREVER);
-                if !databases.grace_period.wait(deadline.max(busy_until)).await {
-                    return Ok(None);
-                }
-                let number = *self.place.get_or_insert_with(|| databases.locks.next_number());
-                let first = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
-                self.lock_deadline = Some(first);
-                let locked =
-                    databases.lock(name, (number, self.thread), request, (deadline, first)).await;
-                let may_wait = env::now() < first;
-                let ticket = match locked {
-                    Err(error) if error.code() == ErrorCode::NoLeader && may_wait => None,
-                    locked => locked?,
-                };
-                let Some(ticket) = ticket else { return Ok(None) };
-                self.place = None;
-                ticket
-            }
+            Some(ticket) => Some(ticket),
+            None => self.wait_for_lock(node, request, deadline).await?,
         };
-        let (grant, predecessor) = databases.grant(&ticket, deadline).await?;
-        self.hold(ticket, predecessor);
-        Ok(Some(grant))
+        let Some(ticket) = ticket else { return Ok(None) };
+        let granted = node.acquirer.grant(&ticket, deadline).await?;
+        Ok(Some(self.hold(ticket, granted)))
     }
 
-    fn hold(&mut self, ticket: Ticket, predecessor: Option<Outcome>) {
+    async fn wait_for_lock(
+        &mut self,
+        node: &Sessions,
+        request: Lock,
+        deadline: Instant,
+    ) -> Result<Option<Ticket>> {
+        let name = self.user.as_ref().ok_or_else(malformed)?.name();
+        let busy_until = env::now() + Duration::from_micros(request.wait_us).min(env::FOREVER);
+        if !node.takeover.grace_period.wait(deadline.max(busy_until)).await {
+            return Ok(None);
+        }
+        let first_deadline = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
+        self.lock_deadline = Some(first_deadline);
+        let request = LockRequest {
+            number: *self.place.get_or_insert_with(|| node.locks.next_number()),
+            thread: self.thread,
+            is_early: request.is_early,
+            wait_us: request.wait_us,
+            deadline,
+            first_deadline,
+        };
+        match node.acquirer.lock(name, request).await {
+            Ok(Some(ticket)) => {
+                self.place = None;
+                Ok(Some(ticket))
+            }
+            Err(error) if error.code() == ErrorCode::NoLeader && env::now() < first_deadline => {
+                Ok(None)
+            }
+            failed => failed,
+        }
+    }
+
+    /// Begins a transaction with the lock, and returns what the connection must know.
+    fn hold(&mut self, ticket: Ticket, granted: Granted) -> Grant {
         self.lock = Some(ticket);
-        self.predecessor = predecessor;
+        self.predecessor = granted.predecessor;
         self.chunk = None;
+        granted.grant
+    }
+
+    /// Waits for the log index of the pending commits that came with the lock.
+    async fn await_pending(&self, node: &Sessions, timeout: Duration) -> Result<u64> {
+        let predecessor = self.predecessor.clone().ok_or_else(conflict)?;
+        if let Some(user) = &self.user {
+            node.committer.send_pending(user.name());
+        }
+        node.committer.result_within(predecessor, timeout).await
     }
 
     /// Returns the log index, or 0 for a chunk.
-    async fn commit(
-        &mut self,
-        databases: &Arc<Databases>,
-        commit: Commit,
-        timeout: Duration,
-    ) -> Result<u64> {
+    async fn commit(&mut self, node: &Sessions, commit: Commit, timeout: Duration) -> Result<u64> {
         let is_chunk = commit.is_chunk();
         let is_confirmation = commit.is_confirmation();
         // In the leader's batch of single writes, each is counted by the node that sent it.
         let is_batch = codec::decode::<Receipts>(commit.receipts.clone(), "a commit")
             .is_ok_and(|receipts| receipts.skips_read_leases);
         let began = env::now();
-        // A lock that this node has revoked is no failover, and drivers do report a failure to begin.
+        // A lock that this node has revoked is no failover, and drivers do report a failure to
+        // begin.
         let can_be_lost = self.lock.is_some() && !commit.continues;
-        let instance =
-            commit.fence.filter(|fence| can_be_lost && databases.may_be_supervised(*fence));
-        let committed = match instance {
-            Some(fence) => {
-                let submitted = self.submit(databases, commit, timeout.max(INSTANCE_TIMEOUT));
-                databases.commit_or_end_instance(fence, submitted).await
+        let committed = match commit.fence {
+            Some(fence) if can_be_lost && node.instance.may_be_supervised(fence) => {
+                let submitted = self.submit(node, commit, timeout.max(INSTANCE_TIMEOUT));
+                node.instance.commit_or_end(fence, submitted).await
             }
-            None => self.submit(databases, commit, timeout).await,
+            _ => self.submit(node, commit, timeout).await,
         };
         if is_confirmation {
             return committed.map_err(not_confirmed);
         }
-        if !is_batch && (!is_chunk || committed.is_err()) {
-            databases.counters.write_latency.record(env::since(began));
-            databases.counters.wrote(&committed);
+        let ends_transaction = !is_chunk || committed.is_err();
+        if ends_transaction && !is_batch {
+            node.counters.write_latency.record(env::since(began));
+            node.counters.wrote(&committed);
         }
         committed
     }
 
-    /// As [`Session::commit`], for a commit that an earlier owner of the node has not answered.
-    async fn resume(
-        &mut self,
-        databases: &Arc<Databases>,
-        request: Resume,
-        deadline: Instant,
-    ) -> Result<u64> {
-        let commit = request.commit.as_ref();
-        let is_confirmation = commit.is_some_and(Commit::is_confirmation);
-        let fence = commit.and_then(|commit| commit.fence);
-        let resumed = match fence.filter(|fence| databases.may_be_supervised(*fence)) {
-            Some(fence) => {
-                let deadline = deadline.max(env::now() + INSTANCE_TIMEOUT);
-                let resumed = databases.resume(request, &mut self.lock, deadline);
-                databases.commit_or_end_instance(fence, resumed).await
-            }
-            None => databases.resume(request, &mut self.lock, deadline).await,
-        };
-        if is_confirmation { resumed.map_err(not_confirmed) } else { resumed }
-    }
-
     /// Queues `commit`. Unless it is a chunk, this waits for the outcome.
-    async fn submit(
-        &mut self,
-        databases: &Arc<Databases>,
-        commit: Commit,
-        timeout: Duration,
-    ) -> Result<u64> {
+    async fn submit(&mut self, node: &Sessions, commit: Commit, timeout: Duration) -> Result<u64> {
+        let committer = &node.committer;
         let ticket = self.lock.take().ok_or_else(conflict)?;
         if let Some(chunk) = self.chunk.take() {
-            result_of(&chunk).await?;
+            chunk.wait().await?;
         }
-        databases.check_space(&commit)?;
+        check_space(&node.replica, &commit)?;
         // A chunk is sent while this thread encodes the next.
         if commit.is_chunk() {
-            self.chunk = Some(databases.submit(&ticket, commit, timeout)?);
+            self.chunk = Some(committer.submit(&ticket, commit, timeout)?);
             self.lock = Some(ticket);
             return Ok(0);
         }
         let wait = commit_timeout(&commit, timeout);
         let continues = commit.continues;
         let submit = || {
-            let outcome = databases.submit(&ticket, commit, timeout)?;
-            self.lock = continues.then_some(ticket);
-            Ok::<_, Error>(databases.result_within(outcome, wait))
+            let outcome = committer.submit(&ticket, commit, timeout)?;
+            if continues {
+                self.lock = Some(ticket);
+            } else {
+                drop(ticket);
+            }
+            Ok::<_, Error>(committer.result_within(outcome, wait))
         };
-        // An application's thread may have a small stack.
-        let result = with_stack(|| databases.commit_tasks().help(submit))?.await;
-        // The leader would repeat a refusal that has an index, so only the others need counting.
-        if let Err(error) = &result
-            && error.effect() == Effect::None
-            && error.index().is_none()
-        {
-            databases.replica.memory().failed_commits.fetch_add(1, Ordering::SeqCst);
-        }
-        let index = result.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);
-        databases.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
+        // This thread sends the commit itself, and an application's thread may have a small stack.
+        let submitted = with_stack(|| committer.tasks().help(submit))?;
+        let result = submitted.await;
+        publish_result(node, &result);
         result
     }
 
-    async fn checkpoint(&self, databases: &Databases, truncates: bool) -> Result<()> {
-        let Some(name) = self.user.as_ref().map(|user| user.name().to_owned()) else {
+    /// As [`Session::commit`], for a commit that an earlier owner of the node has not answered.
+    async fn resume(&mut self, node: &Sessions, request: Resume, deadline: Instant) -> Result<u64> {
+        let commit = request.commit.as_ref();
+        let is_confirmation = commit.is_some_and(Commit::is_confirmation);
+        let resumed = match commit.and_then(|commit| commit.fence) {
+            Some(fence) if node.instance.may_be_supervised(fence) => {
+                let deadline = deadline.max(env::now() + INSTANCE_TIMEOUT);
+                let resumed = node.takeover.resume(request, &mut self.lock, deadline);
+                node.instance.commit_or_end(fence, resumed).await
+            }
+            _ => node.takeover.resume(request, &mut self.lock, deadline).await,
+        };
+        if is_confirmation { resumed.map_err(not_confirmed) } else { resumed }
+    }
+
+    async fn checkpoint(&self, node: &Sessions, truncates: bool) -> Result<()> {
+        let Some(user) = &self.user else { return Ok(()) };
+        let name = user.name().to_owned();
+        if node.replica.on_store(move |store| store.wals().checkpoint(&name, truncates)).await?? {
             return Ok(());
-        };
-        let busy = || {
-            Error::of_kind(
-                ErrorKind::Busy,
-                ErrorCode::SQLITE_BUSY,
-                "a reader delays the checkpoint",
-            )
-        };
-        let is_done =
-            databases.on_store(move |store| store.wals().checkpoint(&name, truncates)).await??;
-        is_done.then_some(()).ok_or_else(busy)
+        }
+        let message = "a reader delays the checkpoint";
+        Err(Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message))
     }
 
     /// Returns whether the connection should wait and ask again.
-    async fn rewind_wal(&self, databases: &Databases) -> Result<bool> {
-        let user = self.user.as_ref().ok_or_else(|| codec::malformed("a request"))?;
-        let name = user.name().to_owned();
-        databases.on_store(move |store| store.wals().rewind_or_pause(&name)).await?
+    async fn rewind_wal(&self, node: &Sessions) -> Result<bool> {
+        let name = self.user.as_ref().ok_or_else(malformed)?.name().to_owned();
+        node.replica.on_store(move |store| store.wals().rewind_or_pause(&name)).await?
     }
 
-    async fn close(&mut self, databases: &Databases) {
+    async fn close(&mut self, node: &Sessions) {
         self.lock = None;
         if let Some(name) = self.user.take().and_then(User::leave) {
-            _ = databases.on_store(move |store| store.release_file(&name)).await;
-            databases.activity.send_replace(());
+            _ = node.replica.on_store(move |store| store.release_file(&name)).await;
+            node.files.checker.note_activity();
         }
     }
+
+    /// Releases all that the session holds, because its connection has ended. Does not block.
+    pub(super) fn end(mut self, node: &Arc<Sessions>) {
+        node.files.runners.replace(&mut self.runner, None);
+        self.lock = None;
+        if self.user.is_some() {
+            let sessions = node.clone();
+            let close = async move { self.close(&sessions).await };
+            node.replica.runtime.spawn(node.tasks.track_future(close));
+        }
+    }
+}
+
+/// Tells the connections of all processes about the result of a commit.
+fn publish_result(node: &Sessions, result: &Result<u64>) {
+    let index = match result {
+        Ok(index) => *index,
+        Err(error) => {
+            // The leader would repeat a refusal that has an index, so only the others need
+            // counting.
+            if error.effect() == Effect::None && error.index().is_none() {
+                node.replica.memory().failed_commits.fetch_add(1, Ordering::SeqCst);
+            }
+            error.index().unwrap_or(0)
+        }
+    };
+    node.replica.memory().session_index.fetch_max(index, Ordering::AcqRel);
+}
+
+/// Checks `condition` on this replica, which first catches up if it may not know the subject yet.
+async fn check_condition(node: &Sessions, condition: &Condition, deadline: Instant) -> Result<()> {
+    let system = node.replica.consensus.database();
+    let with_index = |error: Error| error.with_index(node.replica.store().applied());
+    let knows_token = condition.token <= system.applied_index();
+    match system.check_condition(condition) {
+        Err(error) if !knows_token || error.kind() == ErrorKind::Config => {}
+        checked => return checked.map_err(with_index),
+    }
+    node.reads.refresh_files(Consistency::Linearizable, deadline).await?;
+    system.check_condition(condition).map_err(with_index)
+}
+
+/// Tells the store that a connection uses a file that is not replicated.
+async fn note_plain_file(node: &Sessions, file: PlainFile) -> Result<()> {
+    if file.is_written {
+        node.replica.on_store(move |store| store.written().note(file.path.as_ref())).await
+    } else {
+        node.replica
+            .on_store(move |store| store.watcher().complete_if_moved(file.path.as_ref()))
+            .await
+    }
+}
+
+fn malformed() -> Error {
+    codec::malformed("a request")
 }

@@ -13,10 +13,10 @@ use quorumlite_base::host::is_process_stopped;
 use quorumlite_pages::proto::{MAX_FRAME_BYTES, Reply, Request, SOCKET};
 use tracing::Instrument;
 
+use super::Sessions;
 use super::grace_period::OpenWrite;
 use super::session::Session;
-use crate::databases::Databases;
-use crate::write_lock::locks::Ticket;
+use crate::write_lock::Ticket;
 
 /// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,85 +35,85 @@ struct Socket {
     reader: FrameReader,
 }
 
-impl Databases {
-    /// Listens until the node closes.
-    pub(crate) fn listen(self: &Arc<Self>) {
-        // The application of `quorumlite run` may enter a network namespace of its own.
-        let places = self.store.places();
-        let acceptor = Acceptor::bind(places.dir(), SOCKET, !places.is_empty());
-        let this = self.clone();
-        let (tasks, stop) = &self.sessions;
-        let accept = acceptor.run(move |stream| {
-            let process = stream.peer_process();
-            let stopped = move || process.filter(|it| is_process_stopped(*it));
-            this.serve(Socket { stream, reader: FrameReader::new(MAX_FRAME_BYTES) }, stopped);
-        });
-        env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(accept).in_current_span());
-    }
+/// Listens until the node closes.
+pub(super) fn listen(node: &Arc<Sessions>) {
+    // The application of `quorumlite run` may enter a network namespace of its own.
+    let places = node.replica.store().places();
+    let acceptor = Acceptor::bind(places.dir(), SOCKET, !places.is_empty());
+    let sessions = node.clone();
+    let accept = acceptor.run(move |stream| {
+        let process = stream.peer_process();
+        let stopped = move || process.filter(|process| is_process_stopped(*process));
+        serve(&sessions, Socket { stream, reader: FrameReader::new(MAX_FRAME_BYTES) }, stopped);
+    });
+    let accept = node.stop.clone().run_until_cancelled_owned(accept);
+    env::spawn_tracked(&node.tasks, accept.in_current_span());
+}
 
-    /// Runs a session until its connection ends or the node closes. `stopped` returns the ID of the
-    /// other process while that is stopped.
-    pub fn serve(
-        self: &Arc<Self>,
-        mut socket: impl Channel,
-        stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
-    ) {
-        let this = self.clone();
-        let run = async move {
-            let mut session = Session::default();
-            let mut reply = None;
-            let mut open_write = None;
-            loop {
-                let has_lock = session.lock.is_some();
-                if has_lock && open_write.is_none() {
-                    open_write = Some(OpenWrite::new(&this.store));
+/// Runs a session until its connection ends or the node closes. `stopped` returns the ID of the
+/// other process while that is stopped.
+pub(crate) fn serve(
+    sessions: &Arc<Sessions>,
+    mut channel: impl Channel,
+    stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
+) {
+    let node = sessions.clone();
+    let run = async move {
+        let mut session = Session::default();
+        let mut reply = None;
+        let mut open_write = None;
+        loop {
+            let has_lock = session.lock.is_some();
+            if has_lock && open_write.is_none() {
+                open_write = Some(OpenWrite::new(node.replica.store()));
+            }
+            let mut exchange = pin!(async {
+                if let Some(reply) = reply {
+                    channel.send(reply).await;
                 }
-                let mut exchange = pin!(async {
-                    if let Some(reply) = reply {
-                        socket.send(reply).await;
-                    }
-                    if !has_lock {
-                        open_write = None;
-                    }
-                    this.sessions.1.run_until_cancelled(socket.receive()).await.flatten()
-                });
-                let request = tokio::select! {
+                if !has_lock {
+                    open_write = None;
+                }
+                node.stop.run_until_cancelled(channel.receive()).await.flatten()
+            });
+            let request = tokio::select! {
                 biased;
                 request = &mut exchange => request,
-                Some(process) = this.find_stopped(&stopped, session.lock.as_ref()) => {
+                Some(process) = find_stopped(&node, &stopped, session.lock.as_ref()) => {
                     session.lock = None;
-                    this.peers.report_suspended_client(&process);
+                    node.peers.report_suspended_client(&process);
                     exchange.await
                 }
-                };
-                let Some(request) = request else { break };
-                reply = session.handle(&this, request).await;
-            }
-            this.end_session(session);
-        };
-        env::spawn_tracked(&self.sessions.0, run.in_current_span());
-    }
+            };
+            let Some(request) = request else { break };
+            reply = session.handle(&node, request).await;
+        }
+        session.end(&node);
+    };
+    env::spawn_tracked(&sessions.tasks, run.in_current_span());
+}
 
-    /// Returns the process once it is `stopped` while it keeps the writers of a cluster from `lock`.
-    async fn find_stopped(
-        &self,
-        stopped: impl Fn() -> Option<u32>,
-        lock: Option<&Ticket>,
-    ) -> Option<Arc<u32>> {
-        let is_revocable =
-            self.locks.needs_lease && !InjectedBug::SuspendedClientKeepsLock.is_active();
-        let lock = lock.filter(|_| is_revocable)?;
-        let mut before = None;
-        let process = loop {
-            env::sleep(STOP_CHECK_INTERVAL).await;
-            let now = lock.is_wanted().then(&stopped).flatten();
-            if let Some(process) = std::mem::replace(&mut before, now).and(now) {
-                break process;
-            }
-        };
-        tracing::warn!(process, database = lock.name, "a stopped process has lost the write lock");
-        Some(Arc::new(process))
+/// Returns the process once it is `stopped` while it keeps the writers of a cluster from `lock`.
+async fn find_stopped(
+    node: &Sessions,
+    stopped: impl Fn() -> Option<u32>,
+    lock: Option<&Ticket>,
+) -> Option<Arc<u32>> {
+    let lock = lock?;
+    if !node.locks.needs_lease || InjectedBug::SuspendedClientKeepsLock.is_active() {
+        return None;
     }
+    let mut was_stopped = false;
+    let process = loop {
+        env::sleep(STOP_CHECK_INTERVAL).await;
+        let blocking_process = if lock.is_wanted() { stopped() } else { None };
+        match blocking_process {
+            Some(process) if was_stopped => break process,
+            _ => was_stopped = blocking_process.is_some(),
+        }
+    };
+    tracing::warn!(process, database = lock.name, "a stopped process has lost the write lock");
+    Some(Arc::new(process))
 }
 
 impl Channel for Socket {

@@ -1,7 +1,9 @@
-//! [`Deferrals`]: keeps a follower with a slow disk out of the queue for a write lock that others use.
+//! [`Deferrals`]: keeps a follower with a slow disk out of the queue for a write lock that others
+//! use.
 //!
-//! Any step of its transaction may wait for that disk, so one of its turns can take as long as hundreds
-//! of theirs. It cannot give the lock back meanwhile, because the disk may block any of its threads.
+//! Any step of its transaction may wait for that disk, so one of its turns can take as long as
+//! hundreds of theirs. It cannot give the lock back meanwhile, because the disk may block any of
+//! its threads.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ const MAX_DEFERRAL: Duration = Duration::from_secs(20);
 
 /// By database, for those that were in use recently.
 #[derive(Default)]
-pub(crate) struct Deferrals(BTreeMap<String, Use>);
+pub(super) struct Deferrals(BTreeMap<String, Use>);
 
 struct Use {
     last: Instant,
@@ -23,7 +25,7 @@ struct Use {
 
 impl Deferrals {
     /// Records that a node that is not slow holds the lease of `database`, or waits for it.
-    pub(crate) fn record_use(&mut self, database: &str, now: Instant) {
+    pub(super) fn record_use(&mut self, database: &str, now: Instant) {
         if let Some(known) = self.0.get_mut(database) {
             known.last = now;
             return;
@@ -33,7 +35,7 @@ impl Deferrals {
     }
 
     /// Decides whether a slow node may join the queue of `database`. If not, it asks again.
-    pub(crate) fn admit(&mut self, database: &str, now: Instant) -> bool {
+    pub(super) fn admit(&mut self, database: &str, now: Instant) -> bool {
         let Some(known) = self.0.get_mut(database) else { return true };
         let since = *known.deferred_since.get_or_insert(now);
         let is_admitted = now >= known.last + USE_TIME || now >= since + MAX_DEFERRAL;

@@ -1,93 +1,138 @@
-//! Lets a node write while the commits of the write lock's last holder are still being replicated.
+//! [`Inheritance`]: lets a node write while the commits of the write lock's last holder are still
+//! being replicated.
 //!
-//! The leader passes the lease on as soon as those commits are in its own log, and sends them with the
-//! grant. The node **inherits** them as pending commits, so the rules for its own pending commits apply: only
-//! a writer sees their pages, and a result that depends on them waits for their outcome.
+//! The leader passes the lease on as soon as those commits are in its own log, and sends them with
+//! the grant. The node **inherits** them as pending commits, so the rules for its own pending
+//! commits apply: only a writer sees their pages, and a result that depends on them waits for their
+//! outcome.
 //!
-//! The next leader may lack them. That is safe, because every commit names the version on which it has built,
-//! and a leader refuses a version that is not the last in its log. The transactions get `CONFLICT`.
+//! The next leader may lack them. That is safe, because every commit names the version on which it
+//! has built, and a leader refuses a version that is not the last in its log. The transactions get
+//! `CONFLICT`.
 //!
-//! That refusal must be final, although the last holder may send its commits again. So a commit also names their
-//! term, and a delayed copy of it cannot succeed on the entry of a later leader.
+//! That refusal must be final, although the last holder may send its commits again. So a commit
+//! also names their term, and a delayed copy of it cannot succeed on the entry of a later leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
+use tokio_util::sync::CancellationToken;
 
-use super::locks::{Inherited, Lock, Outcome, STALL_TIME};
-use crate::commit::committer::APPLY_PATIENCE;
-use crate::commit::decider::conflict;
-use crate::databases::Databases;
+use super::lock::{Lock, STALL_TIME};
+use super::locks::Locks;
+use super::pending::{APPLY_PATIENCE, Inherited, Outcome, conflict};
+use crate::peers::Peers;
 use crate::proto::{AppendedCommits, LeasesResponse};
+use crate::replica::Replica;
 
-impl Databases {
-    /// Puts the commits that `grant` has for the database `name` before those of the lock's next holders.
-    pub(crate) fn inherit(self: &Arc<Self>, name: &str, lock: &mut Lock, grant: &LeasesResponse) {
+pub(super) struct Inheritance {
+    replica: Arc<Replica>,
+    peers: Arc<Peers>,
+    locks: Arc<Locks>,
+    timeout: Duration,
+    /// The node's background work has ended.
+    ended: CancellationToken,
+}
+
+impl Inheritance {
+    pub(super) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        locks: &Arc<Locks>,
+        timeout: Duration,
+        ended: &CancellationToken,
+    ) -> Arc<Inheritance> {
+        Arc::new(Inheritance {
+            replica: replica.clone(),
+            peers: peers.clone(),
+            locks: locks.clone(),
+            timeout,
+            ended: ended.clone(),
+        })
+    }
+
+    /// Puts the commits that `grant` has for the database `name` before those of the lock's next
+    /// holders.
+    pub(super) fn inherit(self: &Arc<Self>, name: &str, lock: &mut Lock, grant: &LeasesResponse) {
         // Commits under an earlier lease of this node have built on something else.
-        if !lock.pending.is_empty() {
+        if lock.pending.has_own() {
             return;
         }
-        lock.inherited = None;
-        let is_ours =
-            |it: &&AppendedCommits| it.changes.first().is_some_and(|it| it.database == name);
-        let Some(commits) = grant.inherited.iter().find(is_ours).cloned() else { return };
+        lock.pending.inherited = None;
+        let is_for_database = |commits: &&AppendedCommits| {
+            commits.changes.first().is_some_and(|change| change.database == name)
+        };
+        let Some(commits) = grant.inherited.iter().find(is_for_database).cloned() else { return };
         let outcome = Outcome::default();
-        lock.inherited = Some(Inherited {
+        lock.pending.inherited = Some(Inherited {
             changes: commits.changes.clone(),
             term: commits.term,
             outcome: outcome.clone(),
         });
-        let this = self.clone();
-        let name = name.to_owned();
-        let index = grant.index;
-        self.replica.runtime.spawn(async move {
-            let begun = env::now();
-            let index = tokio::select! {
-                biased;
-                index = this.find_in_log(&name, &commits, index) => index,
-                () = this.delays_other_nodes(&name) => None,
-                () = this.ended.cancelled() => None,
-            };
-            let index = index.or(InjectedBug::TrustInheritedCommits.is_active().then_some(0));
-            let advice = "this node has not seen the commit of another node succeed";
-            let result = index.ok_or_else(|| conflict().with_advice(advice));
-            let delay = env::since(begun).saturating_sub(2 * this.peers.longest_round_trip());
-            this.locks.change(&name, |lock| {
-                if lock.is_recalled() && outcome.receiver_count() > 0 {
-                    this.locks.delays.lock().record(Duration::ZERO, delay, env::now());
-                }
-                if lock.inherited.as_ref().is_some_and(|it| it.outcome.same_channel(&outcome)) {
-                    this.end_inheritance(lock, &result);
-                }
-                outcome.send_replace(Some(result));
-            });
+        let task = self.clone().report_outcome(name.to_owned(), commits, grant.index, outcome);
+        self.replica.runtime.spawn(task);
+    }
+
+    /// Sets the `outcome` of `commits`, which follow the log index `after`, once it is known.
+    async fn report_outcome(
+        self: Arc<Self>,
+        name: String,
+        commits: AppendedCommits,
+        after: u64,
+        outcome: Outcome,
+    ) {
+        let begun = env::now();
+        let found = tokio::select! {
+            biased;
+            found = self.find_in_log(&name, &commits, after) => found,
+            () = self.delays_other_nodes(&name) => None,
+            () = self.ended.cancelled() => None,
+        };
+        let result = match found {
+            Some(index) => Ok(index),
+            None if InjectedBug::TrustInheritedCommits.is_active() => Ok(0),
+            None => {
+                let advice = "this node has not seen the commit of another node succeed";
+                Err(conflict().with_advice(advice))
+            }
+        };
+        let delay = env::since(begun).saturating_sub(2 * self.peers.longest_round_trip());
+        self.locks.change(&name, |lock| {
+            if lock.is_recalled() && outcome.is_awaited() {
+                self.locks.record_delay(delay);
+            }
+            let inherited = lock.pending.inherited.as_ref();
+            if inherited.is_some_and(|inherited| inherited.outcome.is_same(&outcome)) {
+                self.end(lock, &result);
+            }
+            outcome.set(result);
         });
     }
 
-    /// Returns the log index of `commits` once this node has applied them. They follow the log index `after`.
-    /// `None` means that they are not in the log, or that this node cannot tell.
+    /// Returns the log index of `commits` once this node has applied them. They follow the log
+    /// index `after`. `None` means that they are not in the log, or that this node cannot tell.
     async fn find_in_log(&self, name: &str, commits: &AppendedCommits, after: u64) -> Option<u64> {
-        let replica = &self.replica;
         let consensus = &self.replica.consensus;
-        let first = commits.changes.first()?;
-        let last = commits.changes.last()?;
+        let base_version = commits.changes.first()?.base_version;
+        let last_version = commits.changes.last()?.result().version;
         let mut watch = consensus.pages.watch(commits.id);
-        let mut index = after;
-        // No entry of their term can follow one of a later term.
+        let mut next_index = after;
         let state = loop {
-            replica.wait_while_applying(index, self.timeout).await.ok()?;
-            index = *consensus.apply.applied().borrow() + 1;
-            let is_over = consensus.database().applied_term() > Some(commits.term);
-            let state = self.store.state(name);
-            if is_over || state.version != first.base_version {
+            self.replica.wait_while_applying(next_index, self.timeout).await.ok()?;
+            next_index = *consensus.apply.applied().borrow() + 1;
+            // No entry of their term can follow one of a later term.
+            let is_term_over = consensus.database().applied_term() > Some(commits.term);
+            let state = self.replica.store().state(name);
+            if is_term_over || state.version != base_version {
                 break state;
             }
         };
-        replica.wait_while_applying(state.index, self.timeout).await.ok()?;
-        // The watch misses an entry that was applied before it began, and the state one that others have followed.
-        let is_found = state.version == last.result().version || watch.applied.try_recv().is_ok();
+        self.replica.wait_while_applying(state.index, self.timeout).await.ok()?;
+        // The watch misses an entry that was applied before it began, and the state misses one that
+        // others have followed.
+        let is_found = state.version == last_version || watch.applied.try_recv().is_ok();
         is_found.then_some(state.index)
     }
 
@@ -99,18 +144,18 @@ impl Databases {
         }
     }
 
-    fn end_inheritance(&self, lock: &mut Lock, result: &Result<u64>) {
+    /// Removes the inherited commits, which have had this `result`.
+    fn end(&self, lock: &mut Lock, result: &Result<u64>) {
         match result {
-            Ok(index) => lock.index = lock.index.max(*index),
+            Ok(index) => lock.require(*index),
             // The leader decides about the group in flight, whose outcome removes these too.
-            Err(_) if lock.in_flight > 0 => return,
+            Err(_) if lock.pending.in_flight() > 0 => return,
             // Their node may be sending them to a new leader. The next grant says on what to build.
             Err(error) => {
-                lock.fail_pending(error);
-                lock.lease = None;
-                self.locks.leases_changed.notify_one();
+                lock.pending.fail_unsent(error);
+                self.locks.give_up_lease(lock);
             }
         }
-        lock.inherited = None;
+        lock.pending.inherited = None;
     }
 }

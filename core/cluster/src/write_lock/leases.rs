@@ -1,8 +1,11 @@
-//! Gets, renews and releases this node's leases of write locks.
+//! [`LeaseKeeper`]: gets, renews and releases this node's leases of write locks.
 //!
-//! One request lists all of them, so an idle node sends nothing, a lost request needs no special care,
-//! and a new leader learns the leases from their holders. Members report to it at once, even if they have
-//! none, since it grants nothing until then.
+//! One request lists all of them, so an idle node sends nothing, a lost request needs no special
+//! care, and a new leader learns the leases from their holders. Members report to it at once, even
+//! if they have none, since it grants nothing until then.
+//!
+//! The leader delays its answer until it has news. So while the node has leases, the answer to its
+//! latest request causes the next one, which renews them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,13 +14,20 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::sync::Mutex;
 
-use super::locks::STALL_TIME;
+use super::inherited::Inheritance;
+use super::lease_table::LeaseTable;
+use super::lock::STALL_TIME;
+use super::locks::Locks;
 use crate::codec;
-use crate::databases::Databases;
-use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse, Method};
+use crate::peers::Peers;
+use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse, Method, SizeLimits};
+use crate::replica::Replica;
+use crate::routing::leader::Router;
 
-/// A lease is released after this long without a transaction, or at once beyond [`MAX_IDLE_LEASES`].
+/// A lease is released after this long without a transaction, or at once beyond
+/// [`MAX_IDLE_LEASES`].
 const IDLE_TIME: Duration = Duration::from_secs(1);
 const MAX_IDLE_LEASES: usize = 256;
 /// A change does not wait for the answer to the previous request, unless this many are unanswered.
@@ -25,78 +35,107 @@ const MAX_IN_FLIGHT: usize = 8;
 /// How long a node that closes waits for the leader to release its leases.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 
-impl Databases {
+pub(crate) struct LeaseKeeper {
+    replica: Arc<Replica>,
+    peers: Arc<Peers>,
+    router: Arc<Router>,
+    locks: Arc<Locks>,
+    lease_table: Arc<LeaseTable>,
+    inheritance: Arc<Inheritance>,
+    /// What the leader has sent with its last answer.
+    leader_limits: Mutex<SizeLimits>,
+}
+
+/// How far the exchange with the leader has come.
+#[derive(Default)]
+struct Progress {
+    /// The sequence number of the latest request.
+    sent: u64,
+    /// That of the latest request whose answer was accepted.
+    accepted: u64,
+    /// The latest request lists a lease.
+    has_leases: bool,
+}
+
+/// A request that has ended.
+struct Exchange {
+    request: LeasesRequest,
+    sent_at: Instant,
+    response: Result<LeasesResponse>,
+}
+
+impl LeaseKeeper {
+    pub(super) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        router: &Arc<Router>,
+        locks: &Arc<Locks>,
+        lease_table: &Arc<LeaseTable>,
+        inheritance: Arc<Inheritance>,
+    ) -> Arc<LeaseKeeper> {
+        Arc::new(LeaseKeeper {
+            replica: replica.clone(),
+            peers: peers.clone(),
+            router: router.clone(),
+            locks: locks.clone(),
+            lease_table: lease_table.clone(),
+            inheritance,
+            leader_limits: Mutex::default(),
+        })
+    }
+
+    /// Identifies this run of the node in its leases.
+    pub(crate) fn instance(&self) -> u64 {
+        self.lease_table.instance
+    }
+
+    /// The limits of the leader, as far as this node knows them.
+    pub(crate) fn size_limits(&self) -> SizeLimits {
+        if self.locks.needs_lease { *self.leader_limits.lock() } else { self.replica.size_limits() }
+    }
+
     /// Runs until it is dropped.
-    pub(crate) async fn keep_leases(self: &Arc<Self>) {
+    pub(crate) async fn run(&self) {
         let mut in_flight = FuturesUnordered::new();
-        let mut sent = 0;
-        let mut answered = 0;
-        let mut has_leases = false;
+        let mut progress = Progress::default();
         let mut leader = self.replica.consensus.leadership.watch_leader();
-        let reports = self.locks.needs_lease && !self.replica.is_dial_out();
-        if reports {
+        let is_member = self.locks.needs_lease && !self.replica.is_dial_out();
+        if is_member {
             self.locks.leases_changed.notify_one();
         }
         loop {
-            let sends = tokio::select! {
+            let has_room = in_flight.len() < MAX_IN_FLIGHT;
+            let must_send = tokio::select! {
                 biased;
-                Some((request, at, response)) = in_flight.next() => {
-                    let LeasesRequest { sequence, .. } = request;
-                    let response: Result<LeasesResponse> = response;
-                    let refusal = response.as_ref().err().filter(|it| it.kind() == ErrorKind::Forbidden);
-                    *self.locks.refusal.lock() = refusal.filter(|_| has_leases).cloned();
-                    match response {
-                        Ok(response) if sequence > answered => {
-                            answered = sequence;
-                            self.accept(request, &response, at);
-                        }
-                        Err(_) if sequence == sent && has_leases => env::sleep(STALL_TIME).await,
-                        _ => {}
-                    }
-                    sequence == sent && has_leases
-                }
-                () = self.locks.leases_changed.notified(), if in_flight.len() < MAX_IN_FLIGHT => true,
-                true = leader.state_changed(), if reports && in_flight.len() < MAX_IN_FLIGHT => true,
-                () = env::sleep(STALL_TIME), if has_leases => self.tidy_leases(),
+                Some(exchange) = in_flight.next() => self.conclude(exchange, &mut progress).await,
+                () = self.locks.leases_changed.notified(), if has_room => true,
+                true = leader.state_changed(), if is_member && has_room => true,
+                () = env::sleep(STALL_TIME), if progress.has_leases => self.tidy(),
             };
-            if sends {
-                self.tidy_leases();
-                let request = self.leases_request();
-                sent = request.sequence;
-                has_leases = !request.leases.is_empty();
-                in_flight.push(async move {
-                    let at = env::now();
-                    let response = self
-                        .send_leases(&request, at + self.replica.consensus.timing().write_lease())
-                        .await;
-                    (request, at, response)
-                });
+            if must_send {
+                self.tidy();
+                let request = self.request();
+                progress.sent = request.sequence;
+                progress.has_leases = !request.leases.is_empty();
+                in_flight.push(self.exchange(request));
             }
         }
     }
 
     /// Spares the other nodes the wait for the leases of a node that closes.
-    pub(crate) async fn release_leases(&self) {
-        let mut request = self.leases_request();
-        if !std::mem::take(&mut request.leases).is_empty() {
-            _ = self.send_leases(&request, env::now() + RELEASE_TIMEOUT).await;
+    pub(crate) async fn release_all(&self) {
+        let mut request = self.request();
+        if !request.leases.is_empty() {
+            request.leases.clear();
+            _ = self.send(&request, env::now() + RELEASE_TIMEOUT).await;
         }
     }
 
-    async fn send_leases(
-        &self,
-        request: &LeasesRequest,
-        deadline: Instant,
-    ) -> Result<LeasesResponse> {
-        let body = codec::encode(request);
-        let local = || self.lease_table.handle(request);
-        self.acknowledger.router.call_leader(deadline, Method::LeaseDatabases, body, local).await
-    }
-
-    fn leases_request(&self) -> LeasesRequest {
-        let delays_others =
+    /// Lists the leases that this node has or waits for.
+    fn request(&self) -> LeasesRequest {
+        let hides_slowness =
             InjectedBug::RetryLockAtOnce.is_active() || InjectedBug::CatchUpWithLock.is_active();
-        let is_slow = self.peers.is_slow_follower() && !delays_others;
+        let is_slow = self.peers.is_slow_follower() && !hides_slowness;
         if is_slow {
             // The other disks may have become slow too.
             self.peers.poll_soon();
@@ -113,55 +152,87 @@ impl Databases {
         });
         LeasesRequest {
             node_id: self.replica.node_id().to_owned(),
-            instance: self.lease_table.instance,
+            instance: self.instance(),
             sequence: self.locks.next_number(),
-            index: self.replica.memory().read_lease.required().max(self.store.applied()),
+            index: self.replica.memory().read_lease.required().max(self.replica.store().applied()),
             leases: leases.collect(),
             is_slow,
         }
     }
 
-    /// Takes over the leader's answer to a request that was sent `at` that time.
-    fn accept(self: &Arc<Self>, request: LeasesRequest, response: &LeasesResponse, at: Instant) {
+    async fn exchange(&self, request: LeasesRequest) -> Exchange {
+        let sent_at = env::now();
+        let deadline = sent_at + self.replica.consensus.timing().write_lease();
+        let response = self.send(&request, deadline).await;
+        Exchange { request, sent_at, response }
+    }
+
+    async fn send(&self, request: &LeasesRequest, deadline: Instant) -> Result<LeasesResponse> {
+        let body = codec::encode(request);
+        let local = || self.lease_table.handle(request);
+        self.router.call_leader(deadline, Method::LeaseDatabases, body, local).await
+    }
+
+    /// Acts on the end of a request. Returns whether the leases must be renewed now.
+    async fn conclude(&self, exchange: Exchange, progress: &mut Progress) -> bool {
+        let Exchange { request, sent_at, response } = exchange;
+        let must_renew = request.sequence == progress.sent && progress.has_leases;
+        *self.locks.refusal.lock() = match &response {
+            Err(error) if error.kind() == ErrorKind::Forbidden && progress.has_leases => {
+                Some(error.clone())
+            }
+            _ => None,
+        };
+        match response {
+            Ok(response) if request.sequence > progress.accepted => {
+                progress.accepted = request.sequence;
+                self.accept(&request, &response, sent_at);
+            }
+            Err(_) if must_renew => env::sleep(STALL_TIME).await,
+            _ => {}
+        }
+        must_renew
+    }
+
+    /// Copies the leader's answer into the locks.
+    fn accept(&self, request: &LeasesRequest, response: &LeasesResponse, sent_at: Instant) {
         *self.leader_limits.lock() = response.limits.unwrap_or_default();
-        for (asked, status) in request.leases.into_iter().zip(response.statuses()) {
+        for (asked, status) in request.leases.iter().zip(response.statuses()) {
             self.locks.change(&asked.database, |lock| {
                 let Some(lease) = lock.lease.as_mut().filter(|lease| lease.id == asked.id) else {
                     return;
                 };
-                let is_granted =
+                let is_new_grant =
                     lease.status == LeaseStatus::Waiting && status != LeaseStatus::Waiting;
-                if is_granted {
-                    lease.granted = env::now();
-                    lock.index = lock.index.max(response.index);
-                }
                 lease.status = status;
-                lease.expiry = at + self.replica.consensus.timing().write_lease();
-                if is_granted {
-                    self.inherit(&asked.database, lock, response);
+                lease.expiry = sent_at + self.replica.consensus.timing().write_lease();
+                if is_new_grant {
+                    lease.granted = env::now();
+                    lock.require(response.index);
+                    self.inheritance.inherit(&asked.database, lock, response);
                 }
             });
         }
     }
 
-    /// Releases idle leases, and revokes the early locks for which other nodes wait. Returns whether it
-    /// has released any.
-    fn tidy_leases(&self) -> bool {
+    /// Releases idle leases, and revokes the early locks for which other nodes wait. Returns
+    /// whether it has released any.
+    fn tidy(&self) -> bool {
         let mut all = self.locks.all();
-        let before = all.len();
+        let count = all.len();
         all.retain(|_, lock| {
-            // A leader still commits while its disk hangs, and its commits would win against the next holder's.
-            let is_stuck =
-                self.replica.consensus.disk_hangs() && env::since(lock.moved.0) >= 3 * STALL_TIME;
+            // A leader still commits while its disk hangs, and its commits would win against the
+            // next holder's.
+            let is_stuck = self.replica.consensus.disk_hangs()
+                && env::since(lock.progressed) >= 3 * STALL_TIME;
             if lock.is_recalled() && is_stuck {
-                lock.lease = None;
-                self.locks.leases_changed.notify_one();
+                self.locks.give_up_lease(lock);
             } else if lock.is_recalled() {
                 self.locks.revoke_early(lock);
                 self.locks.pass_on(lock);
             }
-            !lock.is_idle() || before <= MAX_IDLE_LEASES && env::since(lock.moved.0) < IDLE_TIME
+            !lock.is_idle() || (count <= MAX_IDLE_LEASES && env::since(lock.progressed) < IDLE_TIME)
         });
-        all.len() < before
+        all.len() < count
     }
 }

@@ -20,7 +20,7 @@ const WAIVED_PAUSE: Duration = MAX_EXTRA_DELAY.saturating_mul(PAUSE_FACTOR);
 
 /// The delays that this node has caused as a holder.
 #[derive(Default, Clone, Copy)]
-pub(crate) struct LockDelays {
+pub(super) struct LockDelays {
     /// The index for which other nodes last had to wait.
     pub missed_index: u64,
     /// When all delays so far are paid for: the state of a leaky bucket.
@@ -29,24 +29,24 @@ pub(crate) struct LockDelays {
 
 impl LockDelays {
     /// How long a holder that was `queued` for the lock may keep others waiting.
-    pub(crate) fn limit(queued: Duration) -> Duration {
+    pub(super) fn limit(queued: Duration) -> Duration {
         NORMAL_DELAY + queued / QUEUE_DIVISOR + MAX_EXTRA_DELAY
     }
 
     /// Records that a holder that was `queued` has kept others waiting for `delay`.
-    pub(crate) fn record(&mut self, queued: Duration, delay: Duration, now: Instant) {
+    pub(super) fn record(&mut self, queued: Duration, delay: Duration, now: Instant) {
         let extra = (delay + MAX_EXTRA_DELAY).saturating_sub(LockDelays::limit(queued));
         let start = self.paid_at.map_or(now, |at| at.max(now));
         self.paid_at = Some(start + extra.min(MAX_EXTRA_DELAY) * PAUSE_FACTOR);
     }
 
     /// Whether some delay is not paid for yet.
-    pub(crate) fn is_recent(&self, now: Instant) -> bool {
+    pub(super) fn is_recent(&self, now: Instant) -> bool {
         self.paid_at.is_some_and(|at| at > now)
     }
 
     /// How long this node must wait before it asks for the lock again.
-    pub(crate) fn pause(&self, now: Instant) -> Duration {
+    pub(super) fn pause(&self, now: Instant) -> Duration {
         self.paid_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now + WAIVED_PAUSE))
     }
 }

@@ -268,7 +268,7 @@ impl Executor {
             queue.expire(self.limits.refusal(&queue.name));
             if let Some((thread, generation)) = stuck {
                 tracing::warn!(database = queue.name, "a write has not stopped at its deadline");
-                self.databases.revoke_lock(&queue.name, thread);
+                self.databases.write_locks.locks.revoke(&queue.name, thread);
                 if self.start_worker(&queue, generation).is_err() {
                     let mut queues = self.queues.lock();
                     queues.retain(|_, other| !Arc::ptr_eq(other, &queue));

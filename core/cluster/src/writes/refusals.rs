@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::messages::MAX_GROUP_WRITES;
 use super::queue::Answer;
-use crate::databases::Decider;
+use crate::commit::Decider;
 use crate::proto::CommitRequest;
 use crate::replica::Replica;
 use crate::routing::leader::MAX_ATTEMPT;

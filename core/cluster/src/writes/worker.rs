@@ -173,7 +173,7 @@ impl<'a> Worker<'a> {
     /// Leaves the transaction open. Returns `None` if the thread has been abandoned meanwhile.
     fn run_sql(&mut self, items: &[Item]) -> Option<Result<Vec<CommandResult>>> {
         let timeout = self.databases.timeout;
-        let mount = &self.databases.mount;
+        let mount = self.databases.reads.pool.mount();
         let options =
             Options { timeout, consistency: Consistency::None, ..mount.default_options() };
         let connection = match self
@@ -206,11 +206,11 @@ impl<'a> Worker<'a> {
         });
         let requests = requests.collect::<Vec<_>>();
         let queue = self.queue;
-        let executing = &self.databases.lease_table.executing;
-        executing.lock().insert(queue.name.clone());
+        let lease_table = &self.databases.write_locks.lease_table;
+        lease_table.begin_single_writes(&queue.name);
         connection.native().set_runs_single_writes();
         let results = connection.run_batch(&requests, &self.cancel, &position);
-        executing.lock().remove(&queue.name);
+        lease_table.end_single_writes(&queue.name);
         self.queue.leave(self.generation).then_some(results)
     }
 

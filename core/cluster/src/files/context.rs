@@ -1,0 +1,71 @@
+//! [`Context`]: what every part of this module needs from the rest of the node.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_consensus::MemberEntry;
+use quorumlite_pages::store::Store;
+use quorumlite_transport::Lane;
+
+use crate::codec;
+use crate::proto::Method;
+use crate::replica::Replica;
+use crate::routing::reads::Reads;
+
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) replica: Arc<Replica>,
+    pub(super) store: Arc<Store>,
+    reads: Arc<Reads>,
+    /// That of work that no connection has asked for.
+    pub(super) timeout: Duration,
+}
+
+impl Context {
+    pub(super) fn new(replica: &Arc<Replica>, reads: &Arc<Reads>, timeout: Duration) -> Context {
+        Context {
+            replica: replica.clone(),
+            store: replica.store().clone(),
+            reads: reads.clone(),
+            timeout,
+        }
+    }
+
+    /// The deadline of work that begins now, and that no connection has asked for.
+    pub(super) fn deadline(&self) -> Instant {
+        env::now() + self.timeout
+    }
+
+    /// Waits until the files have everything that the cluster has committed so far.
+    pub(super) async fn refresh(&self, deadline: Instant) -> Result<()> {
+        self.reads.refresh_files(Consistency::Linearizable, deadline).await
+    }
+
+    /// Runs `work` on a blocking thread.
+    pub(super) async fn on_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T> {
+        self.replica.on_store(work).await
+    }
+
+    /// Returns `None` if `member` does not answer.
+    pub(super) async fn ask_member<T: Message + Default>(
+        &self,
+        member: &MemberEntry,
+        method: Method,
+        request: &impl Message,
+        timeout: Duration,
+    ) -> Option<T> {
+        let address = self.replica.consensus.membership.address_of(member);
+        let node_id = Some(member.node_id.as_str());
+        let body = codec::encode(request);
+        let call =
+            self.replica.client.call(&address, node_id, Lane::Bulk, method as u32, body, timeout);
+        codec::decode(call.await.ok()?, "an answer about files").ok()
+    }
+}
