@@ -104,33 +104,42 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
 
 /// Checks that the files in `dir` agree with `log`, and with the `catalog` at the index `applied`.
 /// Makes them durable, since no other node can supply their commits any more.
+///
+/// The new cluster has only this directory's history. So every file must meet two rules:
+///
+/// 1. It has no commit after the end of that history, because new entries will take those indexes.
+/// 2. It has every commit up to the catalog's state, or the log can supply the missing ones.
 fn prepare_files(dir: &Path, catalog: &Catalog, applied: u64, log: &LogSummary) -> Result<()> {
     let places = Places::load(dir)?;
     let logged = log.last.map_or(0, |last| last.index);
-    let last = logged.max(applied);
+    let history_end = logged.max(applied);
     // A log that ends before the catalog will be purged, and can then no longer complete a file.
-    let is_short = logged < applied;
+    let keeps_log = logged >= applied;
     let listed = catalog.iter().map(|(name, state)| (name, Some(state)));
+    // The log creates or replaces these, so only the first rule concerns them.
     let renewed = log.renewed.keys().map(|name| (name, None));
     let mut known = Vec::new();
-    for (name, state) in listed.chain(renewed) {
+    for (name, listed_state) in listed.chain(renewed) {
+        let refusal =
+            || mismatch(&places.paths(name).database, "load that file into a new cluster");
         let found = file_index(&places, name);
-        let is_ahead = found.is_some_and(|index| index > last);
-        let can_complete = match state {
-            Some(state) if is_short => found.is_some_and(|index| index >= state.index),
-            Some(state) => can_replay_onto(&places, name, found, state, log),
-            None => true,
-        };
-        if is_ahead || !can_complete {
-            let advice = "load that file into a new cluster";
-            return Err(mismatch(&places.paths(name).database, advice));
+        if found.is_some_and(|index| index > history_end) {
+            return Err(refusal());
+        }
+        if let Some(state) = listed_state {
+            let has_all_commits = found.is_some_and(|index| index >= state.index);
+            let can_complete =
+                has_all_commits || (keeps_log && can_replay_onto(&places, name, found, state, log));
+            if !can_complete {
+                return Err(refusal());
+            }
         }
         if found.is_some() {
             sync_file(&places, name)?;
         }
         known.push(name.as_str());
     }
-    if let Some(file) = find_unlogged_file(&places, &known, last)? {
+    if let Some(file) = find_unlogged_file(&places, &known, history_end)? {
         let advice = "move that file and its -wal file away, recover again, and then load it. The \
                       log has lost the creation of this database";
         return Err(mismatch(&file, advice));
@@ -138,8 +147,8 @@ fn prepare_files(dir: &Path, catalog: &Catalog, applied: u64, log: &LogSummary) 
     Ok(())
 }
 
-/// Whether `log` continues the file of `name`, which is at the index `found` if it says so. The catalog
-/// has `state` for it.
+/// Whether `log` can supply the commits that the file of `name` may lack. The catalog has `state`
+/// for it. `found` is the earlier index at which the file is, if it says so.
 fn can_replay_onto(
     places: &Places,
     name: &str,
@@ -152,10 +161,10 @@ fn can_replay_onto(
         // The next start builds the file from the log alone.
         return true;
     }
-    if let Some(index) = found {
+    if found.is_some() {
         // A start since the power cut may have purged a short log.
         let purged = log.purged.map_or(0, |purged| purged.index);
-        return index >= state.index || state.index > purged;
+        return state.index > purged;
     }
     let is_known = |checksum| checksum == state.checksum || log.checksums.contains(&checksum);
     // A file that the operator has moved away does not keep the other databases from being recovered.
