@@ -140,7 +140,7 @@ impl LocalNode {
     }
 
     pub(crate) fn counters(&self) -> &Counters {
-        &self.handle.core.counters
+        self.handle.core.counters()
     }
 
     /// The default settings of its SQL.

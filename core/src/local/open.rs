@@ -61,7 +61,7 @@ impl LocalNode {
         let mut is_weak = true;
         // Shutdown holds the slot while it waits for the server, which calls this.
         if keeps_open
-            && let Some(_entry) = core.stop_servers.run_until_cancelled(slot.lock()).await
+            && let Some(_entry) = core.servers.stop.run_until_cancelled(slot.lock()).await
             && core.handles() > 0
         {
             core.add_handle();

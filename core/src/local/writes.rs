@@ -48,9 +48,9 @@ impl GroupSender for Arc<ClusterCore> {
                 Ok([write]) => vec![self.writes.execute(database, write, deadline).await],
                 Err(writes) => boxed(self.writes.execute_group(database, writes, deadline)).await,
             };
-            self.counters.write_latency.record(env::since(started));
-            for result in &results {
-                self.counters.wrote(result);
+            self.counters().write_latency.record(env::since(started));
+            for result in results.iter() {
+                self.counters().wrote(result);
             }
             let index = results.iter().map(log_index).max().unwrap_or(0);
             self.replica.memory().session_index.fetch_max(index, Ordering::SeqCst);

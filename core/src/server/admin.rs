@@ -58,7 +58,7 @@ struct FeedGuard {
 impl Drop for FeedGuard {
     fn drop(&mut self) {
         // After a takeover, the client registers the feed with the next owner.
-        if self.node.core().is_ok_and(|core| core.stop_servers.is_cancelled()) {
+        if self.node.core().is_ok_and(|core| core.servers.stop.is_cancelled()) {
             return;
         }
         let node = Node::new(self.node.clone());

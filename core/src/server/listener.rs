@@ -24,7 +24,7 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
     if !config.socket || cfg!(any(target_os = "android", target_os = "ios")) {
         return;
     }
-    let server = Server::new(node, owner, core.stop_servers.clone());
+    let server = Server::new(node, owner, core.servers.stop.clone());
     let is_under_run = !core.consensus.store().places().is_empty();
     // Bind before spawning, so that a client can connect as soon as the node is open.
     let acceptor = Acceptor::bind(&dir, SOCKET, is_under_run);
@@ -35,7 +35,7 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
             consensus.store().memory().set_failed();
         }
     };
-    env::spawn_tracked(&core.server_tasks, async move {
+    env::spawn_tracked(&core.servers.tracker, async move {
         let drain = &server.drain;
         let serve =
             async { tokio::join!(acceptor.run(|stream| server.accept(stream)), report_failure) };

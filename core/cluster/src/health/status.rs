@@ -4,7 +4,6 @@
 //! atomic counters, and the queues of events and log records drop items when they are full.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorumlite_base::env::{self, blocking};

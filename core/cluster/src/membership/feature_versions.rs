@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Raises the cluster's feature version once every member supports a newer one.
-pub struct VersionUpgrade {
+pub(crate) struct VersionUpgrade {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
     replica: Arc<Replica>,
@@ -57,7 +57,7 @@ impl VersionUpgrade {
 
     /// Raises the feature version to the newest that all members support. Leader only. Pings every
     /// member, because one may have restarted with an older build.
-    pub async fn raise_feature_version(&self) -> Result<()> {
+    pub(crate) async fn raise_feature_version(&self) -> Result<()> {
         while self.may_be_raised() {
             let seen = self.consensus.membership.current_membership().await?;
             let Some(feature_version) = self.feature_version_for_all(&seen).await else {

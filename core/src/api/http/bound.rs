@@ -54,7 +54,7 @@ impl BoundServer {
         let BoundServer { listener, server, url, .. } = self;
         let node =
             Node::on(Backend::local(node.another_weak()).with(|sql| sql.origin = Origin::Http));
-        let token = core.stop_servers.child_token();
+        let token = core.servers.stop.child_token();
         let shutdown = token.clone();
         let task = async move {
             tracing::info!(%url, "serving HTTP");
@@ -71,7 +71,7 @@ impl BoundServer {
             }
         };
         let span = tracing::info_span!("http", node = core.replica.node_id());
-        env::spawn_tracked(&core.server_tasks, task.instrument(span));
+        env::spawn_tracked(&core.servers.tracker, task.instrument(span));
         token
     }
 }

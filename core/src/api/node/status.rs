@@ -19,7 +19,7 @@ impl Node {
     /// `Closed`.
     pub fn restored(&self) -> Result<Option<crate::Restored>> {
         match self.backend.route() {
-            Route::Local(node) => Ok(node.core()?.restored.clone()),
+            Route::Local(node) => Ok(node.core()?.restored().cloned()),
             Route::Remote(node) => node.check_open().map(|()| None),
         }
     }
@@ -107,7 +107,7 @@ impl Node {
         if let Route::Local(node) = self.backend.route()
             && let Ok(core) = node.core()
         {
-            core.counters.wrong_password(is_limited);
+            core.counters().wrong_password(is_limited);
         }
     }
 }
