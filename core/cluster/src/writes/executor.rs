@@ -1,6 +1,7 @@
 //! [`Executor`]: runs the SQL that the leader is sent. Each busy database has a queue and a thread.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug, threads};
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
+use quorumlite_consensus::Commit;
 use quorumlite_pages::{MAIN, check_name, names};
 use quorumlite_sqlite::PerDatabase;
 use quorumlite_sqlite::timed_out;
@@ -26,7 +28,6 @@ use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::acknowledge::log_index;
 use crate::routing::leader::is_transient;
-use quorumlite_consensus::Commit;
 
 /// The capacity of one database's queue, in units of [`UNIT`] bytes. A write takes at least one.
 const CAPACITY: usize = 64 << 10;
@@ -104,60 +105,56 @@ impl Executor {
         self: &Arc<Self>,
         database: &str,
         writes: Arc<[Identified]>,
-        Attempt { deadline, read_lease, is_first }: Attempt,
+        attempt: Attempt,
     ) -> Result<Vec<CommandResult>> {
         let term = self.databases.decider.current_term().await?;
-        let Answer { mut results, mut has_lookups, failure, is_copy } =
-            match self.check_exists(database).await {
-                _ if writes.is_empty() => Answer::default(),
-                Ok(()) => self.enqueue(database, writes.clone(), deadline).await?,
-                Err(error) if check_name(database).is_err() => return Err(error),
-                Err(error) => Answer { failure: Some(error), ..Answer::default() },
-            };
-        // A copy has waited for itself, and not for other writes.
-        let failure = failure.map(|it| {
-            if is_copy && it.code() == ErrorCode::SQLITE_BUSY { timed_out() } else { it }
-        });
-        if let Some(error) = failure.map(|error| self.retry_elsewhere(error)) {
-            let rest = &writes[results.len()..];
-            let has_effect = !results.is_empty();
-            if error.effect() == Effect::Unknown
-                || is_transient(&error)
-                // Another leader can run them.
-                || error.kind() == ErrorKind::Closed
-                || error.code() == ErrorCode::NodeStopped
-                || self.replica.stopped().is_some()
-            {
+        let mut answer = match self.check_exists(database).await {
+            _ if writes.is_empty() => Answer::default(),
+            Ok(()) => self.enqueue(database, writes.clone(), attempt.deadline).await?,
+            Err(error) if check_name(database).is_err() => return Err(error),
+            Err(error) => Answer { failure: Some(error), ..Answer::default() },
+        };
+        if let Some(mut error) = answer.failure.take() {
+            // A copy has waited for itself, and not for other writes.
+            if answer.is_copy && error.code() == ErrorCode::SQLITE_BUSY {
+                error = timed_out();
+            }
+            let error = self.retry_elsewhere(error);
+            if self.should_send_again(&error) {
+                let has_effect = !answer.results.is_empty();
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });
             }
-            // A key may have a result.
-            let has_key = rest.iter().any(|it| !it.receipt.key.is_empty());
-            let must_record = match error.kind() {
-                // A write from an outbox waits for the lock and for disk space, however long that takes.
-                ErrorKind::Busy | ErrorKind::Timeout if rest[0].receipt.outbox.is_some() => false,
-                ErrorKind::Busy => !is_first || has_key,
-                // Little time is left for a commit. Without it, a sender of several copies reports an unknown outcome.
-                ErrorKind::Timeout => has_key || is_copy,
-                kind => matches!(kind, ErrorKind::Config | ErrorKind::AlreadyCommitted),
-            };
-            if must_record {
+            let rest = &writes[answer.results.len()..];
+            if must_record(&error, rest, attempt, &answer) {
                 let receipts = rest.iter().map(|write| write.receipt.clone()).collect();
                 let recorded = boxed(self.refusals.record(database, receipts, error.clone())).await;
-                has_lookups |= recorded.has_lookups;
-                results.extend(recorded.results);
+                answer.has_lookups |= recorded.has_lookups;
+                answer.results.extend(recorded.results);
             }
-            results.resize(writes.len(), Err(error));
+            answer.results.resize(writes.len(), Err(error));
         }
-        // The worker has left the wait for read leases to each job. After `term`, that is the next leader's.
+        // The worker has left the wait for read leases to each job. After `term`, that is the next
+        // leader's.
         let consensus = &self.replica.consensus;
-        let index = results.iter().map(log_index).max().unwrap_or(0);
-        if has_lookups || consensus.database().applied_term() != Some(term) {
+        let index = answer.results.iter().map(log_index).max().unwrap_or(0);
+        if answer.has_lookups || consensus.database().applied_term() != Some(term) {
             let confirmed = boxed(self.databases.decider.confirm(term)).await;
             confirmed.map_err(|error| error.with_effect(Effect::Unknown))?;
         } else if index > 0 && !InjectedBug::IgnoreReadLeases.is_active() {
-            consensus.read_leases.wait(Commit { term, index, took: None }, read_lease).await;
+            let commit = Commit { term, index, took: None };
+            consensus.read_leases.wait(commit, attempt.read_lease).await;
         }
-        Ok(results)
+        Ok(answer.results)
+    }
+
+    /// Whether `error` is no result of the writes, so that this leader or another should get them
+    /// again.
+    fn should_send_again(&self, error: &Error) -> bool {
+        error.effect() == Effect::Unknown
+            || is_transient(error)
+            || error.kind() == ErrorKind::Closed
+            || error.code() == ErrorCode::NodeStopped
+            || self.replica.stopped().is_some()
     }
 
     /// The number of writes that wait or run.
@@ -165,7 +162,8 @@ impl Executor {
         self.queues.lock().values().map(|queue| queue.len()).sum()
     }
 
-    /// Interrupts the running writes, and fails those that wait. A commit in flight is still answered.
+    /// Interrupts the running writes, and fails those that wait. A commit in flight is still
+    /// answered.
     pub(crate) async fn stop(&self) {
         self.closing.close();
         for queue in self.queues.lock().values() {
@@ -216,7 +214,9 @@ impl Executor {
 
     fn push(self: &Arc<Self>, database: &str, job: Job) -> Result<Arc<Queue>> {
         let mut queues = self.queues.lock();
-        self.closing.reason().map_or(Ok(()), Err)?;
+        if let Some(reason) = self.closing.reason() {
+            return Err(reason);
+        }
         let queue = match queues.get(database) {
             Some(queue) => queue,
             None => {
@@ -232,37 +232,44 @@ impl Executor {
     }
 
     fn start_worker(self: &Arc<Self>, queue: &Arc<Queue>, generation: u64) -> Result<()> {
-        let this = self.clone();
+        let executor = self.clone();
         let queue = queue.clone();
         let token = self.threads.token();
         let run = move || {
             let _token = token;
-            let cancel = Cancel::child([&this.closing]);
-            let mut worker =
-                Worker::new(&this.replica, &this.databases, &queue, generation, cancel);
-            loop {
-                let has_ended =
-                    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| worker.run()));
-                let mut queues = this.queues.lock();
-                if queue.retire(generation, has_ended.is_err()) {
-                    break queues.retain(|_, other| !Arc::ptr_eq(other, &queue));
-                } else if !queue.is_served_by(generation) {
-                    this.limits.count_abandoned(&queue.name, -1);
-                    break;
-                }
-            }
+            executor.work(&queue, generation);
         };
         threads::spawn_with_stack("quorumlite-write", STACK_BYTES, run)
             .map(drop)
             .map_err(threads::spawn_error)
     }
 
-    /// Charges devices for the lock, fails the writes that must not wait any longer, and replaces a thread
-    /// that is stuck in one. Runs for as long as the queue is busy.
+    /// Runs the writes of `queue` on this thread, until that is idle or abandoned.
+    fn work(&self, queue: &Arc<Queue>, generation: u64) {
+        let cancel = Cancel::child([&self.closing]);
+        let mut worker = Worker::new(&self.replica, &self.databases, queue, generation, cancel);
+        loop {
+            let has_panicked = catch_unwind(AssertUnwindSafe(|| worker.run())).is_err();
+            let mut queues = self.queues.lock();
+            if queue.retire(generation, has_panicked) {
+                queues.retain(|_, other| !Arc::ptr_eq(other, queue));
+                return;
+            }
+            if !queue.is_served_by(generation) {
+                self.limits.count_abandoned(&queue.name, -1);
+                return;
+            }
+        }
+    }
+
+    /// Charges devices for the lock, fails the writes that must not wait any longer, and replaces a
+    /// thread that is stuck in one. Runs for as long as the queue is busy.
     async fn watch(self: Arc<Self>, queue: Arc<Queue>) {
         loop {
             env::sleep(WATCH_INTERVAL).await;
-            queue.sample_device().inspect(|device| self.limits.charge(*device, WATCH_INTERVAL));
+            if let Some(device) = queue.sample_device() {
+                self.limits.charge(device, WATCH_INTERVAL);
+            }
             let stuck = queue.abandon_stuck();
             self.limits.count_abandoned(&queue.name, stuck.is_some().into());
             queue.expire(self.limits.refusal(&queue.name));
@@ -279,5 +286,21 @@ impl Executor {
                 return;
             }
         }
+    }
+}
+
+/// Whether `error` must be committed as the outcome of `writes`, which have not run, so that no
+/// copy of them can commit later.
+fn must_record(error: &Error, writes: &[Identified], attempt: Attempt, answer: &Answer) -> bool {
+    // A key may have a result.
+    let has_key = writes.iter().any(|write| !write.receipt.key.is_empty());
+    match error.kind() {
+        // A write from an outbox waits for the lock and for disk space, however long that takes.
+        ErrorKind::Busy | ErrorKind::Timeout if writes[0].receipt.outbox.is_some() => false,
+        ErrorKind::Busy => !attempt.is_first || has_key,
+        // Little time is left for a commit. Without it, a sender of several copies reports an
+        // unknown outcome.
+        ErrorKind::Timeout => has_key || answer.is_copy,
+        kind => matches!(kind, ErrorKind::Config | ErrorKind::AlreadyCommitted),
     }
 }

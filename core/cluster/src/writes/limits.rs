@@ -13,15 +13,16 @@ use super::messages::Identified;
 const SHARE: u32 = 4;
 /// A token may use its share of this much time in advance.
 const ADVANCE: Duration = Duration::from_secs(20);
-/// With more abandoned threads, each of which occupies a core, only the application may write to their
-/// database. With more than three times as many, that applies to all databases.
+/// With more abandoned threads, each of which occupies a core, only the application may write to
+/// their database. With more than three times as many, that applies to all databases.
 const MAX_ABANDONED: isize = 2;
 
 #[derive(Default)]
 pub(super) struct Limits {
     /// By device, the time up to which it has used its share.
     used_until: Mutex<BTreeMap<u64, Instant>>,
-    /// By database, the threads that still run a write after its deadline. One may end before it is counted.
+    /// By database, the threads that still run a write after its deadline. One may end before it is
+    /// counted.
     abandoned: Mutex<BTreeMap<String, isize>>,
 }
 
@@ -69,8 +70,9 @@ impl Limits {
 
     /// The error for all untrusted writes to `database`, if they must not run now.
     pub(super) fn refusal(&self, database: &str) -> Option<Error> {
-        let message = "the leader refuses writes from devices and HTTP, because earlier writes have not \
-                       stopped at their timeout. Nothing was applied: retry later, or transfer the leadership";
+        let message = "the leader refuses writes from devices and HTTP, because earlier writes \
+                       have not stopped at their timeout. Nothing was applied: retry later, or \
+                       transfer the leadership";
         let all = self.abandoned.lock();
         let own = all.get(database).copied().unwrap_or(0);
         let total = all.values().sum::<isize>();
@@ -103,7 +105,9 @@ mod tests {
         let writes = [Identified::new(receipt, Arc::new([]), Vec::new(), is_http)];
         let admitted = limits.admit("main", &writes, env::now() + Duration::from_secs(10)).await;
         admitted
-            .inspect_err(|it| assert!(it.code().as_str() == "BUSY_LIMIT" && it.retryable()))
+            .inspect_err(|error| {
+                assert!(error.code().as_str() == "BUSY_LIMIT" && error.retryable())
+            })
             .is_ok()
     }
 

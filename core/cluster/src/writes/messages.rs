@@ -1,4 +1,5 @@
-//! [`Identified`]: a write on its way to the leader, and the encoding of such writes and their results.
+//! [`Identified`]: a write on its way to the leader, and the encoding of such writes and their
+//! results.
 
 use std::sync::Arc;
 
@@ -20,7 +21,8 @@ pub const MAX_STATEMENTS: usize = 100_000;
 pub const MAX_GROUP_WRITES: usize = 512;
 /// No further write joins a commit of this many bytes of SQL and parameters.
 pub const MAX_GROUP_BYTES: usize = 1 << 20;
-/// The size limit of a group's results, in memory and encoded. One write may return 16 MiB of values.
+/// The size limit of a group's results, in memory and encoded. One write may return 16 MiB of
+/// values.
 const MAX_RESULT_BYTES: usize = 24 << 20;
 /// What the result of a statement needs besides its rows, in bytes.
 const RESULT_OVERHEAD: usize = 64;

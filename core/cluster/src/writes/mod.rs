@@ -1,8 +1,8 @@
 //! [`Writes`]: takes SQL and commands to the leader, and applies each exactly once.
 //!
-//! On the leader, the [`executor`] puts the writes of each database into a [`queue`], whose [`worker`]
-//! runs many in one transaction. An error with a log index is final. One without says that this attempt
-//! had no effect, which is not enough after an attempt whose outcome is unknown.
+//! On the leader, the [`executor`] puts the writes of each database into a [`queue`], whose
+//! [`worker`] runs many in one transaction. An error with a log index is final. One without says
+//! that this attempt had no effect, which is not enough after an attempt whose outcome is unknown.
 
 mod executor;
 mod limits;
@@ -20,6 +20,7 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{ConflictCause, Effect, Error, Result};
 use quorumlite_base::statement::Statement;
+use quorumlite_consensus::transfer_time;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
 use quorumlite_system::{Action, CommandResult, Key};
@@ -39,10 +40,9 @@ use crate::routing::acknowledge::{Acknowledger, log_index};
 use crate::routing::deadline::{deadline, deadline_exceeded, remaining_ms};
 use crate::routing::leader::{MAX_ATTEMPT, Request, is_transient, maybe_applied, replaced};
 use crate::routing::request_id::{Caller, ExternalId, RequestId, RequestIds};
-use quorumlite_consensus::transfer_time;
 
-/// The statements get all but a tenth of the time, or all but this, so that the caller learns of their
-/// timeout.
+/// The statements get all but a tenth of the time, or all but this, so that the caller learns of
+/// their timeout.
 const MAX_REPLY_TIME: Duration = Duration::from_millis(250);
 
 /// Statements that are applied atomically.
@@ -91,12 +91,12 @@ impl Writes {
         Arc::new(Writes { replica, databases, acknowledger, executor, request_ids })
     }
 
-    /// Executes a write on `database` exactly once; with a key, also if another client has begun it. One
-    /// with a request ID and no statements is a [`Writes::resolve`].
+    /// Executes a write on `database` exactly once; with a key, also if another client has begun
+    /// it. One with a request ID and no statements is a [`Writes::resolve`].
     ///
     /// # Errors
-    /// The statements' own; `Busy` (`SQLITE_BUSY`) if the write lock does not become free; `Unavailable`
-    /// or `Timeout`, whose [`Effect`] says whether the write may have been applied.
+    /// The statements' own; `Busy` (`SQLITE_BUSY`) if the write lock does not become free;
+    /// `Unavailable` or `Timeout`, whose [`Effect`] says whether the write may have been applied.
     pub async fn execute(&self, database: &str, write: Write, deadline: Instant) -> CommandResult {
         if let Some(id) = write.caller.id.filter(|_| write.statements.is_empty()) {
             return boxed(self.resolve(id, deadline)).await;
@@ -107,14 +107,15 @@ impl Writes {
         let result = self.send(database, Arc::new([write]), is_resent, deadline).await.pop();
         result.unwrap_or_else(|| Err(Error::closed())).map_err(|error| match error.effect() {
             Effect::Unknown if has_key => error.with_advice(
-                "retry with the same idempotency key, which returns the outcome and never writes twice",
+                "retry with the same idempotency key, which returns the outcome and never writes \
+                 twice",
             ),
             _ => error,
         })
     }
 
-    /// Executes independent writes in their order, and returns a result for each. There may be up to
-    /// [`MAX_GROUP_WRITES`], which together must stay within [`MAX_COMMAND_BYTES`].
+    /// Executes independent writes in their order, and returns a result for each. There may be up
+    /// to [`MAX_GROUP_WRITES`], which together must stay within [`MAX_COMMAND_BYTES`].
     pub async fn execute_group(
         &self,
         database: &str,
@@ -125,7 +126,13 @@ impl Writes {
         let mut ids = Vec::new();
         let mut accepted = Vec::new();
         for write in writes {
-            ids.push(self.identify(write).map(|(id, write)| (id, accepted.push(write))));
+            match self.identify(write) {
+                Ok((id, write)) => {
+                    ids.push(Ok(id));
+                    accepted.push(write);
+                }
+                Err(error) => ids.push(Err(error)),
+            }
         }
         let mut results =
             self.send(database, accepted.into(), is_resent, deadline).await.into_iter();
@@ -258,7 +265,7 @@ impl Writes {
             proto::ExecuteRequest { writes: all, database: name, read_lease, ..Default::default() };
         // The data travels twice: to the leader, then to the followers.
         let timeout =
-            MAX_ATTEMPT + transfer_time(2 * writes.iter().map(|it| it.bytes).sum::<usize>());
+            MAX_ATTEMPT + transfer_time(2 * writes.iter().map(|write| write.bytes).sum::<usize>());
         let local = || self.executor.execute(database, writes.clone(), attempt);
         let decode = |body| group_from_proto(codec::decode(body, "the results of writes")?);
         let body = codec::encode(&request);

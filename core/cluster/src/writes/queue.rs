@@ -1,7 +1,8 @@
 //! [`Queue`]: the writes that wait for the thread of one database.
 //!
-//! A **job** is a group of writes. They run in their order, perhaps in several commits, and none runs
-//! after the job has failed. Jobs stay in the queue while they run, so that another thread can take over.
+//! A **job** is a group of writes. They run in their order, perhaps in several commits, and none
+//! runs after the job has failed. Jobs stay in the queue while they run, so that another thread can
+//! take over.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -38,14 +39,30 @@ struct State {
     running: Option<Running>,
     /// The device whose write was last seen running in the current batch.
     device: Option<u64>,
-    /// This many of the next writes include one that has made their commit fail. To find it, they run in
-    /// batches of the second number.
-    suspects: (usize, usize),
+    suspects: Suspects,
     /// The thread waits for this many jobs, or 0.
     wanted: usize,
-    /// `None` while no task watches the queue. Otherwise whether a job has come since it last looked.
-    is_active: Option<bool>,
+    watch: Watch,
     is_closed: bool,
+}
+
+/// The search for a write that has made the commit of its batch fail.
+#[derive(Default)]
+struct Suspects {
+    /// It is among this many of the next writes. 0 if there is no search.
+    count: usize,
+    /// Those run in batches of this size.
+    batch_size: usize,
+}
+
+/// The state of the task that watches a busy queue.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Watch {
+    #[default]
+    Unwatched,
+    /// No job has come since the task last looked.
+    Quiet,
+    Active,
 }
 
 pub(super) struct Job {
@@ -76,11 +93,33 @@ pub(super) struct Answer {
 /// One write of a batch.
 #[derive(Clone)]
 pub(super) struct Item {
-    /// The position of its job in the queue, and its own in the job.
-    pub(super) place: (usize, usize),
+    pub(super) place: Place,
     writes: Arc<[Identified]>,
     pub(super) deadline: Instant,
     pub(super) verdict: Option<Error>,
+}
+
+/// Is ordered as the writes run.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    /// The position of the write's job in the queue.
+    job: usize,
+    /// Its own position in the job.
+    write: usize,
+}
+
+/// A wait until the queue has so many `jobs`, which ends at the latest at `until`.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    pub(super) jobs: usize,
+    pub(super) until: Instant,
+}
+
+/// The result of one write of a batch.
+pub(super) struct Finished {
+    pub(super) result: CommandResult,
+    /// It comes from the applied state instead of the commit.
+    pub(super) is_lookup: bool,
 }
 
 /// The writes that SQLite is running.
@@ -94,8 +133,8 @@ pub(super) struct Running {
 
 /// What has become of a batch.
 pub(super) enum Ending {
-    /// The result of each of its first writes, and whether it comes from a lookup.
-    Done(Vec<(CommandResult, bool)>),
+    /// Its first writes have these results.
+    Done(Vec<Finished>),
     /// Its writes run again, except those whose time is up. They fail with this error.
     Retry(Error),
     /// One of its writes is to blame for this error, which becomes its outcome.
@@ -129,7 +168,13 @@ impl Job {
 
 impl Item {
     pub(super) fn write(&self) -> &Identified {
-        &self.writes[self.place.1]
+        &self.writes[self.place.write]
+    }
+}
+
+impl Wait {
+    pub(super) fn none() -> Wait {
+        Wait { jobs: 0, until: env::now() }
     }
 }
 
@@ -160,7 +205,8 @@ impl Queue {
             .is_some_and(|id| job.writes.iter().any(|write| write.receipt.id == Some(id)));
         state.jobs.push_back(job);
         let is_due = state.jobs.len() == state.wanted;
-        let is_unwatched = state.is_active.replace(true).is_none();
+        let is_unwatched = state.watch == Watch::Unwatched;
+        state.watch = Watch::Active;
         drop(state);
         if is_due {
             self.wake.notify_all();
@@ -168,33 +214,23 @@ impl Queue {
         is_unwatched
     }
 
-    /// Takes the next batch. For each of `waits` in turn, it first waits until that time for that many jobs.
-    /// Returns `None` if there is no job then, or the thread has been abandoned.
-    pub(super) fn take(&self, generation: u64, waits: [(Instant, usize); 2]) -> Option<Vec<Item>> {
+    /// Takes the next batch, after each of `waits` in turn. Returns `None` if there is no job then,
+    /// or the thread has been abandoned.
+    pub(super) fn take(&self, generation: u64, waits: &[Wait]) -> Option<Vec<Item>> {
         let mut state = self.state.lock();
-        for (until, wanted) in waits {
+        for wait in waits {
             state.jobs.retain(|job| !job.reply.is_closed());
-            state.wanted = wanted.min(MAX_GROUP_WRITES);
-            while state.jobs.len() < state.wanted && !state.is_closed && env::now() < until {
-                self.wake.wait_until(&mut state, until);
+            state.wanted = wait.jobs.min(MAX_GROUP_WRITES);
+            while state.jobs.len() < state.wanted && !state.is_closed && env::now() < wait.until {
+                self.wake.wait_until(&mut state, wait.until);
             }
         }
         state.wanted = 0;
-        let mut items = Vec::<Item>::with_capacity(state.jobs.len());
-        let mut bytes = 0;
-        let limit = if state.suspects.0 > 0 { state.suspects.1 } else { MAX_GROUP_WRITES };
-        'full: for (at, job) in state.jobs.iter().enumerate() {
-            for (position, write) in job.writes.iter().enumerate().skip(job.answer.results.len()) {
-                bytes += write.bytes;
-                if items.len() == limit || bytes > MAX_GROUP_BYTES && !items.is_empty() {
-                    break 'full;
-                }
-                let writes = job.writes.clone();
-                let verdict = job.verdicts.get(&position).cloned();
-                items.push(Item { place: (at, position), writes, deadline: job.deadline, verdict });
-            }
+        if state.generation != Some(generation) {
+            return None;
         }
-        state.taken = items.last().filter(|_| state.generation == Some(generation))?.place.0 + 1;
+        let items = state.next_batch();
+        state.taken = items.last()?.place.job + 1;
         Some(items)
     }
 
@@ -209,19 +245,19 @@ impl Queue {
         state.generation == Some(generation) && state.running.take().is_some()
     }
 
-    /// Ends the current batch, which has `items`. Returns how many jobs the queue will have once the
-    /// callers that were answered have sent their next ones.
+    /// Ends the current batch, which has `items`. Returns how many jobs the queue will have once
+    /// the callers that were answered have sent their next ones.
     pub(super) fn finish(&self, items: &[Item], ending: Ending) -> usize {
         let mut state = self.state.lock();
         let answers = state.settle(items, ending);
         let expected = state.jobs.len() + answers.len();
         drop(state);
-        answers.into_iter().for_each(|job| _ = job.reply.send(job.answer));
+        send_answers(answers);
         expected
     }
 
-    /// If the thread is stuck, fails its write and returns the thread and the generation of the next.
-    /// [`Queue::expire`] then answers that write.
+    /// If the thread is stuck, fails its write and returns the thread and the generation of the
+    /// next. [`Queue::expire`] then answers that write.
     pub(super) fn abandon_stuck(&self) -> Option<(ThreadId, u64)> {
         let mut state = self.state.lock();
         let is_stuck = |item: &&Item| env::now() > item.deadline + STUCK_TIME;
@@ -236,11 +272,12 @@ impl Queue {
         state.time_out(&item, items.len(), error);
         state.taken = 0;
         state.device = None;
-        state.generation = state.generation.map(|it| it + 1);
+        state.generation = state.generation.map(|generation| generation + 1);
         Some((thread, state.generation?))
     }
 
-    /// The device that uses the write lock now. It also answers for the commit, unless a later write is seen.
+    /// The device that uses the write lock now. It also answers for the commit, unless a later
+    /// write is seen.
     pub(super) fn sample_device(&self) -> Option<u64> {
         let mut state = self.state.lock();
         if let Some(running) = &state.running {
@@ -264,14 +301,14 @@ impl Queue {
         }
         let expired = state.remove_ended();
         drop(state);
-        expired.into_iter().for_each(|job| _ = job.reply.send(job.answer));
+        send_answers(expired);
     }
 
     /// Returns false once the queue needs no watching.
     pub(super) fn stays_active(&self) -> bool {
         let mut state = self.state.lock();
-        let is_active = state.is_active == Some(true) || !state.jobs.is_empty();
-        state.is_active = is_active.then_some(false);
+        let is_active = state.watch == Watch::Active || !state.jobs.is_empty();
+        state.watch = if is_active { Watch::Quiet } else { Watch::Unwatched };
         is_active
     }
 
@@ -311,32 +348,60 @@ impl Queue {
 }
 
 impl State {
+    /// The first writes without a result, as many as fit into one commit.
+    fn next_batch(&self) -> Vec<Item> {
+        let mut items = Vec::with_capacity(self.jobs.len());
+        let mut bytes = 0;
+        let limit =
+            if self.suspects.count > 0 { self.suspects.batch_size } else { MAX_GROUP_WRITES };
+        for (at, job) in self.jobs.iter().enumerate() {
+            for (position, write) in job.writes.iter().enumerate().skip(job.answer.results.len()) {
+                bytes += write.bytes;
+                if items.len() == limit || (bytes > MAX_GROUP_BYTES && !items.is_empty()) {
+                    return items;
+                }
+                items.push(Item {
+                    place: Place { job: at, write: position },
+                    writes: job.writes.clone(),
+                    deadline: job.deadline,
+                    verdict: job.verdicts.get(&position).cloned(),
+                });
+            }
+        }
+        items
+    }
+
     /// Returns the jobs that have ended.
     fn settle(&mut self, items: &[Item], ending: Ending) -> Vec<Job> {
         // The batch may have ended before some of the jobs that were taken.
-        let taken = items.last().map_or(0, |last| last.place.0 + 1);
+        let taken = items.last().map_or(0, |last| last.place.job + 1);
         let now = env::now();
         self.taken = 0;
         self.device = None;
         let mut jobs = self.jobs.iter_mut().take(taken);
         match ending {
             Ending::Done(results) => {
-                self.suspects.0 = self.suspects.0.saturating_sub(results.len());
-                for (item, (result, is_lookup)) in items.iter().zip(results) {
-                    let Job { answer, bytes, .. } = &mut self.jobs[item.place.0];
+                self.suspects.count = self.suspects.count.saturating_sub(results.len());
+                for (item, Finished { result, is_lookup }) in items.iter().zip(results) {
+                    let Job { answer, bytes, .. } = &mut self.jobs[item.place.job];
                     answer.results.push(limit_result(result, bytes));
                     answer.has_lookups |= is_lookup;
                 }
             }
             Ending::TimesOut(new, error) => self.time_out(&new[0], new.len(), error),
-            Ending::Rejects(_) if items.len() > 1 => self.suspects = (items.len(), items.len() / 2),
+            Ending::Rejects(_) if items.len() > 1 => {
+                self.suspects = Suspects { count: items.len(), batch_size: items.len() / 2 }
+            }
             // The cause may be a timeout, which would take too long to repeat.
-            Ending::Blames(_) if items.len() > 1 => self.suspects = (items.len(), 1),
+            Ending::Blames(_) if items.len() > 1 => {
+                self.suspects = Suspects { count: items.len(), batch_size: 1 }
+            }
             Ending::Rejects(error) if items.iter().all(|item| item.verdict.is_none()) => {
-                jobs.next()
-                    .into_iter()
-                    .zip(items)
-                    .for_each(|(job, item)| _ = job.verdicts.insert(item.place.1, error.clone()));
+                if let Some(job) = jobs.next()
+                    && let Some(item) = items.first()
+                {
+                    job.verdicts.insert(item.place.write, error);
+                }
             }
             Ending::Retry(error) if !self.is_closed => {
                 // A caller of a single write has no transaction to run again.
@@ -352,7 +417,7 @@ impl State {
             | Ending::Blames(error)
             | Ending::Retry(error)
             | Ending::Fails(error) => {
-                self.suspects.0 = self.suspects.0.saturating_sub(items.len());
+                self.suspects.count = self.suspects.count.saturating_sub(items.len());
                 for job in jobs {
                     job.answer.failure = Some(error.clone());
                 }
@@ -363,11 +428,11 @@ impl State {
 
     /// `item`, which was one of `count` writes in its transaction, has not ended by its deadline.
     fn time_out(&mut self, item: &Item, count: usize, error: Error) {
-        let job = &mut self.jobs[item.place.0];
+        let job = &mut self.jobs[item.place.job];
         match item.write().receipt.outbox {
             // Others may have used up its time.
-            Some(_) if count > 1 => self.suspects = (count, 1),
-            Some(_) => _ = job.verdicts.insert(item.place.1, error),
+            Some(_) if count > 1 => self.suspects = Suspects { count, batch_size: 1 },
+            Some(_) => _ = job.verdicts.insert(item.place.write, error),
             // The later writes of the job have the same deadline.
             None => job.answer.failure = Some(error),
         }
@@ -383,11 +448,17 @@ impl State {
     }
 }
 
+fn send_answers(jobs: Vec<Job>) {
+    for job in jobs {
+        _ = job.reply.send(job.answer);
+    }
+}
+
 /// The error of a write whose time ran out in the queue.
 fn busy() -> Error {
     const SQLITE_BUSY: i32 = 5;
-    let message = "database is locked: other writes held the write lock until the timeout of this one, \
-                   which was not applied. Keep transactions short, or allow more time";
+    let message = "database is locked: other writes held the write lock until the timeout of \
+                   this one, which was not applied. Keep transactions short, or allow more time";
     Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message).with_sqlite_code(SQLITE_BUSY)
 }
 
@@ -414,7 +485,7 @@ mod tests {
     }
 
     fn take(queue: &Queue) -> Vec<Item> {
-        queue.take(0, [(env::now(), 0); 2]).unwrap()
+        queue.take(0, &[Wait::none()]).unwrap()
     }
 
     #[test]
@@ -425,11 +496,12 @@ mod tests {
             let rows = Rows::new(vec!["a".to_owned()], vec![vec![Value::Blob(vec![0; bytes])]]);
             let result = Ok(vec![ExecuteResult { rows, index, ..ExecuteResult::default() }]);
             // Only the first write of each batch has run.
-            queue.finish(&take(&queue), Ending::Done(vec![(result, false)]));
+            queue.finish(&take(&queue), Ending::Done(vec![Finished { result, is_lookup: false }]));
         }
         let results = answer.try_recv().unwrap().results;
-        let errors =
-            results.iter().map(|it| it.as_ref().err().map(|it| (it.code().as_str(), it.index())));
+        let errors = results.iter().map(|result| {
+            result.as_ref().err().map(|error| (error.code().as_str(), error.index()))
+        });
         assert_eq!(
             errors.collect::<Vec<_>>(),
             [None, None, Some(("RESULT_DROPPED", Some(3))), None]
@@ -473,9 +545,13 @@ mod tests {
             let mut answer = push(&queue, 512, None);
             while queue.len() > 0 {
                 let items = take(&queue);
-                let result = |it: &Item| (it.verdict.clone().map_or(Ok(Vec::new()), Err), false);
-                let ending = if items.iter().any(|it| it.place.1 == refused && it.verdict.is_none())
-                {
+                let result = |item: &Item| Finished {
+                    result: item.verdict.clone().map_or(Ok(Vec::new()), Err),
+                    is_lookup: false,
+                };
+                let is_refused =
+                    |item: &Item| item.place.write == refused && item.verdict.is_none();
+                let ending = if items.iter().any(is_refused) {
                     Ending::Rejects(Error::closed())
                 } else {
                     Ending::Done(items.iter().map(result).collect())

@@ -1,4 +1,5 @@
-//! [`Refusals`]: records the errors of writes that have had no effect, so that no copy of them can commit later.
+//! [`Refusals`]: records the errors of writes that have had no effect, so that no copy of them can
+//! commit later.
 //!
 //! This needs no write lock. Those that arrive during one commit share the next.
 
@@ -6,7 +7,9 @@ use std::sync::Arc;
 
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::random::random_u64;
 use quorumlite_base::sync::Mutex;
+use quorumlite_consensus::Consensus;
 use quorumlite_system::proto::Receipt;
 use quorumlite_system::{CommandResult, Lookup, Lookups};
 use tokio::sync::oneshot;
@@ -17,8 +20,6 @@ use crate::commit::Decider;
 use crate::proto::CommitRequest;
 use crate::replica::Replica;
 use crate::routing::leader::MAX_ATTEMPT;
-use quorumlite_base::random::random_u64;
-use quorumlite_consensus::Consensus;
 
 /// No further refusal joins a commit of this many writes.
 const MAX_WRITES: usize = 8 * MAX_GROUP_WRITES;
@@ -41,12 +42,16 @@ struct Refusal {
 
 impl Refusals {
     pub(super) fn new(replica: &Arc<Replica>, decider: &Arc<Decider>) -> Arc<Refusals> {
-        let (waiting, serial) = Default::default();
-        Arc::new(Refusals { replica: replica.clone(), decider: decider.clone(), waiting, serial })
+        Arc::new(Refusals {
+            replica: replica.clone(),
+            decider: decider.clone(),
+            waiting: Mutex::default(),
+            serial: tokio::sync::Mutex::default(),
+        })
     }
 
-    /// Makes `error` the outcome of the writes with `receipts`, unless they have one. Returns the results
-    /// of the first ones, or none after a failure.
+    /// Makes `error` the outcome of the writes with `receipts`, unless they have one. Returns the
+    /// results of the first ones, or none after a failure.
     pub(super) async fn record(
         self: &Arc<Self>,
         database: &str,
@@ -54,25 +59,27 @@ impl Refusals {
         error: Error,
     ) -> Answer {
         let (reply, results) = oneshot::channel();
-        let this = self.clone();
+        let refusals = self.clone();
         let database = database.to_owned();
         self.waiting.lock().push(Refusal { database: database.clone(), receipts, error, reply });
         // Others depend on it, so it must outlast this caller.
-        self.replica.runtime.spawn(async move { this.commit(database).await });
+        self.replica.runtime.spawn(async move { refusals.commit(database).await });
         results.await.unwrap_or_default()
     }
 
     async fn commit(&self, database: String) -> Option<()> {
         let _guard = self.serial.lock().await;
         let mut writes = 0;
-        let joins = |it: &mut Refusal| {
-            let joins = it.database == database && writes < MAX_WRITES;
-            writes += if joins { it.receipts.len() } else { 0 };
-            joins
+        let joins = |refusal: &mut Refusal| {
+            if refusal.database != database || writes >= MAX_WRITES {
+                return false;
+            }
+            writes += refusal.receipts.len();
+            true
         };
         let mut group: Vec<_> = self.waiting.lock().extract_if(.., joins).collect();
         for _ in 0..ATTEMPTS {
-            group.retain(|it| !it.reply.is_closed());
+            group.retain(|refusal| !refusal.reply.is_closed());
             let consensus = self.replica.consensus.clone();
             let name = group.first()?.database.clone();
             let found = blocking(move || Ok((look_up(&consensus, &name, &group)?, group)));
@@ -92,10 +99,11 @@ impl Refusals {
                 }
                 index = response.index;
             }
-            let at_index =
-                |error: Error| error.index().map_or(error.clone().with_index(index), |_| error);
+            let at_index = |error: Error| {
+                if error.index().is_some() { error } else { error.with_index(index) }
+            };
             for (refusal, results) in group.into_iter().zip(results) {
-                let results = results.into_iter().map(|it| it.map_err(at_index)).collect();
+                let results = results.into_iter().map(|result| result.map_err(at_index)).collect();
                 // A commit also confirms the lookups before it.
                 _ = refusal.reply.send(Answer {
                     results,

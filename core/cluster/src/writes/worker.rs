@@ -1,17 +1,18 @@
 //! [`Worker`]: the thread that runs the writes of one database, many in each transaction.
 //!
-//! It is an ordinary client of the write lock. It looks each write up in the system database first, and
-//! the decider checks the same again, so a stale lookup only makes the batch run once more.
+//! It is an ordinary client of the write lock. It looks each write up in the system database first,
+//! and the decider checks the same again, so a stale lookup only makes the batch run once more.
 //!
 //! A batch ends once its commit is applied here. Its jobs then wait for the holders of read leases.
 //!
-//! One commit is in flight at a time, since a sync costs the same for any number of callers. Callers that
-//! are split over two commits would stay split, so the next batch lingers for those just answered.
+//! One commit is in flight at a time, since a sync costs the same for any number of callers.
+//! Callers that are split over two commits would stay split, so the next batch lingers for those
+//! just answered.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
@@ -25,7 +26,7 @@ use quorumlite_system::proto::Receipts;
 use quorumlite_system::{CommandResult, Lookup, Lookups};
 use quorumlite_vfs::Options;
 
-use super::queue::{Ending, Item, Queue, Running};
+use super::queue::{Ending, Finished, Item, Queue, Running, Wait};
 use crate::databases::Databases;
 use crate::replica::Replica;
 
@@ -33,14 +34,18 @@ use crate::replica::Replica;
 const IDLE_TIME: Duration = Duration::from_secs(5);
 /// A batch lingers for at most one and a half times the duration of the last one, and this.
 const MAX_LINGER: Duration = Duration::from_millis(5);
-/// The pause before a batch runs again grows by the first value each time, up to the second.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
-/// The stored results of a write may have this many bytes, and those of a transaction or a whole commit
-/// the second number. Larger ones are dropped.
-const MAX_OUTCOME_BYTES: (usize, usize) = (16 << 10, 4 << 20);
-/// How long a write from an outbox may run among others, and alone. Only the second timeout rejects it.
-/// The first is shorter than an attempt, whose job must still be in the queue to run alone.
-const OUTBOX_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
+/// The pause before a batch runs again grows by this much each time, up to [`MAX_RETRY_DELAY`].
+const RETRY_DELAY_STEP: Duration = Duration::from_millis(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The stored results of a write may have this many bytes. Larger ones are dropped.
+const MAX_WRITE_OUTCOME_BYTES: usize = 16 << 10;
+/// The same for those of a transaction, and of a whole commit.
+const MAX_OUTCOME_BYTES: usize = 4 << 20;
+/// How long a write from an outbox may run among others. It is shorter than an attempt, whose job
+/// must still be in the queue to run alone.
+const OUTBOX_SHARED_TIME: Duration = Duration::from_secs(2);
+/// How long it may run alone. Only this timeout rejects it.
+const OUTBOX_ALONE_TIME: Duration = Duration::from_secs(10);
 /// How long a write that only records its error waits for the lock, even after its deadline.
 const VERDICT_TIME: Duration = Duration::from_millis(100);
 
@@ -66,7 +71,7 @@ impl<'a> Worker<'a> {
 
     /// Returns when the queue is idle, or this thread has been abandoned.
     pub(super) fn run(&mut self) {
-        let mut linger = (env::now(), 0);
+        let mut linger = Wait::none();
         let mut delay = Duration::ZERO;
         while let Some(mut items) = self.take(linger) {
             let begun = env::now();
@@ -74,81 +79,74 @@ impl<'a> Worker<'a> {
             let retries = matches!(ending, Ending::Retry(_));
             match &ending {
                 Ending::Done(_) => {}
-                // The next batch starts afresh, whatever has become of the file and the transaction.
+                // The next batch starts afresh, whatever has become of the file and the
+                // transaction.
                 Ending::Fails(error) | Ending::Retry(error) if error.kind() != ErrorKind::Busy => {
                     self.connection = None
                 }
-                _ => _ = self.connection.take_if(|connection| connection.roll_back().is_err()),
+                _ => self.roll_back(),
             }
             let expected = self.queue.finish(&items, ending);
-            linger = (env::now() + (env::since(begun) * 3 / 2).min(MAX_LINGER), expected);
+            let until = env::now() + (env::since(begun) * 3 / 2).min(MAX_LINGER);
+            linger = Wait { jobs: expected, until };
             if retries {
                 env::block_for(delay.saturating_sub(env::since(begun)));
+                delay = (delay + RETRY_DELAY_STEP).min(MAX_RETRY_DELAY);
+            } else {
+                delay = Duration::ZERO;
             }
-            delay =
-                if retries { (delay + RETRY_DELAYS.0).min(RETRY_DELAYS.1) } else { Duration::ZERO };
         }
     }
 
     /// Waits for the next batch, unless the last one has only got the lock and left it to this one.
-    fn take(&mut self, linger: (Instant, usize)) -> Option<Vec<Item>> {
-        if let Some(connection) = self.connection.as_mut().filter(|it| it.in_transaction()) {
+    fn take(&mut self, linger: Wait) -> Option<Vec<Item>> {
+        if self.connection.as_ref().is_some_and(Connection::in_transaction) {
             self.queue.expire(None);
-            let items = self.queue.take(self.generation, [(env::now(), 0); 2]);
-            if items.is_some() {
-                return items;
-            } else if connection.roll_back().is_err() {
-                self.connection = None;
+            if let Some(items) = self.queue.take(self.generation, &[Wait::none()]) {
+                return Some(items);
             }
+            self.roll_back();
         }
-        self.queue.take(self.generation, [linger, (env::now() + IDLE_TIME, 1)])
+        let first_job = Wait { jobs: 1, until: env::now() + IDLE_TIME };
+        self.queue.take(self.generation, &[linger, first_job])
     }
 
-    /// Runs the first of `items`, and removes the others. Returns `None` if the thread is abandoned.
+    /// Ends the transaction, if there is one. If that fails, the connection is closed.
+    fn roll_back(&mut self) {
+        self.connection.take_if(|connection| connection.roll_back().is_err());
+    }
+
+    /// Runs the first of `items`, and removes the others. Returns `None` if the thread is
+    /// abandoned.
     fn run_batch(&mut self, items: &mut Vec<Item>) -> Option<Ending> {
-        let mut known = match self.look_up(items) {
+        let known = match self.look_up(items) {
             Ok(known) => known,
             Err(error) => return Some(Ending::Fails(error)),
         };
-        let mut new: Vec<_> = items
-            .iter()
-            .zip(&known)
-            .filter(|(_, it)| it.is_none())
-            .map(|(it, _)| it.clone())
-            .collect();
-        let time = if new.len() > 1 { OUTBOX_TIMES.0 } else { OUTBOX_TIMES.1 };
-        for item in &mut new {
-            if item.write().receipt.outbox.is_some() {
-                item.deadline = env::now() + time;
-            } else if item.verdict.is_some() {
-                item.deadline = item.deadline.max(env::now() + VERDICT_TIME);
-            }
-        }
+        let new = writes_to_run(items, &known);
         simulation::delay(Stage::Execute);
         let ran = if new.is_empty() { Ok(Vec::new()) } else { self.run_sql(&new)? };
-        if let Ok([Err(error)]) = ran.as_deref()
-            && self.connection.as_ref().is_some_and(|it| !it.in_transaction())
+        let results = match ran {
+            Ok(results) => results,
+            Err(error) => return Some(ending_of(error)),
+        };
+        if let [Err(error)] = &results[..]
+            && self.connection.as_ref().is_some_and(|connection| !connection.in_transaction())
         {
             return Some(Ending::TimesOut(new, error.clone()));
         }
         // The writes without a result have not run, and must not share the fate of the commit.
-        if let Some(next) = ran.as_ref().ok().and_then(|results| new.get(results.len())) {
+        if let Some(next) = new.get(results.len()) {
             items.retain(|item| item.place < next.place);
         }
-        let committed = ran.map_err(ending_of).and_then(|results| self.commit(&new, results));
-        Some(committed.map_or_else(
-            |ending| ending,
-            |results| {
-                let mut results = results.into_iter().map(|result| (result, false));
-                let next =
-                    |known: Option<_>| known.map(|known| (known, true)).or_else(|| results.next());
-                Ending::Done(known.drain(..).map_while(next).collect())
-            },
-        ))
+        Some(match self.commit(&new, results) {
+            Ok(results) => Ending::Done(merge_results(known, results)),
+            Err(ending) => ending,
+        })
     }
 
-    /// The answers of the writes that must not take effect. Ends the batch before a write whose answer
-    /// depends on an earlier one.
+    /// The answers of the writes that must not take effect. Ends the batch before a write whose
+    /// answer depends on an earlier one.
     fn look_up(&self, items: &mut Vec<Item>) -> Result<Vec<Option<CommandResult>>> {
         let consensus = &self.replica.consensus;
         self.cancel.reason().map_or_else(|| consensus.leadership.check_leader(), Err)?;
@@ -170,17 +168,17 @@ impl<'a> Worker<'a> {
         Ok(known)
     }
 
-    /// Leaves the transaction open. Returns `None` if the thread has been abandoned meanwhile.
-    fn run_sql(&mut self, items: &[Item]) -> Option<Result<Vec<CommandResult>>> {
-        let timeout = self.databases.timeout;
+    fn connect(&self) -> Result<Connection> {
         let mount = self.databases.reads.pool.mount();
+        let timeout = self.databases.timeout;
         let options =
             Options { timeout, consistency: Consistency::None, ..mount.default_options() };
-        let connection = match self
-            .connection
-            .take()
-            .map_or_else(|| Connection::open(mount, &self.queue.name, options), Ok)
-        {
+        Connection::open(mount, &self.queue.name, options)
+    }
+
+    /// Leaves the transaction open. Returns `None` if the thread has been abandoned meanwhile.
+    fn run_sql(&mut self, items: &[Item]) -> Option<Result<Vec<CommandResult>>> {
+        let connection = match self.connection.take().map_or_else(|| self.connect(), Ok) {
             Ok(connection) => self.connection.insert(connection),
             Err(error) => return Some(Err(error)),
         };
@@ -222,50 +220,84 @@ impl<'a> Worker<'a> {
     ) -> Result<Vec<CommandResult>, Ending> {
         if items.is_empty() {
             // Lookups have answered the writes for which the lock was taken, if it was.
-            self.connection.take_if(|connection| connection.roll_back().is_err());
+            self.roll_back();
         }
         let Some(connection) = self.connection.as_mut().filter(|_| !results.is_empty()) else {
             return Ok(results);
         };
-        let mut receipts =
-            Receipts { skips_read_leases: true, ..Receipts::default() }.encode_to_vec();
-        for (item, result) in items.iter().zip(&mut results) {
-            let mut receipt = item.write().receipt.clone();
-            match (&item.verdict, &result) {
-                (Some(verdict), _) => *result = Err(verdict.clone()),
-                // An outbox must not lose a write to a full disk, or to the slowness of another.
-                (None, Err(error))
-                    if receipt.outbox.is_some()
-                        && (error.code() == ErrorCode::SQLITE_FULL
-                            || error.kind() == ErrorKind::Timeout && items.len() > 1) =>
-                {
-                    return Err(Ending::Blames(error.clone()));
-                }
-                _ => {}
-            }
-            let (small, large) = MAX_OUTCOME_BYTES;
-            let limit = if item.write().steps.is_empty() { small } else { large };
-            receipt.set_result(result, limit.min(large.saturating_sub(receipts.len())));
-            receipt.append_to(&mut receipts);
-        }
+        let receipts = encode_receipts(items, &mut results)?;
         let index = match connection.commit(receipts.into()) {
             Err(_) if InjectedBug::AnswerBeforeCommit.is_active() => {
                 self.replica.consensus.store().applied()
             }
             committed => committed.map_err(ending_of)?,
         };
-        let at_index = |mut results: Vec<ExecuteResult>| {
-            results.resize_with(results.len().max(1), ExecuteResult::default);
-            for result in &mut results {
-                result.index = index;
-            }
-            results
-        };
-        Ok(results
-            .into_iter()
-            .map(|it| it.map(at_index).map_err(|error| error.with_index(index)))
-            .collect())
+        Ok(results.into_iter().map(|result| at_index(result, index)).collect())
     }
+}
+
+/// Those of `items` without a `known` answer, each with the deadline for its run.
+fn writes_to_run(items: &[Item], known: &[Option<CommandResult>]) -> Vec<Item> {
+    let unanswered = items.iter().zip(known).filter(|(_, answer)| answer.is_none());
+    let mut new: Vec<_> = unanswered.map(|(item, _)| item.clone()).collect();
+    let outbox_time = if new.len() > 1 { OUTBOX_SHARED_TIME } else { OUTBOX_ALONE_TIME };
+    for item in &mut new {
+        if item.write().receipt.outbox.is_some() {
+            item.deadline = env::now() + outbox_time;
+        } else if item.verdict.is_some() {
+            item.deadline = item.deadline.max(env::now() + VERDICT_TIME);
+        }
+    }
+    new
+}
+
+/// Fills the gaps among the `known` answers with the `committed` results, as far as those go.
+fn merge_results(
+    known: Vec<Option<CommandResult>>,
+    committed: Vec<CommandResult>,
+) -> Vec<Finished> {
+    let mut committed = committed.into_iter();
+    let next = |answer| match answer {
+        Some(result) => Some(Finished { result, is_lookup: true }),
+        None => Some(Finished { result: committed.next()?, is_lookup: false }),
+    };
+    known.into_iter().map_while(next).collect()
+}
+
+/// The receipts that store the `results` of `items`. A verdict replaces the result of its write.
+fn encode_receipts(items: &[Item], results: &mut [CommandResult]) -> Result<Vec<u8>, Ending> {
+    let mut receipts = Receipts { skips_read_leases: true, ..Receipts::default() }.encode_to_vec();
+    for (item, result) in items.iter().zip(results) {
+        let mut receipt = item.write().receipt.clone();
+        if let Some(verdict) = &item.verdict {
+            *result = Err(verdict.clone());
+        } else if let Err(error) = result
+            && receipt.outbox.is_some()
+        {
+            // An outbox must not lose a write to a full disk, or to the slowness of another.
+            let may_be_delayed = error.kind() == ErrorKind::Timeout && items.len() > 1;
+            if error.code() == ErrorCode::SQLITE_FULL || may_be_delayed {
+                return Err(Ending::Blames(error.clone()));
+            }
+        }
+        let is_transaction = !item.write().steps.is_empty();
+        let limit = if is_transaction { MAX_OUTCOME_BYTES } else { MAX_WRITE_OUTCOME_BYTES };
+        receipt.set_result(result, limit.min(MAX_OUTCOME_BYTES.saturating_sub(receipts.len())));
+        receipt.append_to(&mut receipts);
+    }
+    Ok(receipts)
+}
+
+/// Gives `result` its log index, for which a success needs at least one element.
+fn at_index(result: CommandResult, index: u64) -> CommandResult {
+    let mut results = result.map_err(|error| error.with_index(index))?;
+    if results.is_empty() {
+        results.push(ExecuteResult::default());
+    }
+    for result in &mut results {
+        result.index = index;
+    }
+    Ok(results)
 }
 
 /// What follows from an error of the whole transaction.
