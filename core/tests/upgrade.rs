@@ -1,12 +1,14 @@
-//! A rolling upgrade: three processes of one cluster, each replaced by one of another build and back again, while
-//! all of them write.
+//! A rolling upgrade: three processes of one cluster, each replaced by one of another build and
+//! back again, while all of them write.
 //!
-//! `make long-test-upgrade` builds this very file in another revision too, and names the executable in
-//! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable this only tests a rolling
-//! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with a feature version is tested in `cluster/versions.rs`.
+//! `make long-test-upgrade` builds this very file in another revision too, and names the executable
+//! in `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable
+//! this only tests a rolling restart. The other revision must speak the same protocol version,
+//! which 0.3 does not. `storage/fixtures.rs` tests the files of earlier builds. What changes with a
+//! feature version is tested in `cluster/versions.rs`.
 //!
-//! `make long-test-sqlite-upgrade` names this executable linked with an older SQLite instead. Both builds then write
-//! pages for each other, with no step besides the restart.
+//! `make long-test-sqlite-upgrade` names this executable linked with an older SQLite instead. Both
+//! builds then write pages for each other, with no step besides the restart.
 
 #![cfg(unix)]
 

@@ -559,8 +559,7 @@ export interface SnapshotProgress {
   /** The number of bytes of the database that the receiver has. */
   presentBytes: number;
   /**
-   * The number of bytes sent over the network. Pages are compressed, and those that the
-   * receiver already has are skipped.
+   * The number of bytes sent over the network. Pages that the receiver already has are skipped.
    */
   receivedBytes: number;
 }

@@ -975,8 +975,8 @@ class SnapshotProgress(Record):
     present_bytes: int
     """The number of bytes of the database that the receiver has."""
     received_bytes: int
-    """The number of bytes sent over the network. Pages are compressed, and those that the
-    receiver already has are skipped."""
+    """The number of bytes sent over the network. Pages that the receiver already has are
+    skipped."""
 
 
 def make_snapshot_progress(fields: dict[str, Any]) -> SnapshotProgress:

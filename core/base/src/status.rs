@@ -188,8 +188,7 @@ pub struct SnapshotProgress {
     pub total_bytes: u64,
     /// The number of bytes of the database that the receiver has.
     pub present_bytes: u64,
-    /// The number of bytes sent over the network. Pages are compressed, and those that the receiver
-    /// already has are skipped.
+    /// The number of bytes sent over the network. Pages that the receiver already has are skipped.
     pub received_bytes: u64,
 }
 

@@ -27,7 +27,7 @@ use crate::routing::leader::Router;
 use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::writes::Writes;
-use quorumlite_consensus::Consensus;
+use quorumlite_consensus::{Consensus, Requester};
 
 /// Hands requests to the node, once it has started.
 #[derive(Default)]
@@ -67,6 +67,10 @@ impl Handler for Dispatcher {
             }
             return Box::pin(answer);
         }
+        if method == Method::InstallSnapshot as u32 || method == Method::FetchSystemDatabase as u32
+        {
+            return Box::pin(answer_snapshot(services, admitted, peer.clone(), method, body));
+        }
         Box::pin(answer(services, admitted, same_cluster, method, body))
     }
 
@@ -105,7 +109,7 @@ impl Handler for Dispatcher {
     }
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
-        method == Method::RequestPages as u32 || method == Method::Follow as u32
+        method == Method::Follow as u32
     }
 }
 
@@ -120,10 +124,7 @@ async fn answer(
 ) -> Result<Bytes> {
     let (services, method) = accept(services, admitted, method)?;
     if !same_cluster && method != Method::JoinVia {
-        return Err(Error::new(
-            ErrorCode::ForbiddenCluster,
-            "a node that belongs to no cluster may only ask to join",
-        ));
+        return Err(not_joined());
     }
     match method {
         Method::Append => services.consensus.service.append(body).await,
@@ -144,6 +145,26 @@ async fn answer(
         }
         _ => Box::pin(services.handle_other(method, body)).await,
     }
+}
+
+/// Answers the requests of a snapshot transfer between members, which depend on their sender.
+async fn answer_snapshot(
+    services: Option<Arc<Services>>,
+    admitted: Result<()>,
+    peer: Peer,
+    method: u32,
+    body: Bytes,
+) -> Result<Bytes> {
+    let (services, method) = accept(services, admitted, method)?;
+    if peer.cluster_id.is_none() {
+        return Err(not_joined());
+    }
+    if method == Method::InstallSnapshot {
+        return services.consensus.install_from_leader(&peer, body).await;
+    }
+    let request = codec::decode(body, "a request for pages")?;
+    let pages = services.consensus.images.serve(request, Requester::Member(&peer.node_id)).await?;
+    Ok(codec::encode(&pages))
 }
 
 /// The checks that precede every request.
@@ -173,7 +194,10 @@ async fn answer_replica(
 ) -> Result<Bytes> {
     let (services, method) = accept(services, admitted, method)?;
     let answer = match method {
-        Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => {
+        Method::Follow
+        | Method::FetchView
+        | Method::FetchSystemDatabase
+        | Method::FetchDatabase => {
             let request = body.clone();
             let answer = match method {
                 Method::FetchDatabase => {
@@ -307,7 +331,6 @@ impl Services {
                 Ok(codec::encode(&self.peers.paths.answer_report(report)?))
             }
             Method::ProbePath => Ok(answer_probe(&codec::decode(body, "a probe")?)),
-            Method::RequestPages => self.consensus.donate_pages(body).await,
             Method::ResetClock => {
                 let request: proto::BarrierRequest = codec::decode(body, "a clock reset")?;
                 member_response(within(request.timeout_ms, self.consensus.reset_clock()).await?)
@@ -315,6 +338,11 @@ impl Services {
             raft => self.consensus.service.handle(raft, body).await,
         }
     }
+}
+
+fn not_joined() -> Error {
+    let message = "a node that belongs to no cluster may only ask to join";
+    Error::new(ErrorCode::ForbiddenCluster, message)
 }
 
 fn starting() -> Error {

@@ -180,101 +180,6 @@ pub struct TransferRequest {
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
 }
-/// The first message of a snapshot transfer.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SnapshotBegin {
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<Vote>,
-    #[prost(message, optional, tag = "2")]
-    pub last_log_id: ::core::option::Option<LogId>,
-    #[prost(message, optional, tag = "3")]
-    pub membership_log_id: ::core::option::Option<LogId>,
-    #[prost(message, optional, tag = "4")]
-    pub membership: ::core::option::Option<Membership>,
-    /// Bytes of the whole image.
-    #[prost(uint64, tag = "5")]
-    pub length: u64,
-    /// Chosen by the sender; names the transfer in what follows.
-    #[prost(fixed64, tag = "6")]
-    pub transfer: u64,
-    /// Bytes of a page.
-    #[prost(uint32, tag = "7")]
-    pub page_size: u32,
-    /// The feature version of the content; 0 if it is of none.
-    #[prost(uint32, tag = "8")]
-    pub feature_version: u32,
-    /// As in `VoteRequest`.
-    #[prost(bytes = "vec", tag = "9")]
-    pub directory: ::prost::alloc::vec::Vec<u8>,
-    /// The transfer answers a `PagesRequest`, and is installed outside Raft.
-    #[prost(bool, tag = "10")]
-    pub requested: bool,
-}
-/// Asks a member to send a snapshot. The response is empty, and follows the transfer.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PagesRequest {
-    /// The receiver.
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    /// The ID that the transfer must have.
-    #[prost(fixed64, tag = "2")]
-    pub transfer: u64,
-    /// The image must include this log index.
-    #[prost(uint64, tag = "3")]
-    pub min_index: u64,
-}
-/// The answer to `SnapshotBegin`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotBeginResponse {
-    /// The receiver has something to compare with: it wants `SnapshotPages` first.
-    #[prost(bool, tag = "1")]
-    pub compare: bool,
-}
-/// Hashes of consecutive pages. The receiver replies with those that it lacks.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotPages {
-    #[prost(fixed64, tag = "1")]
-    pub transfer: u64,
-    #[prost(uint64, tag = "2")]
-    pub offset: u64,
-    /// The first 16 bytes of each page's SHA-256.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub hashes: ::prost::bytes::Bytes,
-}
-/// The answer to `SnapshotPages`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotPagesResponse {
-    /// A bit for each page that is lacking, the lowest bit of a byte first.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub pages: ::prost::bytes::Bytes,
-}
-/// Ranges of the image, compressed with LZ4.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotChunk {
-    #[prost(fixed64, tag = "1")]
-    pub transfer: u64,
-    /// The offset and length of each range in `data`.
-    #[prost(uint64, repeated, tag = "2")]
-    pub runs: ::prost::alloc::vec::Vec<u64>,
-    /// LZ4 block with its uncompressed size in front.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub data: ::prost::bytes::Bytes,
-    /// CRC32C of the uncompressed bytes.
-    #[prost(fixed32, tag = "4")]
-    pub crc: u32,
-}
-/// The image is complete: verify and install it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotEnd {
-    #[prost(fixed64, tag = "1")]
-    pub transfer: u64,
-}
-/// The receiver's vote after a snapshot was installed or refused.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotResponse {
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<Vote>,
-}
 /// Requests the applied entries after the replica's position.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowRequest {
@@ -311,30 +216,12 @@ pub struct FollowResponse {
     #[prost(uint64, tag = "8")]
     pub held_us: u64,
 }
-/// Requests a page image that includes a log index. A device with a token gets a `system.View` instead.
+/// Requests the `system.View` of a device with a token, which gets no system database.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PinImageRequest {
+pub struct ViewRequest {
+    /// The log index that the view must include.
     #[prost(uint64, tag = "1")]
     pub min_index: u64,
-}
-/// An image that the member keeps for as long as it is used, within limits.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PinImageResponse {
-    #[prost(fixed64, tag = "1")]
-    pub image: u64,
-    #[prost(message, optional, tag = "2")]
-    pub description: ::core::option::Option<SnapshotBegin>,
-}
-/// Requests a `SnapshotChunk` with these pages, or `SnapshotPages` from `hashes_from` on.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchPagesRequest {
-    #[prost(fixed64, tag = "1")]
-    pub image: u64,
-    /// Page numbers, counted from 0.
-    #[prost(uint32, repeated, tag = "2")]
-    pub pages: ::prost::alloc::vec::Vec<u32>,
-    #[prost(uint32, optional, tag = "3")]
-    pub hashes_from: ::core::option::Option<u32>,
 }
 /// An RPC method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -343,10 +230,7 @@ pub enum Method {
     Append = 1,
     Vote = 2,
     Transfer = 3,
-    SnapshotBegin = 4,
-    SnapshotChunk = 5,
-    SnapshotEnd = 6,
-    SnapshotPages = 7,
+    InstallSnapshot = 8,
     Execute = 16,
     ReadIndex = 18,
     Command = 21,
@@ -364,15 +248,14 @@ pub enum Method {
     Promote = 42,
     Demote = 43,
     KeepVoters = 44,
-    RequestPages = 47,
     Follow = 48,
-    PinImage = 49,
-    FetchPages = 50,
+    FetchView = 49,
     FetchDatabase = 51,
     ReportPath = 52,
     ProbePath = 53,
     CompareFiles = 54,
     ExchangeDisputes = 55,
+    FetchSystemDatabase = 56,
 }
 impl Method {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -384,10 +267,7 @@ impl Method {
             Self::Append => "METHOD_APPEND",
             Self::Vote => "METHOD_VOTE",
             Self::Transfer => "METHOD_TRANSFER",
-            Self::SnapshotBegin => "METHOD_SNAPSHOT_BEGIN",
-            Self::SnapshotChunk => "METHOD_SNAPSHOT_CHUNK",
-            Self::SnapshotEnd => "METHOD_SNAPSHOT_END",
-            Self::SnapshotPages => "METHOD_SNAPSHOT_PAGES",
+            Self::InstallSnapshot => "METHOD_INSTALL_SNAPSHOT",
             Self::Execute => "METHOD_EXECUTE",
             Self::ReadIndex => "METHOD_READ_INDEX",
             Self::Command => "METHOD_COMMAND",
@@ -405,15 +285,14 @@ impl Method {
             Self::Promote => "METHOD_PROMOTE",
             Self::Demote => "METHOD_DEMOTE",
             Self::KeepVoters => "METHOD_KEEP_VOTERS",
-            Self::RequestPages => "METHOD_REQUEST_PAGES",
             Self::Follow => "METHOD_FOLLOW",
-            Self::PinImage => "METHOD_PIN_IMAGE",
-            Self::FetchPages => "METHOD_FETCH_PAGES",
+            Self::FetchView => "METHOD_FETCH_VIEW",
             Self::FetchDatabase => "METHOD_FETCH_DATABASE",
             Self::ReportPath => "METHOD_REPORT_PATH",
             Self::ProbePath => "METHOD_PROBE_PATH",
             Self::CompareFiles => "METHOD_COMPARE_FILES",
             Self::ExchangeDisputes => "METHOD_EXCHANGE_DISPUTES",
+            Self::FetchSystemDatabase => "METHOD_FETCH_SYSTEM_DATABASE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -422,10 +301,7 @@ impl Method {
             "METHOD_APPEND" => Some(Self::Append),
             "METHOD_VOTE" => Some(Self::Vote),
             "METHOD_TRANSFER" => Some(Self::Transfer),
-            "METHOD_SNAPSHOT_BEGIN" => Some(Self::SnapshotBegin),
-            "METHOD_SNAPSHOT_CHUNK" => Some(Self::SnapshotChunk),
-            "METHOD_SNAPSHOT_END" => Some(Self::SnapshotEnd),
-            "METHOD_SNAPSHOT_PAGES" => Some(Self::SnapshotPages),
+            "METHOD_INSTALL_SNAPSHOT" => Some(Self::InstallSnapshot),
             "METHOD_EXECUTE" => Some(Self::Execute),
             "METHOD_READ_INDEX" => Some(Self::ReadIndex),
             "METHOD_COMMAND" => Some(Self::Command),
@@ -443,16 +319,33 @@ impl Method {
             "METHOD_PROMOTE" => Some(Self::Promote),
             "METHOD_DEMOTE" => Some(Self::Demote),
             "METHOD_KEEP_VOTERS" => Some(Self::KeepVoters),
-            "METHOD_REQUEST_PAGES" => Some(Self::RequestPages),
             "METHOD_FOLLOW" => Some(Self::Follow),
-            "METHOD_PIN_IMAGE" => Some(Self::PinImage),
-            "METHOD_FETCH_PAGES" => Some(Self::FetchPages),
+            "METHOD_FETCH_VIEW" => Some(Self::FetchView),
             "METHOD_FETCH_DATABASE" => Some(Self::FetchDatabase),
             "METHOD_REPORT_PATH" => Some(Self::ReportPath),
             "METHOD_PROBE_PATH" => Some(Self::ProbePath),
             "METHOD_COMPARE_FILES" => Some(Self::CompareFiles),
             "METHOD_EXCHANGE_DISPUTES" => Some(Self::ExchangeDisputes),
+            "METHOD_FETCH_SYSTEM_DATABASE" => Some(Self::FetchSystemDatabase),
             _ => None,
         }
     }
+}
+/// Tells a member to fetch a snapshot from the sender. The response follows the installation.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InstallSnapshotRequest {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+    /// The snapshot must include this log index. The leader keeps the entries after it.
+    #[prost(uint64, tag = "2")]
+    pub min_index: u64,
+    /// As in `VoteRequest`.
+    #[prost(bytes = "vec", tag = "3")]
+    pub directory: ::prost::alloc::vec::Vec<u8>,
+}
+/// The receiver's vote after a snapshot was installed or refused.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotResponse {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
 }

@@ -1,20 +1,17 @@
-//! Fuzz tests: decoding never panics, and a damaged snapshot is never accepted.
+//! Fuzz tests: decoding never panics.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::ErrorKind;
 use quorumlite_base::testing::fuzz;
 use quorumlite_base::testing::fuzz::Random;
+use quorumlite_system::Action;
 use quorumlite_system::proto::{Command, Commits, Receipt, RequestId};
-use quorumlite_system::{Action, Database, Entry, EntryKind, Position};
 
 use crate::codec;
-
 use crate::member::MemberInfo;
 use crate::proto;
-use crate::snapshot::receive::SnapshotReceiver;
 use crate::types::{Membership, NodeId, Payload, SharedInfo};
 
 fn membership(random: &mut Random) -> Membership {
@@ -74,93 +71,5 @@ fn no_message_makes_the_decoder_panic() {
         let _ = codec::vote_from_proto(codec::decode(message.clone(), "a vote").ok());
         let _ = codec::decode::<proto::AppendRequest>(message.clone(), "an append");
         let _ = codec::decode::<proto::VoteRequest>(message, "a vote");
-    });
-}
-
-/// A replica's image, and what is announced of it.
-fn image() -> (Vec<u8>, proto::SnapshotBegin) {
-    let dir = tempfile::tempdir().unwrap();
-    let (database, mut writer) = Database::open(dir.path()).unwrap();
-    let membership = Membership::new(
-        vec![[NodeId::from("n1")].into()],
-        BTreeMap::from([(NodeId::from("n1"), SharedInfo::default())]),
-    )
-    .unwrap();
-    let membership = codec::membership_to_proto(&membership);
-    let kind = EntryKind::Membership(codec::encode(&membership));
-    let position = Position { term: 1, index: 7 };
-    writer.apply(Entry { position, kind }).unwrap();
-    let image = database.image().unwrap();
-    let bytes = image.read(0, image.len() as usize).unwrap();
-    let image_page_size = image.page_size();
-    drop(image);
-    database.close();
-    let id = proto::LogId { term: 1, index: 7 };
-    let begin = proto::SnapshotBegin {
-        vote: Some(proto::Vote { term: 1, node_id: "n1".to_owned(), committed: true }),
-        last_log_id: Some(id),
-        membership_log_id: Some(id),
-        membership: Some(membership),
-        length: bytes.len() as u64,
-        transfer: 1,
-        page_size: image_page_size,
-        feature_version: 0,
-        directory: Vec::new(),
-        requested: false,
-    };
-    (bytes, begin)
-}
-
-#[test]
-fn a_damaged_snapshot_is_refused() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (bytes, begin) = image();
-    let dir = tempfile::tempdir().unwrap();
-    let incoming = SnapshotReceiver::new(dir.path().join("incoming")).unwrap();
-    fuzz::run("snapshot decoder", |random| {
-        let mut image = bytes.clone();
-        // Either the image is damaged before it is sent, or one of the messages on its way.
-        let damaged_image = random.below(2) == 0;
-        if damaged_image {
-            random.mutate(&mut image);
-        }
-        let mut messages = vec![begin.encode_to_vec()];
-        for (i, part) in image.chunks(8192).enumerate() {
-            let chunk = proto::SnapshotChunk {
-                transfer: 1,
-                runs: vec![i as u64 * 8192, part.len() as u64],
-                crc: crc32c::crc32c(part),
-                data: lz4_flex::block::compress_prepend_size(part).into(),
-            };
-            messages.push(chunk.encode_to_vec());
-        }
-        messages.push(proto::SnapshotEnd { transfer: 1 }.encode_to_vec());
-        if !damaged_image {
-            let at = random.below(messages.len());
-            random.mutate(&mut messages[at]);
-        }
-        let (first, rest) = messages.split_first().unwrap();
-        let (last, chunks) = rest.split_last().unwrap();
-        runtime.block_on(async {
-            // Unlike a real sender, continue after a rejection.
-            if let Ok(begin) = codec::decode(first.clone().into(), "a snapshot") {
-                let _ = incoming.begin(begin).await;
-            }
-            for chunk in chunks {
-                let _ = incoming.pages(chunk.clone().into()).await;
-                let _ = incoming.chunk(chunk.clone().into()).await;
-            }
-            match incoming.end(last.clone().into()).await {
-                // The damage may affect only unused bytes.
-                Ok(arrived) => assert!(arrived.snapshot.meta.last_log_id.is_some()),
-                Err(e) => assert!(
-                    matches!(
-                        e.kind(),
-                        ErrorKind::Corruption | ErrorKind::Unavailable | ErrorKind::Config
-                    ),
-                    "{e:?}"
-                ),
-            }
-        });
     });
 }

@@ -36,9 +36,10 @@ use crate::network::service::RaftService;
 use crate::read::freshness::Freshness;
 use crate::read::index::ReadIndex;
 use crate::read_leases::ReadLeases;
-use crate::snapshot::databases::MemberSource;
+use crate::snapshot::images::Images;
 use crate::snapshot::progress::Transfers;
-use crate::snapshot::receive::SnapshotReceiver;
+use crate::snapshot::receiver::SnapshotReceiver;
+use crate::snapshot::retention::LogRetention;
 use crate::space::SpaceCheck;
 use crate::start::{start_failed, start_raft};
 use crate::storage::export::LogExport;
@@ -78,7 +79,10 @@ pub struct Consensus {
     pub export: LogExport,
     pub(crate) is_probing: Arc<AtomicBool>,
     compaction: Compaction,
-    transfers: Transfers,
+    /// Serves the system database to other nodes.
+    pub images: Images,
+    pub(crate) receiver: SnapshotReceiver,
+    pub(crate) transfers: Arc<Transfers>,
     apply_thread: Mutex<Option<ApplyThread>>,
     /// Whether the directory had no log when the node was opened.
     fresh: bool,
@@ -120,7 +124,8 @@ impl Consensus {
             Ok((log, database, writer))
         })
         .await?;
-        let incoming = SnapshotReceiver::new(dir.join("incoming"))?;
+        let transfers = Arc::new(Transfers::new(node_id, events));
+        let receiver = SnapshotReceiver::open(dir, feature_versions, transfers.clone())?;
         let (machine, apply_thread) = tracing::info_span!("apply", node = node_id)
             .in_scope(|| StateMachine::start(dir, database.clone(), writer, &log))?;
         let failure = Failure::new(
@@ -130,14 +135,13 @@ impl Consensus {
             machine.pages.store.clone(),
         );
         let apply = machine.handle();
-        let retention = machine.retention();
+        let retention = LogRetention::default();
         let pages = machine.pages.clone();
 
         let node_id = NodeId::from(node_id);
         let freshness = Arc::<Freshness>::default();
         let read_leases = Arc::<ReadLeases>::default();
         let history = Arc::new(History::new(log.clone(), database.clone(), dir));
-        let transfers = Transfers::new(events);
         let network = Network {
             client: client.clone(),
             addresses: addresses.clone(),
@@ -167,8 +171,8 @@ impl Consensus {
                 return Err(e);
             }
         };
-        // The previous process may have known of read leases. It does not matter if this node is the
-        // only member, because the last removal has recalled them.
+        // The previous process may have known of read leases. It does not matter if this node is
+        // the only member, because the last removal has recalled them.
         if raft.metrics().borrow_watched().membership_config.nodes().count() > 1 {
             read_leases.extend_horizon(READ_LEASE_WAIT.saturating_sub(env::since(started)));
         }
@@ -194,13 +198,7 @@ impl Consensus {
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
         let raft =
             RaftHandle { inner: raft, node_id, directory_id, failure: failure.clone(), timing };
-        let service = Arc::new(RaftService::new(
-            raft.clone(),
-            incoming,
-            network,
-            pages.store.clone(),
-            feature_versions,
-        ));
+        let service = Arc::new(RaftService::new(raft.clone(), network, feature_versions));
         let resigned = tokio::sync::watch::Sender::new(None);
         if !options.is_dial_out {
             env::spawn(leadership::follow_membership(
@@ -249,6 +247,7 @@ impl Consensus {
                 database: database.clone(),
                 keep_from: compaction.keep_from.clone(),
             },
+            images: Images::new(database.clone(), transfers.clone()),
             raft,
             tasks,
             log,
@@ -261,6 +260,7 @@ impl Consensus {
             service,
             is_probing: Arc::default(),
             compaction,
+            receiver,
             transfers,
             apply_thread: Mutex::new(Some(apply_thread)),
             fresh,
@@ -306,9 +306,9 @@ impl Consensus {
         &self.pages.store
     }
 
-    /// The other members, as sources of those databases.
-    pub fn other_sources(&self) -> Vec<MemberSource> {
-        self.service.sources(self.membership.others(), self.leadership.leader().as_deref())
+    /// The fault of this machine that keeps it from receiving a snapshot, if any.
+    pub fn snapshot_error(&self) -> Option<Error> {
+        self.receiver.last_error()
     }
 
     /// The snapshot transfers.

@@ -1,8 +1,9 @@
 //! How a device with a token follows only its own databases.
 //!
-//! It gets neither the log nor the system database. It starts from a [`View`], from which it makes a system
-//! database of its own, and then gets the commits of its databases. Those keep their log indexes, so they
-//! have gaps, and cannot pass through Raft. The device syncs its files instead of a log.
+//! It gets neither the log nor the system database. It starts from a [`View`], from which it makes
+//! a system database of its own, and then gets the commits of its databases. Those keep their log
+//! indexes, so they have gaps, and cannot pass through Raft. The device syncs its files instead of
+//! a log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,19 +11,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::Result;
-use quorumlite_base::host::files;
 use quorumlite_base::token::Device;
 use quorumlite_pages::proto::Change;
 use quorumlite_system::proto::{Commits, Receipts, View};
 use quorumlite_system::{Entry, EntryKind, Position};
 use tokio::sync::oneshot;
 
-use crate::apply::queue::{ReadyImage, Work};
+use crate::apply::queue::Work;
 use crate::follow::{BATCH_BYTES, SMALL_BACKLOG, other_history};
 use crate::proto;
-use crate::snapshot::data::{Snapshot, SnapshotData};
-use crate::snapshot::databases::Source;
-use crate::snapshot::io::storage_failed;
 use crate::space::check_append;
 use crate::types::EntryData;
 use crate::{Consensus, codec};
@@ -41,7 +38,8 @@ impl Consensus {
         Ok(self.pages.index.last(&token.databases).max(token.changed_index))
     }
 
-    /// The applied entries that `device`, which is at `theirs`, lacks. `None` if it needs a view instead.
+    /// The applied entries that `device`, which is at `theirs`, lacks. `None` if it needs a view
+    /// instead.
     ///
     /// # Errors
     /// `FORBIDDEN_TOKEN`; `CORRUPTION_HISTORY` if it has applied an entry that this node has not.
@@ -50,7 +48,8 @@ impl Consensus {
         device: &Device,
         theirs: Option<proto::LogId>,
     ) -> Result<Option<Vec<u64>>> {
-        // In this order, so that the token has lost any name that was dropped and used again by then.
+        // In this order, so that the token has lost any name that was dropped and used again by
+        // then.
         let mine = self.database.applied().position;
         let token = self.database.token_of(device, self.log_time_us())?;
         let Some((mine, theirs)) = mine.zip(theirs) else { return Ok(None) };
@@ -71,8 +70,8 @@ impl Consensus {
         Ok(is_worth.then_some(indexes))
     }
 
-    /// Reads the first of the entries `indexes`, without what concerns other writers. Returns none if the
-    /// log no longer has them.
+    /// Reads the first of the entries `indexes`, without what concerns other writers. Returns none
+    /// if the log no longer has them.
     pub async fn read_for(&self, device: u64, indexes: Vec<u64>) -> Vec<proto::Entry> {
         let export = self.export.clone();
         let read = move |index| {
@@ -144,31 +143,6 @@ fn decode_commits(body: Bytes) -> Result<Commits> {
 
 /// The device's side.
 impl Consensus {
-    /// Replaces the system database with `view`, and fetches its files from `member`. `patterns` are those
-    /// of the token.
-    pub async fn install_view(
-        &self,
-        view: View,
-        patterns: &[String],
-        member: impl Source,
-    ) -> Result<()> {
-        let incoming = &self.service.incoming;
-        let meta = codec::snapshot_meta(&view.applied()?)?;
-        let last = codec::log_id_to_proto(&codec::present(meta.last_log_id, "a view")?);
-        self.check_continues(last)?;
-        let folder = incoming.dir().to_owned();
-        let patterns = patterns.to_vec();
-        let file_lock = incoming.begin_view()?;
-        let write = move || {
-            files::create_dir_all(&folder).map_err(|error| storage_failed(&folder, error))?;
-            let path = folder.join("view.image");
-            view.write(&path, &patterns).map(|()| ReadyImage::new(path, Some(file_lock)))
-        };
-        let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(blocking(write).await?) };
-        self.transfers().receive(&self.raft.node_id, 0);
-        self.install_pulled(last, snapshot, member).await
-    }
-
     /// Applies the commits that the member has `sent`, durably.
     pub async fn apply_selected(&self, sent: Vec<proto::Entry>) -> Result<()> {
         check_append(&self.database, sent.iter().map(|entry| entry.body.len()).sum()).await?;

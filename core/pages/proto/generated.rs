@@ -71,6 +71,7 @@ pub struct Changes {
 /// Asks for those pages of a database that differ from the sender's.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchRequest {
+    /// Empty for the system database, which has a method of its own.
     #[prost(string, tag = "1")]
     pub database: ::prost::alloc::string::String,
     /// The log index that the answer must include.
@@ -90,7 +91,8 @@ pub struct FetchRequest {
 pub struct FetchResponse {
     #[prost(fixed64, tag = "1")]
     pub snapshot: u64,
-    /// That of the snapshot. It is missing if the database does not exist.
+    /// That of the snapshot. It is missing if the database does not exist. That of the system database
+    /// has no ID and no version, and its checksum covers only the pages that were compared.
     #[prost(message, optional, tag = "2")]
     pub state: ::core::option::Option<State>,
     /// The numbers of the pages that differ.

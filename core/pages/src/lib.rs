@@ -40,6 +40,7 @@
 
 mod change;
 mod checksum_file;
+mod comparison;
 mod delta;
 mod error;
 mod exclusive_lock;
@@ -62,6 +63,7 @@ mod wal_index;
 mod writer;
 
 pub use change::ChangeEncoder;
+pub use comparison::{PAGES_PER_REQUEST, RESPONSE_BYTES};
 pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use exclusive_lock::ExclusiveLock;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use quorumlite_base::testing::free_address;
 use quorumlite_cluster::proto;
-use quorumlite_cluster::proto::Method;
 use quorumlite_consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_system::FIRST_FEATURE_VERSION as OLD;
 
@@ -88,7 +87,7 @@ async fn a_raise_is_valid_only_in_its_term() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_of_a_retired_feature_version_is_rejected() {
+async fn entries_of_a_retired_feature_version_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(dir.path()).pretended_feature_versions(NEW..=NEW);
     let node = Node::open(config).await.unwrap();
@@ -101,10 +100,6 @@ async fn data_of_a_retired_feature_version_is_rejected() {
     };
     let refused = consensus.service.append(codec::encode(&append)).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "NOT_READY");
-    let begin = proto::SnapshotBegin { feature_version: OLD, ..Default::default() };
-    let refused =
-        consensus.service.handle(Method::SnapshotBegin, codec::encode(&begin)).await.unwrap_err();
-    assert_eq!(refused.code().as_str(), "FORMAT_TOO_OLD");
     node.execute("CREATE TABLE t(v)", ()).await.expect("it goes on");
     node.close().await.unwrap();
 }

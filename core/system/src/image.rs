@@ -35,6 +35,9 @@ pub(crate) struct Pinned {
 }
 
 impl Image {
+    /// In bytes.
+    pub const PAGE_SIZE: u32 = PAGE as u32;
+
     pub(crate) fn open(path: &Path, applied: Applied, health: Health) -> Result<Image> {
         let failed = |e| disk_error("read", path, e);
         let file = open_above(|| File::open(path)).map_err(failed)?;
@@ -65,16 +68,11 @@ impl Image {
         self.0.len
     }
 
-    /// In bytes.
-    pub fn page_size(&self) -> u32 {
-        PAGE as u32
-    }
-
     /// The pages in the `len` bytes from `offset` on, fewer at the end of the image. Blocks.
     ///
     /// # Errors
-    /// `BUSY_LIMIT` if the image has ended; `CORRUPTION_DATABASE` if a page fails its checksum, which
-    /// quarantines the replica; disk errors.
+    /// `BUSY_LIMIT` if the image has ended; `CORRUPTION_DATABASE` if a page fails its checksum,
+    /// which quarantines the replica; disk errors.
     pub fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
         let Pinned { file, path, health, .. } = &*self.0;
         let left = usize::try_from(self.len().saturating_sub(offset)).unwrap_or(usize::MAX);

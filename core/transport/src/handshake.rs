@@ -438,7 +438,8 @@ fn common_version(theirs: u32, their_min: u32, address: &str) -> Result<u32, Err
     if version < MIN_VERSION || version < their_min {
         return Err(protocol(format!(
             "{address} supports protocol versions {their_min} to {theirs}, this node \
-             {MIN_VERSION} to {VERSION}; upgrade one release at a time"
+             {MIN_VERSION} to {VERSION}; these releases cannot run together, so stop all \
+             nodes and start them with the newer one"
         )));
     }
     Ok(version)

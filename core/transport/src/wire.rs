@@ -2,7 +2,7 @@
 //! protobuf. A connection carries one [`Hello`], one [`HelloReply`], then [`Frame`]s both ways.
 //!
 //! Fields are only ever added, with new tags; a change that an older node would misunderstand raises
-//! [`VERSION`], and [`MIN_VERSION`] follows one release later.
+//! [`VERSION`], and [`MIN_VERSION`] follows one release later, unless the upgrade requires a full stop.
 
 use std::mem;
 
@@ -11,9 +11,10 @@ use prost::Message;
 use quorumlite_base::error::{Error, WireError};
 
 /// The newest protocol version that this build speaks.
-pub(super) const VERSION: u32 = 2;
-/// The oldest protocol version that this build speaks. Quorumlite 0.2 spoke version 1.
-pub(super) const MIN_VERSION: u32 = 2;
+pub(super) const VERSION: u32 = 3;
+/// The oldest protocol version that this build speaks. Quorumlite 0.2 spoke version 1, and 0.3 spoke
+/// version 2, in which the sender of a snapshot pushed its pages.
+pub(super) const MIN_VERSION: u32 = 3;
 /// "QLTP": the first field of each hello, so that another protocol is recognised as such.
 pub(super) const MAGIC: u32 = 0x514C_5450;
 /// The longest accepted hello, in bytes.

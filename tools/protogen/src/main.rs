@@ -21,7 +21,7 @@ const FOLDERS: [(&str, &str, &str); 8] = [
     ("core/proto", ".quorumlite.ipc", "::quorumlite"),
 ];
 /// Large fields, decoded as slices of the receive buffer instead of copies.
-const ZERO_COPY: [&str; 11] = [
+const ZERO_COPY: [&str; 8] = [
     "Change.delta",
     "FetchResponse.pages",
     "Frame.body",
@@ -30,9 +30,6 @@ const ZERO_COPY: [&str; 11] = [
     "Commit.receipts",
     "Commits.receipts",
     "CommitRequest.receipts",
-    "SnapshotChunk.data",
-    "SnapshotPages.hashes",
-    "SnapshotPagesResponse.pages",
 ];
 
 fn generate(folder: &str) -> Result<String, Box<dyn Error>> {

@@ -817,8 +817,8 @@ public struct SnapshotProgress: Sendable, Hashable {
     public let totalBytes: UInt64
     /// The number of bytes of the database that the receiver has.
     public let presentBytes: UInt64
-    /// The number of bytes sent over the network. Pages are compressed, and those that the
-    /// receiver already has are skipped.
+    /// The number of bytes sent over the network. Pages that the receiver already has are
+    /// skipped.
     public let receivedBytes: UInt64
 }
 

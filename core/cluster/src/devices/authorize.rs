@@ -43,18 +43,18 @@ pub(super) fn authorize(
         return Err(denied("an unknown request"));
     };
     match method {
-        Method::Follow | Method::PinImage | Method::FetchDatabase | Method::Command
+        Method::Follow | Method::FetchView | Method::FetchDatabase | Method::Command
             if body.len() > MAX_READ_BYTES =>
         {
             Err(malformed("a replica's request"))
         }
         // Their answers have only the token's databases.
-        Method::Follow | Method::PinImage => Ok(body),
+        Method::Follow | Method::FetchView => Ok(body),
         Method::FetchDatabase => {
             let FetchRequest { database, .. } = decode(body.clone(), "a request for pages")?;
             token.check_covers(&database).map(|()| body)
         }
-        Method::FetchPages => Err(denied("copying the system database")),
+        Method::FetchSystemDatabase => Err(denied("copying the system database")),
         Method::ReadIndex => {
             // The other fields would acknowledge the leader in the name of a voter.
             let proto::BarrierRequest { timeout_ms } = decode(body, "a read")?;
@@ -105,17 +105,13 @@ pub(super) fn authorize(
         Method::Append
         | Method::Vote
         | Method::Transfer
-        | Method::SnapshotBegin
-        | Method::SnapshotChunk
-        | Method::SnapshotEnd
-        | Method::SnapshotPages
+        | Method::InstallSnapshot
         | Method::Ping
         | Method::ReadLease
         | Method::ReportPath
         | Method::ProbePath
         | Method::CompareFiles
-        | Method::ExchangeDisputes
-        | Method::RequestPages => Err(denied("acting as a member")),
+        | Method::ExchangeDisputes => Err(denied("acting as a member")),
     }
 }
 

@@ -78,15 +78,12 @@ impl Repairer {
         if self.context.replica.has_only_copy() {
             return Err(self.refuse(name, Some(problem)));
         }
-        let progress = &|_, _| {};
         let fetched = match self.context.replica.uplink.as_ref().map(|uplink| uplink.connection()) {
-            Some(Some(member)) => {
-                fetch_database(&self.context.store, (name, 0), &[&*member], progress).await
-            }
+            Some(Some(member)) => fetch_database(&self.context.store, name, &[&*member]).await,
             Some(None) => Err(self.context.replica.no_leader()),
             None => {
                 let sources = self.context.replica.consensus.other_sources();
-                fetch_database(&self.context.store, (name, 0), &sources, progress).await
+                fetch_database(&self.context.store, name, &sources).await
             }
         };
         let Err(cause) = fetched else { return Ok(()) };

@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -20,8 +19,6 @@ use quorumlite_consensus::{Consensus, MemberEntry};
 /// The pause between attempts also grows after successful ones, which a bad disk would make
 /// frequent.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
-/// A donor that has sent nothing for this long must answer a ping.
-const DONOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Repair {
     consensus: Arc<Consensus>,
@@ -85,7 +82,7 @@ impl Repair {
             }
             env::sleep_until(next).await;
             if !InjectedBug::NeverRepair.is_active() {
-                let error = self.take_pages(attempts as usize).await.err();
+                let error = self.try_repair(attempts as usize).await.err();
                 *self.error.lock() = error.filter(|_| health.check_sound().is_err());
             }
             next = env::now() + BACKOFF.pause(attempts);
@@ -94,14 +91,14 @@ impl Repair {
     }
 
     /// Makes one attempt. Successive values of `attempt` choose different donors.
-    async fn take_pages(&self, attempt: usize) -> Result<(), String> {
+    async fn try_repair(&self, attempt: usize) -> Result<(), String> {
         let donors = self.donors().await;
         let Some((donor, pong)) = donors.get(attempt % donors.len().max(1)) else {
             let advice = "start the other members, or restore a backup";
             return Err(format!("no healthy member that is as recent has answered: {advice}"));
         };
-        let taken = self.consensus.take_pages(donor, pong.applied_index, self.abandoned(donor));
-        taken.await.map_err(|e| format!("fetching pages from {} failed: {e}", donor.node_id))
+        let repaired = self.consensus.repair_from(donor, pong.applied_index).await;
+        repaired.map_err(|error| format!("fetching pages from {} failed: {error}", donor.node_id))
     }
 
     /// The other members that answer, are not quarantined, and have applied as much as this one.
@@ -112,24 +109,5 @@ impl Repair {
             (!pong.damaged && pong.applied_index >= applied).then_some((member, pong))
         });
         join_all(asked).await.into_iter().flatten().collect()
-    }
-
-    /// Returns when the pages are no longer needed, or `donor` has become unreachable.
-    async fn abandoned(&self, donor: &MemberEntry) -> Error {
-        let mut condition = self.consensus.database().health().watch();
-        let progress = || self.consensus.service.snapshot_progress();
-        let reason = loop {
-            let before = progress();
-            if env::timeout(DONOR_TIMEOUT, condition.wait_for(|now| now.damage.is_none()))
-                .await
-                .is_ok()
-            {
-                break "the pages are no longer needed";
-            }
-            if progress() == before && !self.observer.peers.is_reachable(donor).await {
-                break "it does not respond";
-            }
-        };
-        Error::new(ErrorCode::NotReady, reason)
     }
 }

@@ -140,7 +140,7 @@ impl Reporter {
             sqlite_version: quorumlite_sqlite::version(),
             feature_version: build.newest_feature_version,
             cluster_feature_version: build.feature_version,
-            snapshot: self.consensus.service.snapshot_progress(),
+            snapshot: self.consensus.transfers().incoming(),
             voters: self.consensus.membership.voter_policy().map(|policy| policy.voters),
             members,
             feeds: self.feeds(),
@@ -225,7 +225,7 @@ impl Reporter {
         let answers = self.peers.health();
         let problems = self.peers.problems();
         let lags = self.consensus.leadership.lags();
-        let mut snapshots = self.consensus.transfers().in_progress();
+        let mut snapshots = self.consensus.transfers().outgoing();
         let applied_index = self.consensus.database().applied_index();
         let active_node = self.active_node();
         let own_application = application(&self.peers.supervisors.add_to(Default::default()));

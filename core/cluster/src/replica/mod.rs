@@ -409,7 +409,7 @@ impl Replica {
                         "this node has applied index {} and did not reach {index} before the \
                          deadline; {}",
                         self.consensus.database().applied_index(),
-                        self.consensus.service.snapshot_error().map_or_else(
+                        self.consensus.snapshot_error().map_or_else(
                             || "it is behind the leader or cut off from it".to_owned(),
                             |e| format!("it cannot receive the snapshot that it needs: {e}")
                         )

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::FetchRequest;
 use quorumlite_transport::{CallError, Link, Traffic};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -131,7 +132,7 @@ impl Connection {
 }
 
 impl quorumlite_consensus::Source for &Connection {
-    async fn fetch(&self, request: &quorumlite_pages::proto::FetchRequest) -> Result<Bytes> {
-        self.ask(Method::FetchDatabase, request.clone()).await
+    async fn fetch(&self, method: Method, request: &FetchRequest) -> Result<Bytes> {
+        self.ask(method, request.clone()).await
     }
 }

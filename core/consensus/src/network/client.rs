@@ -1,5 +1,6 @@
-//! [`Network`]: Raft's messages to the other nodes, over the transport's lanes: votes and heartbeats
-//! on one connection, entries on another, snapshots on a third, so that none waits for another.
+//! [`Network`]: Raft's messages to the other nodes, over the transport's lanes: votes and
+//! heartbeats on one connection, entries on another, snapshots on a third, so that none waits for
+//! another.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -16,8 +17,8 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use quorumlite_base::backoff::Backoff;
-use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
 use quorumlite_system::Database;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
@@ -25,6 +26,7 @@ use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 use super::addresses::Addresses;
 use super::timestamps::TimestampEcho;
 use crate::codec::{self, directory_to_proto};
+use crate::errors::not_ready;
 use crate::integrity::history::History;
 use crate::member::DirectoryId;
 use crate::proto::{self, Method};
@@ -33,7 +35,6 @@ use crate::read_leases::ReadLeases;
 use crate::snapshot::data::{Snapshot, SnapshotData};
 use crate::snapshot::progress::Transfers;
 use crate::snapshot::retention::LogRetention;
-use crate::snapshot::send;
 use crate::timing::{Timing, transfer_time};
 use crate::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
 
@@ -46,6 +47,9 @@ const WINDOW_BYTES: usize = 32 << 20;
 /// The pauses after a follower rejects an append.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
+/// The timeout of the ping that precedes a snapshot.
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Makes the connections to other nodes.
 #[derive(Clone)]
 pub(crate) struct Network {
@@ -55,7 +59,7 @@ pub(crate) struct Network {
     pub(crate) freshness: Arc<Freshness>,
     pub(crate) read_leases: Arc<ReadLeases>,
     pub history: Arc<History>,
-    pub(crate) transfers: Transfers,
+    pub(crate) transfers: Arc<Transfers>,
     pub(crate) retention: LogRetention,
     pub(crate) timing: Timing,
 }
@@ -105,7 +109,7 @@ pub(crate) struct PeerNetwork {
     freshness: Arc<Freshness>,
     read_leases: Arc<ReadLeases>,
     history: Arc<History>,
-    transfers: Transfers,
+    transfers: Arc<Transfers>,
     retention: LogRetention,
     timing: Timing,
     fallback: String,
@@ -176,6 +180,33 @@ impl PeerNetwork {
             .map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         let last_log_id = response.last_log_id.as_ref().map(codec::log_id_from_proto);
         Ok(VoteResponse::new(vote, last_log_id, response.granted))
+    }
+
+    /// Tells the member to fetch a snapshot that includes `min_index`, and returns its vote after
+    /// the installation. Raft continues with the entry after `min_index`.
+    async fn send_snapshot(&self, vote: &Vote, min_index: u64) -> Result<Vote, CallError> {
+        let address = self.address();
+        let target = self.target.as_str();
+        let call = |method: Method, body, timeout| {
+            self.client.call(&address, Some(target), Lane::Bulk, method as u32, body, timeout)
+        };
+        // The log is kept only for a member that responds.
+        call(Method::Ping, bytes::Bytes::new(), PING_TIMEOUT).await?;
+        let Some(_retained) = self.retention.retain_after(min_index) else {
+            return Err(CallError::NotSent(not_ready("the log after the snapshot was purged")));
+        };
+        let request = proto::InstallSnapshotRequest {
+            vote: Some(codec::vote_to_proto(vote)),
+            min_index,
+            directory: directory_to_proto(self.directory),
+        };
+        let transfer = self.transfers.begin_sending(target, self.database.file_bytes());
+        // The member has a timeout for each of its own requests.
+        let body = call(Method::InstallSnapshot, codec::encode(&request), env::FOREVER).await?;
+        transfer.complete();
+        let response: proto::SnapshotResponse =
+            codec::decode(body, "a snapshot response").map_err(CallError::Remote)?;
+        codec::vote_from_proto(response.vote).map_err(CallError::Remote)
     }
 }
 
@@ -325,7 +356,8 @@ where
                 biased;
                 answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),
                 rpc = self.input.next(), if !full => rpc,
-                // The answer may take minutes, and the log is not purged before this stream has ended.
+                // The answer may take minutes, and the log is not purged before this stream has
+                // ended.
                 () = self.network.retention.abandoned(oldest.first) => {
                     return Some(Err(too_far_behind()));
                 }
@@ -433,22 +465,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let min_index = snapshot.meta.last_log_id.map_or(0, |last| last.index);
         let sending = async {
             while self.is_absent() {
                 self.addresses.absences.wait(self.target.as_str()).await;
             }
-            let address = self.address();
-            let target = self.target.as_str();
-            send::send(
-                &self.client,
-                &self.transfers,
-                &address,
-                target,
-                self.directory,
-                &vote,
-                snapshot,
-            )
-            .await
+            self.send_snapshot(&vote, min_index).await
         };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -13,10 +13,7 @@ use openraft::raft::{
 };
 use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
-use quorumlite_base::status::SnapshotProgress;
-use quorumlite_pages::store::Store;
 use quorumlite_system::{Database, FeatureVersions};
-use quorumlite_transport::Client;
 use tokio::sync::watch;
 
 use super::client::Network;
@@ -24,22 +21,15 @@ use super::timestamps::FollowerClock;
 use crate::codec;
 use crate::handle::RaftHandle;
 use crate::integrity::history::History;
-use crate::member::{DirectoryId, MemberEntry};
-use crate::network::addresses::Addresses;
 use crate::proto::{self, Method};
 use crate::read::freshness::Freshness;
 use crate::read_leases::ReadLeases;
-use crate::snapshot::databases::MemberSource;
-use crate::snapshot::progress::Transfers;
-use crate::snapshot::receive::SnapshotReceiver;
 use crate::space::check_append;
-use crate::timing::READ_LEASE_WAIT;
-use crate::types::{self, Entry, NodeId, TypeConfig, Vote};
+use crate::types::{self, Entry, LogId, NodeId, TypeConfig, Vote};
 
 /// Raft's server side.
 pub struct RaftService {
     raft: RaftHandle,
-    pub(crate) incoming: SnapshotReceiver,
     database: Database,
     /// False while this node is empty and the leader has not admitted it. It may be a member whose
     /// disk was lost: its vote could then elect a leader without the entries that it had
@@ -53,10 +43,6 @@ pub struct RaftService {
     /// See [`RaftService::leader_quorum_age`], in milliseconds.
     leader_quorum_age_ms: AtomicU64,
     history: Arc<History>,
-    transfers: Transfers,
-    store: Arc<Store>,
-    client: Client,
-    addresses: Addresses,
     /// What this build can apply.
     feature_versions: FeatureVersions,
 }
@@ -65,37 +51,15 @@ fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::new(ErrorCode::NodeStopped, format!("the node has stopped: {e}")).with_source(e)
 }
 
-/// Rejects an RPC addressed to another directory with this node's name. Raft identifies members by
-/// name and assumes that each remembers what it acknowledged, so a member and its replacement must
-/// never answer for each other.
-fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
-    if recipient.is_empty() || recipient == directory || InjectedBug::EmptyNodeVotes.is_active() {
-        return Ok(());
-    }
-    Err(Error::new(
-        ErrorCode::NotAMember,
-        "this node has the addressed member's name but a different data directory: one of the two \
-         has replaced the other",
-    ))
-}
-
 impl RaftService {
     pub(crate) fn new(
         raft: RaftHandle,
-        incoming: SnapshotReceiver,
         network: Network,
-        store: Arc<Store>,
         feature_versions: FeatureVersions,
     ) -> Self {
-        let Network {
-            database, freshness, read_leases, history, transfers, client, addresses, ..
-        } = network;
+        let Network { database, freshness, read_leases, history, .. } = network;
         RaftService {
-            store,
-            client,
-            addresses,
             raft,
-            incoming,
             database,
             admitted: Arc::default(),
             contact: watch::Sender::new(None),
@@ -104,7 +68,6 @@ impl RaftService {
             follower_clock: FollowerClock::new(),
             leader_quorum_age_ms: AtomicU64::new(0),
             history,
-            transfers,
             feature_versions,
         }
     }
@@ -116,16 +79,6 @@ impl RaftService {
 
     pub fn is_admitted(&self) -> bool {
         self.admitted.load(Ordering::Acquire)
-    }
-
-    /// The local error that prevents receiving a snapshot, if any.
-    pub fn snapshot_error(&self) -> Option<Error> {
-        self.incoming.last_error()
-    }
-
-    /// The progress of the current or last incoming snapshot.
-    pub fn snapshot_progress(&self) -> Option<SnapshotProgress> {
-        self.incoming.progress()
     }
 
     /// How long the leader had not heard from a majority when it sent its last message. It is zero
@@ -156,11 +109,34 @@ impl RaftService {
         });
     }
 
-    fn check_admitted(&self) -> Result<()> {
+    pub(crate) fn check_admitted(&self) -> Result<()> {
         if self.is_admitted() || InjectedBug::EmptyNodeVotes.is_active() {
             return Ok(());
         }
         Err(Error::new(ErrorCode::NotAMember, "this node has not joined the cluster yet"))
+    }
+
+    /// Rejects an RPC addressed to another directory with this node's name. Raft identifies members
+    /// by name and assumes that each remembers what it acknowledged, so a member and its
+    /// replacement must never answer for each other.
+    pub(crate) fn check_recipient(&self, recipient: &[u8]) -> Result<()> {
+        let is_this_node = recipient.is_empty() || recipient == self.raft.directory_id;
+        if is_this_node || InjectedBug::EmptyNodeVotes.is_active() {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorCode::NotAMember,
+            "this node has the addressed member's name but a different data directory: one of the \
+             two has replaced the other",
+        ))
+    }
+
+    /// Stops this node if a snapshot of `leader` that ends with `last` contradicts its history.
+    pub(crate) async fn check_snapshot(&self, last: &LogId, leader: &Vote) -> Result<()> {
+        match self.history.check_snapshot(last, leader) {
+            Ok(()) => Ok(()),
+            Err(what) => Err(self.stop(leader.clone(), what).await),
+        }
     }
 
     /// Handles a history that diverges from `leader`: see [`History::stop`].
@@ -206,7 +182,7 @@ impl RaftService {
         self.check_admitted()?;
         check_append(&self.database, body.len()).await?;
         let request: proto::AppendRequest = codec::decode(body, "an append")?;
-        check_recipient(&request.directory, self.raft.directory_id)?;
+        self.check_recipient(&request.directory)?;
         self.check_entries_supported(&request)?;
         // Before Raft answers, because the leader may grant a lease on that answer.
         self.read_leases
@@ -299,7 +275,7 @@ impl RaftService {
     async fn request_vote(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
-        check_recipient(&request.directory, self.raft.directory_id)?;
+        self.check_recipient(&request.directory)?;
         let mut rpc = VoteRequest::<TypeConfig>::new(
             codec::vote_from_proto(request.vote)?,
             request.last_log_id.as_ref().map(codec::log_id_from_proto),
@@ -342,89 +318,15 @@ impl RaftService {
         if let Err(refusal) = self.raft.handle_transfer_leader(rpc).await.map_err(fatal)? {
             tracing::info!(%refusal, "cannot take over as leader");
         }
-        self.snapshot_response(self.vote())
-    }
-
-    async fn snapshot_begin(&self, body: Bytes) -> Result<Bytes> {
-        self.check_admitted()?;
-        let begin: proto::SnapshotBegin = codec::decode(body, "a snapshot")?;
-        check_recipient(&begin.directory, self.raft.directory_id)?;
-        if begin.feature_version != 0 {
-            self.feature_versions.check(begin.feature_version)?;
-        }
-        if !begin.requested
-            && let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto)
-        {
-            let leader = codec::vote_from_proto(begin.vote.clone())?;
-            if let Err(what) = self.history.check_snapshot(&last, &leader) {
-                return Err(self.stop(leader, what).await);
-            }
-        }
-        let bytes = begin.length;
-        let compare = self.incoming.begin(begin).await?;
-        self.transfers.receive(&self.raft.node_id, bytes);
-        Ok(codec::encode(&proto::SnapshotBeginResponse { compare }))
-    }
-
-    async fn snapshot_pages(&self, body: Bytes) -> Result<Bytes> {
-        let pages = self.incoming.pages(body).await?.into();
-        Ok(codec::encode(&proto::SnapshotPagesResponse { pages }))
-    }
-
-    async fn snapshot_chunk(&self, body: Bytes) -> Result<Bytes> {
-        self.incoming.chunk(body).await.map(|()| Bytes::new())
-    }
-
-    async fn snapshot_end(&self, body: Bytes) -> Result<Bytes> {
-        let arrived = self.incoming.end(body).await?;
-        if let Some(id) = arrived.requested {
-            self.incoming.deliver(id, arrived.snapshot)?;
-            return self.snapshot_response(self.vote());
-        }
-        let members = types::members(arrived.snapshot.meta.last_membership.membership());
-        let sources =
-            self.sources(members.into_iter(), Some(arrived.vote.leader_id.voted_for.as_str()));
-        self.incoming.fetch_databases(&self.store, &arrived.snapshot, &sources).await?;
-        // Raft counts the answer as a confirmation of the leader, like that of an append.
-        self.read_leases.extend_horizon(READ_LEASE_WAIT);
-        let response =
-            self.raft.install_full_snapshot(arrived.vote, arrived.snapshot).await.map_err(fatal)?;
-        self.incoming.remove_seed();
-        self.transfers.install(&self.raft.node_id);
-        self.snapshot_response(response.vote)
-    }
-
-    /// The other `members` as sources of databases, beginning with the `leader`.
-    pub(crate) fn sources(
-        &self,
-        members: impl Iterator<Item = MemberEntry>,
-        leader: Option<&str>,
-    ) -> Vec<MemberSource> {
-        let source = |MemberEntry { node_id, info, .. }| {
-            let address =
-                self.addresses.get(&NodeId::from(node_id.as_str())).unwrap_or(info.address);
-            MemberSource { client: self.client.clone(), node_id, address }
-        };
-        let others = members.filter(|member| member.node_id != self.raft.node_id.as_str());
-        let mut sources: Vec<_> = others.map(source).collect();
-        sources.sort_by_key(|source| Some(source.node_id.as_str()) != leader);
-        sources
-    }
-
-    fn snapshot_response(&self, vote: Vote) -> Result<Bytes> {
-        let vote = Some(codec::vote_to_proto(&vote));
+        let vote = Some(codec::vote_to_proto(&self.vote()));
         Ok(codec::encode(&proto::SnapshotResponse { vote }))
     }
 
-    /// Handles any Raft RPC except an append.
+    /// Handles any Raft RPC except an append or a snapshot.
     pub async fn handle(&self, method: Method, body: Bytes) -> Result<Bytes> {
         match method {
             Method::Vote => self.request_vote(body).await,
             Method::Transfer => self.transfer(body).await,
-            Method::SnapshotBegin => self.snapshot_begin(body).await,
-            Method::SnapshotPages => self.snapshot_pages(body).await,
-            Method::SnapshotChunk => self.snapshot_chunk(body).await,
-            Method::SnapshotEnd => self.snapshot_end(body).await,
             _ => Err(codec::malformed("a request")),
         }
     }

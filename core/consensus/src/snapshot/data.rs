@@ -4,41 +4,38 @@ use std::path::Path;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::host::files;
+use quorumlite_system::Database;
 
-use super::io::storage_failed;
-use super::live_database::LiveDatabase;
 use crate::apply::queue::ReadyImage;
+use crate::errors::storage_failed;
 use crate::types::{CommittedLeaderId, Membership};
 
 /// The content of a snapshot.
 pub(crate) enum SnapshotData {
-    /// Only the durable applied index was recorded; there is nothing to send.
-    Recorded,
-    /// The live database, which is not pinned until a transfer starts.
-    Live(LiveDatabase),
+    /// A node's live database. openraft asks for a snapshot before it knows that the receiver is
+    /// reachable, and treats an error as fatal, so nothing is pinned until the receiver asks.
+    Live(Database),
     /// A received and verified image beside the live file.
     Received(ReadyImage),
 }
 
 impl SnapshotData {
-    /// A file with the image, ready to be swapped in.
+    /// A file with the image, ready to be installed.
     pub(crate) async fn into_file(self, incoming: &Path) -> Result<ReadyImage> {
         match self {
             SnapshotData::Received(image) => Ok(image),
-            SnapshotData::Live(live) => {
-                files::create_dir_all(incoming).map_err(|e| storage_failed(incoming, e))?;
+            // openraft's storage tests pass a snapshot from one state machine to another.
+            SnapshotData::Live(database) => {
+                files::create_dir_all(incoming).map_err(|error| storage_failed(incoming, error))?;
                 let path = incoming.join("local.image");
-                let target = path.clone();
-                let image = live.image().await?;
-                blocking(move || image.copy_to(&target, &Cancel::new())).await?;
-                Ok(ReadyImage::new(path, None))
+                blocking(move || {
+                    database.image()?.copy_to(&path, &Cancel::new())?;
+                    Ok(ReadyImage::new(path, None))
+                })
+                .await
             }
-            SnapshotData::Recorded => Err(Error::new(
-                ErrorCode::MalformedMessage,
-                "a snapshot without data cannot be installed",
-            )),
         }
     }
 }

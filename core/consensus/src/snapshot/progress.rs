@@ -1,69 +1,113 @@
 //! [`Transfers`]: progress, counters and events of snapshot transfers.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_base::sync::Mutex;
+use quorumlite_pages::proto::{FetchRequest, FetchResponse};
 
-use crate::types::NodeId;
-
-/// Tracks snapshot transfers. Clones share state.
-#[derive(Clone)]
-pub struct Transfers(Arc<Inner>);
-
-struct Inner {
+/// Tracks the snapshots that one node receives and sends.
+pub struct Transfers {
+    node_id: String,
     events: Events,
-    in_progress: Mutex<BTreeMap<String, SnapshotProgress>>,
+    incoming: Mutex<Option<SnapshotProgress>>,
+    outgoing: Mutex<BTreeMap<String, SnapshotProgress>>,
     sent: AtomicU64,
     installed: AtomicU64,
 }
 
 impl Transfers {
-    pub(crate) fn new(events: Events) -> Transfers {
-        Transfers(Arc::new(Inner {
+    pub(crate) fn new(node_id: &str, events: Events) -> Transfers {
+        Transfers {
+            node_id: node_id.to_owned(),
             events,
-            in_progress: Mutex::default(),
+            incoming: Mutex::default(),
+            outgoing: Mutex::default(),
             sent: AtomicU64::new(0),
             installed: AtomicU64::new(0),
-        }))
+        }
     }
 
-    /// The progress of outgoing transfers, by receiver.
-    pub fn in_progress(&self) -> BTreeMap<String, SnapshotProgress> {
-        self.0.in_progress.lock().clone()
+    /// The progress of the current or last transfer to this node.
+    pub fn incoming(&self) -> Option<SnapshotProgress> {
+        self.incoming.lock().clone()
     }
 
-    /// The number of snapshots sent and installed.
+    /// The progress of the members that this leader has told to install a snapshot, by their name.
+    /// It covers only the system database, since they may fetch the others from any member.
+    pub fn outgoing(&self) -> BTreeMap<String, SnapshotProgress> {
+        self.outgoing.lock().clone()
+    }
+
+    /// How many snapshots other members have installed at this leader's request.
     pub fn sent(&self) -> u64 {
-        self.0.sent.load(Ordering::Relaxed)
+        self.sent.load(Ordering::Relaxed)
     }
 
-    /// How many this node has installed.
+    /// How many snapshots this node has installed.
     pub fn installed(&self) -> u64 {
-        self.0.installed.load(Ordering::Relaxed)
+        self.installed.load(Ordering::Relaxed)
     }
 
-    /// Records the start of a transfer of `bytes` to `target`.
-    pub(crate) fn begin(&self, target: &str, bytes: u64) -> Transfer {
-        let progress = SnapshotProgress { total_bytes: bytes, present_bytes: 0, received_bytes: 0 };
-        self.0.in_progress.lock().insert(target.to_owned(), progress);
-        self.0.events.send(begun(target, bytes));
-        Transfer { all: self.clone(), target: target.to_owned() }
+    /// Records the start of a transfer to this node, whose system database has `bytes`.
+    pub(super) fn begin_receiving(&self, bytes: u64) {
+        *self.incoming.lock() = Some(no_progress(bytes));
+        self.events.send(begun(&self.node_id, bytes));
     }
 
-    /// Records that this node, `me`, started receiving a snapshot.
-    pub(crate) fn receive(&self, me: &NodeId, bytes: u64) {
-        self.0.events.send(begun(me.as_str(), bytes));
+    /// Adds `bytes` to the size of the transfer to this node.
+    pub(super) fn expect(&self, bytes: u64) {
+        if let Some(progress) = &mut *self.incoming.lock() {
+            progress.total_bytes += bytes;
+        }
     }
 
-    /// Records that this node, `me`, installed a snapshot.
-    pub(crate) fn install(&self, me: &NodeId) {
-        self.0.installed.fetch_add(1, Ordering::Relaxed);
-        self.0.events.send(installed(me.as_str()));
+    pub(super) fn record_received(&self, request: &FetchRequest, response: &FetchResponse) {
+        if let Some(progress) = &mut *self.incoming.lock() {
+            advance(progress, request, response);
+        }
     }
+
+    pub(crate) fn record_installed(&self) {
+        self.installed.fetch_add(1, Ordering::Relaxed);
+        self.events.send(installed(&self.node_id));
+    }
+
+    /// Records the start of a transfer of about `bytes` to `receiver`.
+    pub(crate) fn begin_sending<'a>(&'a self, receiver: &'a str, bytes: u64) -> Outgoing<'a> {
+        self.outgoing.lock().insert(receiver.to_owned(), no_progress(bytes));
+        self.events.send(begun(receiver, bytes));
+        Outgoing { transfers: self, receiver }
+    }
+
+    pub(super) fn record_served(
+        &self,
+        receiver: &str,
+        request: &FetchRequest,
+        response: &FetchResponse,
+    ) {
+        if let Some(progress) = self.outgoing.lock().get_mut(receiver) {
+            // The flush that precedes an image may have changed the size.
+            progress.total_bytes = response.state.unwrap_or_default().shape().bytes();
+            advance(progress, request, response);
+        }
+    }
+}
+
+fn no_progress(total_bytes: u64) -> SnapshotProgress {
+    SnapshotProgress { total_bytes, present_bytes: 0, received_bytes: 0 }
+}
+
+fn advance(progress: &mut SnapshotProgress, request: &FetchRequest, response: &FetchResponse) {
+    let compared_pages = response.next_page.saturating_sub(request.first_page);
+    let page_size = response.state.unwrap_or_default().page_size;
+    let compared_bytes = u64::from(compared_pages) * u64::from(page_size);
+    progress.present_bytes = progress.present_bytes.saturating_add(compared_bytes);
+    // A database may have grown since the catalog was written.
+    progress.total_bytes = progress.total_bytes.max(progress.present_bytes);
+    progress.received_bytes += response.pages.len() as u64;
 }
 
 fn begun(receiver: &str, bytes: u64) -> Event {
@@ -76,30 +120,22 @@ fn installed(receiver: &str) -> Event {
     Event::new(EventKind::SnapshotInstalled, message).about(receiver)
 }
 
-/// An outgoing transfer, tracked until it is dropped.
-pub(crate) struct Transfer {
-    all: Transfers,
-    target: String,
+/// A transfer to another member, which is tracked until this is dropped.
+pub(crate) struct Outgoing<'a> {
+    transfers: &'a Transfers,
+    receiver: &'a str,
 }
 
-impl Transfer {
-    /// Records `bytes` of the image as done and `sent` bytes as transmitted.
-    pub(crate) fn advance(&self, bytes: u64, sent: u64) {
-        if let Some(progress) = self.all.0.in_progress.lock().get_mut(&self.target) {
-            progress.present_bytes += bytes;
-            progress.received_bytes += sent;
-        }
-    }
-
-    /// The receiver has installed it.
+impl Outgoing<'_> {
+    /// Records that the receiver has installed the snapshot.
     pub(crate) fn complete(&self) {
-        self.all.0.sent.fetch_add(1, Ordering::Relaxed);
-        self.all.0.events.send(installed(&self.target));
+        self.transfers.sent.fetch_add(1, Ordering::Relaxed);
+        self.transfers.events.send(installed(self.receiver));
     }
 }
 
-impl Drop for Transfer {
+impl Drop for Outgoing<'_> {
     fn drop(&mut self) {
-        self.all.0.in_progress.lock().remove(&self.target);
+        self.transfers.outgoing.lock().remove(self.receiver);
     }
 }

@@ -1,8 +1,8 @@
 //! [`StateMachine`]: hands committed entries to the apply thread.
 //!
-//! openraft waits for one `apply` call before it makes the next, so `apply` only queues. What openraft
-//! calls applied may therefore run ahead of the files; reads, snapshots and purging use the index that
-//! the apply thread publishes.
+//! openraft waits for one `apply` call before it makes the next, so `apply` only queues. What
+//! openraft calls applied may therefore run ahead of the files; reads, snapshots and purging use
+//! the index that the apply thread publishes.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,8 +29,7 @@ use crate::apply::worker::ApplyLoop;
 use crate::codec::{self, applied_log_id, snapshot_meta};
 use crate::failure::panicked;
 use crate::snapshot::data::{Snapshot, SnapshotData};
-use crate::snapshot::live_database::LiveDatabase;
-use crate::snapshot::retention::LogRetention;
+use crate::snapshot::receiver::INCOMING;
 use crate::types::{LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Chunks that may wait for the apply thread; with [`CHUNK_BYTES`] it bounds memory.
@@ -51,7 +50,6 @@ pub(crate) struct StateMachine {
     is_closing: Arc<AtomicBool>,
     snapshot_built: Arc<AtomicBool>,
     incoming: PathBuf,
-    retention: LogRetention,
     pub(crate) pages: PageApplier,
 }
 
@@ -112,8 +110,7 @@ impl StateMachine {
             failure,
             is_closing,
             snapshot_built: Arc::default(),
-            incoming: dir.join("incoming"),
-            retention: LogRetention::default(),
+            incoming: dir.join(INCOMING),
             pages,
         };
         Ok((machine, ApplyThread(thread)))
@@ -131,11 +128,6 @@ impl StateMachine {
     /// The log store's handle to the apply thread.
     pub(crate) fn fast_path(&self) -> FastPath {
         FastPath::new(self.work.downgrade())
-    }
-
-    /// The log retention for snapshot transfers.
-    pub(crate) fn retention(&self) -> LogRetention {
-        self.retention.clone()
     }
 
     /// Watches for a failure of the apply thread.
@@ -253,12 +245,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if !self.snapshot_built.load(Ordering::Acquire) {
             return Ok(None);
         }
-        // Concurrent receivers share one image. Report its index, or openraft would resume at the
-        // wrong entry.
+        // Receivers share one image. A later index would replace it, and restart their transfers.
         let applied = self.database.image_applied().unwrap_or_else(|| self.database.applied());
-        let live = LiveDatabase::new(self.database.clone(), self.retention(), applied.index());
         let meta = snapshot_meta(&applied).map_err(storage_error)?;
-        Ok(Some(Snapshot { meta, snapshot: SnapshotData::Live(live) }))
+        Ok(Some(Snapshot { meta, snapshot: SnapshotData::Live(self.database.clone()) }))
     }
 }
 
@@ -272,7 +262,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
         let applied = self.flush().await.map_err(storage_error)?;
         self.snapshot_built.store(true, Ordering::Release);
         let meta = snapshot_meta(&applied).map_err(storage_error)?;
-        Ok(Snapshot { meta, snapshot: SnapshotData::Recorded })
+        Ok(Snapshot { meta, snapshot: SnapshotData::Live(self.database.clone()) })
     }
 }
 

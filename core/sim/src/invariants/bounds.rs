@@ -10,7 +10,7 @@ use crate::plan::MAX_LOG_BYTES;
 use crate::trace::{broken, note};
 use crate::world::world;
 
-/// Must cover the two-minute timeout of a snapshot transfer whose sender is gone.
+/// Must cover the time for which a node keeps an image whose receiver is gone.
 pub const CLEANUP_TIMEOUT: Duration = Duration::from_secs(130);
 const MIB: u64 = 1 << 20;
 

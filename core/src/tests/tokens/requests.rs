@@ -18,13 +18,13 @@ use crate::tests::{TEST_TIMEOUT, close, cluster, member};
 fn required(method: Method) -> Option<Rights> {
     use Method::*;
     match method {
-        Follow | PinImage | FetchDatabase | ReadIndex | Acknowledge => Some(Rights::Read),
+        Follow | FetchView | FetchDatabase | ReadIndex | Acknowledge => Some(Rights::Read),
         Execute => Some(Rights::Write),
         // A device sends only the command that resolves a request ID.
         Command | CommitPages | LeaseDatabases => None,
-        Append | Vote | Transfer | Ping | RequestPages | ReadLease => None,
+        Append | Vote | Transfer | Ping | ReadLease => None,
         ReportPath | ProbePath | CompareFiles | ExchangeDisputes => None,
-        SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages | FetchPages => None,
+        InstallSnapshot | FetchSystemDatabase => None,
         Join | JoinVia | RemoveMember | TransferLeadership | ListMembers => None,
         Promote | Demote | KeepVoters | ResetClock => None,
     }

@@ -74,7 +74,8 @@ async fn no_request_reveals_or_changes_another_database() {
     write_as_other_tenant(&node, 1).await;
 
     // The requests of an honest device return its own rows.
-    let view: View = codec::decode(ask(Method::PinImage, Bytes::new()).await.unwrap(), "").unwrap();
+    let view: View =
+        codec::decode(ask(Method::FetchView, Bytes::new()).await.unwrap(), "").unwrap();
     assert_eq!(Vec::from_iter(view.catalog.iter().map(|entry| &*entry.name)), [OWN]);
     let start =
         view.applied.unwrap().position.map(|id| proto::LogId { term: id.term, index: id.index });

@@ -175,6 +175,23 @@ async fn malformed_hellos_are_refused_with_a_reason() {
     }
 }
 
+/// Neither could install the other's snapshots.
+#[tokio::test]
+async fn a_node_of_release_0_3_is_refused_with_the_way_out() {
+    let server = serve(None, node("n1"), &probe()).await;
+    let node_id = "old".to_owned();
+    let hello =
+        Hello { magic: MAGIC, version: 2, min_version: 2, node_id, lane: 1, ..Default::default() };
+    let mut tcp = connect(&server).await;
+    tcp.write_all(&encode_hello(&hello)).await.unwrap();
+    let mut reader = FrameReader::new(&mut tcp, 1 << 16);
+    let reply = soon("refusal", reader.next(TEST_TIMEOUT)).await.unwrap().unwrap();
+    let refusal = HelloReply::decode(reply).unwrap().refusal.unwrap();
+    assert_eq!(refusal.code, "FORBIDDEN_PEER");
+    assert!(refusal.message.contains("stop all nodes"), "{}", refusal.message);
+    closed(&mut tcp).await;
+}
+
 #[tokio::test]
 async fn a_fragmented_hello_is_accepted() {
     let server = serve(None, node("n1"), &probe()).await;

@@ -17,7 +17,7 @@ use super::dial::{dial, is_refusal, leaderless, poll};
 use crate::codec;
 use crate::config::Config;
 use crate::health::observer::Observer;
-use crate::proto::{FollowRequest, FollowResponse, Method, PinImageRequest};
+use crate::proto::{FollowRequest, FollowResponse, Method, ViewRequest};
 use crate::replica::uplink::{Connection, Uplink, UplinkState, offline};
 use crate::replica::{POLL_INTERVAL, Replica};
 
@@ -96,7 +96,7 @@ async fn first_copy(
             return Ok(());
         }
         let error = uplink.error();
-        let copy = consensus.service.snapshot_progress();
+        let copy = consensus.transfers().incoming();
         let now = (applied, copy.as_ref().map_or(0, |copy| copy.present_bytes));
         let is_installing = applied == 0
             && error.is_none()
@@ -145,7 +145,7 @@ impl Follower {
             };
             let cause =
                 self.replica.stopped().unwrap_or_else(|| offline("it was suspended or resumed"));
-            self.disconnect(cause, None).await;
+            self.disconnect(cause, None);
             if has_ended {
                 return;
             }
@@ -162,8 +162,8 @@ impl Follower {
             failures = failures.saturating_add(1);
             match dialled {
                 Ok((connection, first)) => self.serve(connection, first, &mut failures).await,
-                Err(e) if e.code() == ErrorCode::NoLeader => self.disconnect(e, None).await,
-                Err(e) => self.disconnect(e, Some(began)).await,
+                Err(e) if e.code() == ErrorCode::NoLeader => self.disconnect(e, None),
+                Err(e) => self.disconnect(e, Some(began)),
             }
             let pause = BACKOFF.pause(failures);
             let wanted =
@@ -199,7 +199,7 @@ impl Follower {
         }
         let is_specific =
             is_refusal(&error) || matches!(error.code(), ErrorCode::Offline | ErrorCode::NoLeader);
-        self.disconnect(if is_specific { error } else { offline(error.message()) }, None).await;
+        self.disconnect(if is_specific { error } else { offline(error.message()) }, None);
     }
 
     async fn follow(
@@ -215,7 +215,7 @@ impl Follower {
         let mut member_index = first.applied_index;
         loop {
             if needs_pages {
-                self.take_pages(connection, member_index).await?;
+                self.install_snapshot(connection, member_index).await?;
             }
             let wait_ms = if term == 0 { LEADER_WAIT } else { POLL_WAIT }.as_millis() as u64;
             let request = FollowRequest { wait_ms, term, ..consensus.follow_request(patterns) };
@@ -254,37 +254,28 @@ impl Follower {
         response.term
     }
 
-    async fn take_pages(&self, connection: &Connection, member_index: u64) -> Result<()> {
+    async fn install_snapshot(&self, connection: &Connection, member_index: u64) -> Result<()> {
         let consensus = &self.replica.consensus;
         self.uplink.state.send_modify(|state| state.is_copying = true);
         // The member may still share the image that this replica installed last.
         let next = member_index.min(consensus.database().applied_index() + 1);
-        let request = PinImageRequest { min_index: consensus.min_image_index().max(next) };
-        let fetch = |pages| connection.ask(Method::FetchPages, pages);
-        loop {
-            let pinned = connection.ask(Method::PinImage, request).await?;
-            let pulled = match self.replica.identity.token_databases() {
-                Some(patterns) => {
-                    consensus
-                        .install_view(codec::decode(pinned, "a view")?, patterns, connection)
-                        .await
+        let min_index = consensus.min_snapshot_index().max(next);
+        if let Some(patterns) = self.replica.identity.token_databases() {
+            let view = connection.ask(Method::FetchView, ViewRequest { min_index }).await?;
+            consensus.install_view(codec::decode(view, "a view")?, patterns, connection).await?;
+        } else {
+            while let Err(error) = consensus.install_from_member(connection, min_index).await {
+                // If the member has released its image, the transfer continues with the next.
+                if error.code() != ErrorCode::SnapshotReplaced {
+                    return Err(error);
                 }
-                None => {
-                    consensus
-                        .pull_image(codec::decode(pinned, "an image")?, fetch, connection)
-                        .await
-                }
-            };
-            match pulled {
-                Err(e) if e.code() == ErrorCode::SnapshotReplaced => {}
-                pulled => break pulled?,
             }
         }
         self.uplink.state.send_modify(|state| state.is_copying = false);
         Ok(())
     }
 
-    async fn disconnect(&self, error: Error, fails_before: Option<Instant>) {
+    fn disconnect(&self, error: Error, fails_before: Option<Instant>) {
         tracing::debug!(%error, "this replica is not connected");
         let state = UplinkState { error: Some(error), fails_before, ..UplinkState::default() };
         if let Some(connection) = self.uplink.state.send_replace(state).connection {
@@ -292,6 +283,5 @@ impl Follower {
         }
         self.replica.consensus.leadership.report_leader(None);
         self.observer.observe();
-        self.replica.consensus.abort_pull().await;
     }
 }

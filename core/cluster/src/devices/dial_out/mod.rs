@@ -1,7 +1,6 @@
 //! Dial-out replicas: nodes outside the membership that follow a member over one outgoing
-//! connection. `dial` and `follower` run on the replica; `images` and `source` on the member.
+//! connection. `dial` and `follower` run on the replica, and `source` on the member.
 
 mod dial;
 pub(crate) mod follower;
-mod images;
 pub(crate) mod source;

@@ -12,17 +12,17 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
+use quorumlite_pages::proto::FetchRequest;
 use quorumlite_transport::{Peer, recheck_compatible};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::images::Images;
 use crate::codec;
-use crate::proto::{FollowRequest, FollowResponse, Method, PinImageRequest};
+use crate::proto::{FollowRequest, FollowResponse, Method, ViewRequest};
 use crate::replica::Replica;
 use crate::routing::deadline::deadline;
 use crate::routing::reads::Reads;
-use quorumlite_consensus::{not_ready, other_history};
+use quorumlite_consensus::{Requester, not_ready, other_history};
 
 /// How long this member may take to catch up with a replica that comes from another.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,7 +30,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Source {
     replica: Arc<Replica>,
     reads: Arc<Reads>,
-    images: Images,
     stopped: CancellationToken,
 }
 
@@ -39,7 +38,6 @@ impl Source {
         Arc::new(Self {
             replica: replica.clone(),
             reads: reads.clone(),
-            images: Images::new(replica.consensus.clone()),
             stopped: CancellationToken::new(),
         })
     }
@@ -48,29 +46,20 @@ impl Source {
     pub(crate) fn start(self: Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
         let stop = stop.clone();
         env::spawn_tracked(tasks, async move {
-            stop.run_until_cancelled(self.images.expire()).await;
+            stop.cancelled().await;
             self.stopped.cancel();
-            self.images.release();
         });
     }
 
-    /// Answers `Follow`, `PinImage` or `FetchPages`.
+    /// Answers `Follow`, `FetchView` or `FetchSystemDatabase`.
     pub(crate) async fn handle(&self, peer: &Peer, method: Method, body: Bytes) -> Result<Bytes> {
         let answer = async {
             self.check_serving()?;
-            match method {
-                Method::Follow => self.follow(peer, codec::decode(body, "a poll")?).await,
-                Method::PinImage => {
-                    let PinImageRequest { min_index } = codec::decode(body, "a snapshot request")?;
-                    self.catch_up_with(min_index).await?;
-                    Ok(match peer.device.clone() {
-                        Some(device) => {
-                            codec::encode(&self.replica.consensus.view_for(device).await?)
-                        }
-                        None => codec::encode(&self.images.pin(min_index).await?),
-                    })
-                }
-                _ => self.images.fetch(codec::decode(body, "a request for pages")?).await,
+            match (method, &peer.device) {
+                (Method::Follow, _) => self.follow(peer, codec::decode(body, "a poll")?).await,
+                (Method::FetchView, Some(device)) => self.view(device, body).await,
+                (Method::FetchSystemDatabase, None) => self.system_pages(body).await,
+                _ => Err(codec::malformed("a replica's request")),
             }
         };
         let answer = self.stopped.run_until_cancelled(answer).await;
@@ -88,6 +77,19 @@ impl Source {
         // The answer may contain a feature version that was raised meanwhile.
         recheck_compatible(&*self.replica.identity, peer)?;
         Ok(answer)
+    }
+
+    async fn view(&self, device: &Device, body: Bytes) -> Result<Bytes> {
+        let request: ViewRequest = codec::decode(body, "a request for a view")?;
+        self.catch_up_with(request.min_index).await?;
+        Ok(codec::encode(&self.replica.consensus.view_for(device.clone()).await?))
+    }
+
+    async fn system_pages(&self, body: Bytes) -> Result<Bytes> {
+        let request: FetchRequest = codec::decode(body, "a request for pages")?;
+        self.catch_up_with(request.min_index).await?;
+        let images = &self.replica.consensus.images;
+        Ok(codec::encode(&images.serve(request, Requester::DialOutReplica).await?))
     }
 
     /// The replica must not mistake this member's failure for its own.
@@ -174,7 +176,8 @@ impl Source {
         )
     }
 
-    /// Waits until an entry for the replica is applied after `index`, or the leader is not that of `term`.
+    /// Waits until an entry for the replica is applied after `index`, or the leader is not that of
+    /// `term`.
     async fn wait_for_news(
         &self,
         device: Option<&Device>,

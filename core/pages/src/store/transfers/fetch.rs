@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use quorumlite_base::error::Result;
 
+use super::Transfers;
 use super::partial::Partial;
-use super::{PAGES_PER_REQUEST, Transfers};
+use crate::comparison::PAGES_PER_REQUEST;
 use crate::error::Error;
 use crate::file::at;
 use crate::files::Paths;

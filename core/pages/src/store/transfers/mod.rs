@@ -18,14 +18,9 @@ use super::replicas::Replicas;
 use super::served::{Served, ServedSnapshots};
 use super::status::Status;
 use super::synced_index::SyncedIndex;
-use crate::page::{Pages, page_checksum};
+use crate::page::Pages;
 use crate::places::Places;
 use crate::proto::{FetchRequest, FetchResponse};
-
-/// The pages that one request compares.
-const PAGES_PER_REQUEST: usize = 4096;
-/// A response ends after this many bytes of pages.
-const RESPONSE_BYTES: usize = 1 << 20;
 
 /// Both ends of the copying of databases between stores.
 pub struct Transfers {
@@ -65,30 +60,13 @@ impl Transfers {
             return Ok(FetchResponse::default());
         };
         let state = served.state;
-        let mut next_page = request.first_page.max(1);
-        let mut numbers = Vec::new();
-        let mut pages = Vec::new();
-        let mut page = state.shape().zeros();
-        let theirs = request.checksums.iter().chain(std::iter::repeat(&0)).take(PAGES_PER_REQUEST);
-        for (number, checksum) in (next_page..=state.page_count).zip(theirs) {
-            if pages.len() >= RESPONSE_BYTES {
-                break;
-            }
-            if let Err(error) = served.reader.read(number, &mut page) {
-                _ = self.replicas.verify(&served.name);
-                return Err(error.into());
-            }
-            if page_checksum(number, &page) != *checksum {
-                numbers.push(number);
-                pages.extend_from_slice(&page);
-            }
-            next_page = number + 1;
-        }
+        let response = request.answer(state, |number, page| served.reader.read(number, page));
+        let response = response.inspect_err(|_| _ = self.replicas.verify(&served.name))?;
         let snapshot = env::random::u64().unwrap_or(state.version).max(1);
-        if next_page <= state.page_count {
-            self.served.put(snapshot, Served { next_page, ..served }, device);
+        if !response.is_last() {
+            self.served.put(snapshot, Served { next_page: response.next_page, ..served }, device);
         }
-        Ok(FetchResponse { snapshot, state: Some(state), numbers, pages: pages.into(), next_page })
+        Ok(FetchResponse { snapshot, ..response })
     }
 
     /// The snapshot that `request` begins or continues. `None` if the database does not exist.

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use quorumlite_base::host::private::{self, Existing};
 
-use super::PAGES_PER_REQUEST;
+use crate::comparison::PAGES_PER_REQUEST;
 use crate::page::{is_page_size, page_checksum};
 use crate::proto::{FetchRequest, FetchResponse};
 

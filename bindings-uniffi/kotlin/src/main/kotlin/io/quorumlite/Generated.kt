@@ -858,8 +858,8 @@ public data class SnapshotProgress(
     /** The number of bytes of the database that the receiver has. */
     val presentBytes: Long,
     /**
-     * The number of bytes sent over the network. Pages are compressed, and those that the
-     * receiver already has are skipped.
+     * The number of bytes sent over the network. Pages that the receiver already has are
+     * skipped.
      */
     val receivedBytes: Long,
 )

@@ -1,0 +1,249 @@
+//! [`Images`]: serves the pages of the system database to other nodes.
+//!
+//! All transfers share one image. It delays flushes and the purging of the log, so it is released
+//! as soon as none needs it, and a slow or stalled receiver cannot keep it. That receiver then
+//! starts again with a new image, and keeps the pages that it has.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env::{self, blocking};
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::random::random_u64;
+use quorumlite_base::sync::Mutex;
+use quorumlite_pages::page_checksum;
+use quorumlite_pages::proto::{FetchRequest, FetchResponse, State};
+use quorumlite_system::{Database, Image};
+use tokio::sync::Semaphore;
+
+use super::progress::Transfers;
+use crate::errors::not_ready;
+
+/// An image is released after this long without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// No transfer begins with an image of this age, and only a member's keeps it for longer.
+const MAX_AGE: Duration = Duration::from_secs(60);
+/// The shortest time between two images, which each cost a flush.
+const PIN_INTERVAL: Duration = Duration::from_millis(500);
+/// The threads that read pages at once.
+const READERS: u32 = 2;
+
+/// The sender of a request for pages.
+#[derive(Clone, Copy)]
+pub enum Requester<'a> {
+    /// The member with this name.
+    Member(&'a str),
+    /// A dial-out replica that has the cluster's credentials.
+    DialOutReplica,
+}
+
+/// The image of one node's system database, while other nodes fetch it.
+pub struct Images {
+    database: Database,
+    transfers: Arc<Transfers>,
+    current: Arc<Mutex<Option<Pinned>>>,
+    /// When the next image may be taken. It is locked while a transfer is given an image.
+    next_pin: tokio::sync::Mutex<Instant>,
+    readers: Semaphore,
+}
+
+struct Pinned {
+    /// Names the image in requests. It is never 0.
+    id: u64,
+    image: Image,
+    taken: Instant,
+    expires: Instant,
+    /// The transfers that have begun with this image and have not reached its last page.
+    unfinished: usize,
+}
+
+impl Pinned {
+    /// Postpones the expiry after a request at `now`.
+    fn renew(&mut self, requester: Requester<'_>, now: Instant) {
+        let idle = now + IDLE_TIMEOUT;
+        let wanted = match requester {
+            Requester::Member(_) => idle,
+            Requester::DialOutReplica => idle.min(self.taken + MAX_AGE),
+        };
+        self.expires = self.expires.max(wanted);
+    }
+
+    /// Whether a transfer that needs `min_index` may begin with this image at `now`. Without the
+    /// limit on its age, a receiver that keeps failing and starting again would keep it for ever.
+    fn may_share(&self, min_index: u64, now: Instant) -> bool {
+        self.image.applied().index() >= min_index && now < self.taken + MAX_AGE
+    }
+}
+
+impl Images {
+    pub(crate) fn new(database: Database, transfers: Arc<Transfers>) -> Images {
+        Images {
+            database,
+            transfers,
+            current: Arc::default(),
+            next_pin: env::now().into(),
+            readers: Semaphore::new(READERS as usize),
+        }
+    }
+
+    /// Answers a `FetchSystemDatabase` request.
+    ///
+    /// # Errors
+    /// `SNAPSHOT_REPLACED` if the transfer must start again. Any other failure is `NOT_READY`, so
+    /// that the receiver does not mistake this node's damage or full disk for its own.
+    pub async fn serve(
+        &self,
+        request: FetchRequest,
+        requester: Requester<'_>,
+    ) -> Result<FetchResponse> {
+        let id = match request.snapshot {
+            0 => self.begin(request.min_index).await.map_err(for_receiver)?,
+            id => id,
+        };
+        let _reader = self.readers.acquire().await;
+        let image = self.renew(id, requester).ok_or_else(released)?;
+        let compared = blocking(move || Ok((compare(&image, &request)?, request))).await;
+        let (response, request) = compared.map_err(|error| {
+            self.current.lock().take_if(|pinned| pinned.id == id);
+            for_receiver(error)
+        })?;
+        if response.is_last() {
+            self.finish(id);
+        }
+        if let Requester::Member(receiver) = requester {
+            self.transfers.record_served(receiver, &request, &response);
+        }
+        Ok(FetchResponse { snapshot: id, ..response })
+    }
+
+    /// Begins a transfer of an image that includes `min_index`, and returns the ID of that.
+    async fn begin(&self, min_index: u64) -> Result<u64> {
+        let mut next_pin = self.next_pin.lock().await;
+        if let Some(id) = self.share_or_release(min_index) {
+            return Ok(id);
+        }
+        env::sleep_until(*next_pin).await;
+        // While a read of the old image is running, the database would return that again.
+        drop(self.readers.acquire_many(READERS).await);
+        let database = self.database.clone();
+        let image = blocking(move || database.image()).await;
+        *next_pin = env::now() + PIN_INTERVAL;
+        let image = image?;
+        if image.applied().index() < min_index {
+            return Err(not_ready("a backup or a check still uses an older snapshot"));
+        }
+        let id = random_u64()?.max(1);
+        let taken = env::now();
+        let expires = taken + IDLE_TIMEOUT;
+        *self.current.lock() = Some(Pinned { id, image, taken, expires, unfinished: 1 });
+        env::spawn(release_when_expired(Arc::downgrade(&self.current), id));
+        Ok(id)
+    }
+
+    /// Adds a transfer to the current image if that is recent enough, and otherwise releases it.
+    fn share_or_release(&self, min_index: u64) -> Option<u64> {
+        let mut current = self.current.lock();
+        current.take_if(|pinned| !pinned.may_share(min_index, env::now()));
+        let pinned = current.as_mut()?;
+        pinned.unfinished += 1;
+        Some(pinned.id)
+    }
+
+    /// Postpones the expiry of the image `id`, and returns it, unless it has been released.
+    fn renew(&self, id: u64, requester: Requester<'_>) -> Option<Image> {
+        let mut current = self.current.lock();
+        let pinned = current.as_mut().filter(|pinned| pinned.id == id)?;
+        pinned.renew(requester, env::now());
+        Some(pinned.image.clone())
+    }
+
+    /// Ends a transfer of the image `id`, and releases that if it was the last.
+    fn finish(&self, id: u64) {
+        let mut current = self.current.lock();
+        let Some(pinned) = current.as_mut().filter(|pinned| pinned.id == id) else { return };
+        pinned.unfinished -= 1;
+        if pinned.unfinished == 0 {
+            *current = None;
+        }
+    }
+}
+
+async fn release_when_expired(current: Weak<Mutex<Option<Pinned>>>, id: u64) {
+    let next_expiry = || {
+        let current = current.upgrade()?;
+        let mut current = current.lock();
+        current.take_if(|pinned| pinned.expires <= env::now());
+        current.as_ref().filter(|pinned| pinned.id == id).map(|pinned| pinned.expires)
+    };
+    while let Some(expires) = next_expiry() {
+        env::sleep_until(expires).await;
+    }
+}
+
+/// Answers `request` from `image`, which verifies each page that it reads. Blocks.
+///
+/// The checksum of the whole file is not known. That in the response is the sum of the checksums of
+/// the compared pages, with which the receiver verifies that it now has all of them.
+fn compare(image: &Image, request: &FetchRequest) -> Result<FetchResponse> {
+    let page_size = Image::PAGE_SIZE;
+    let page_count = (image.len() / u64::from(page_size)) as u32;
+    let state = State { index: image.applied().index(), page_size, page_count, ..State::default() };
+    let mut checksum = 0_u64;
+    let response = request.answer(state, |number, page| {
+        let offset = u64::from(number - 1) * u64::from(page_size);
+        page.copy_from_slice(&image.read(offset, page.len())?);
+        checksum = checksum.wrapping_add(page_checksum(number, page));
+        Ok::<(), Error>(())
+    })?;
+    Ok(FetchResponse { state: Some(State { checksum, ..state }), ..response })
+}
+
+fn for_receiver(error: Error) -> Error {
+    match error.code() {
+        // The database ends an image once too many changes wait for it.
+        ErrorCode::BusyLimit => released(),
+        _ => not_ready(&format!("the member cannot send a snapshot: {}", error.message())),
+    }
+}
+
+fn released() -> Error {
+    Error::new(ErrorCode::SnapshotReplaced, "the member has released this snapshot")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pin(database: &Database, lifetime: Duration) -> Pinned {
+        let taken = env::now();
+        let image = database.image().unwrap();
+        Pinned { id: 1, image, taken, expires: taken + lifetime, unfinished: 1 }
+    }
+
+    #[test]
+    fn only_the_running_transfer_of_a_member_keeps_an_old_image() {
+        let dir = tempfile::tempdir().unwrap();
+        let (database, _writer) = Database::open(dir.path()).unwrap();
+        let mut pinned = pin(&database, IDLE_TIMEOUT);
+        let old = pinned.taken + MAX_AGE;
+        let almost_old = old - Duration::from_secs(1);
+        assert!(pinned.may_share(0, almost_old));
+        assert!(!pinned.may_share(0, old));
+
+        pinned.renew(Requester::DialOutReplica, almost_old);
+        assert_eq!(pinned.expires, old);
+        pinned.renew(Requester::Member("n2"), almost_old);
+        pinned.renew(Requester::DialOutReplica, almost_old);
+        assert_eq!(pinned.expires, almost_old + IDLE_TIMEOUT);
+    }
+
+    #[tokio::test]
+    async fn the_image_of_a_stalled_transfer_is_released() {
+        let dir = tempfile::tempdir().unwrap();
+        let (database, _writer) = Database::open(dir.path()).unwrap();
+        let current = Arc::new(Mutex::new(Some(pin(&database, Duration::from_millis(20)))));
+        assert!(database.image_applied().is_some());
+        release_when_expired(Arc::downgrade(&current), 1).await;
+        assert!(database.image_applied().is_none());
+    }
+}
