@@ -201,6 +201,10 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         // If this fails, the directory stays empty.
         args.node.flags.import_file = Some(args.file.clone());
         let opened = async |node: &Node| {
+            // `import_file` skips a database without tables, which may still have a `user_version`.
+            if node.query("SELECT 1 FROM sqlite_schema LIMIT 1", ()).await?.is_empty() {
+                node.load(&args.file, LoadOptions::default()).await?;
+            }
             print_load_warnings(node.load_warnings().await, json);
             Ok(node.status()?.applied_index)
         };

@@ -23,6 +23,17 @@ pub fn json(command: Command) -> Value {
 }
 
 #[test]
+fn a_database_without_tables_is_loaded_into_a_new_directory() {
+    let home = tempfile::tempdir().expect("a directory");
+    let [old, new, file] = ["old", "new", "file.db"].map(|name| home.path().join(name));
+    let file = file.display().to_string();
+    assert_eq!(outcome(&run(on("load", &old, "-"), "PRAGMA user_version = 7;")).0, Some(0));
+    json(on("backup --json", &old, &file));
+    json(on("load --json", &new, &file));
+    assert_eq!(ask(&new, "PRAGMA user_version"), "7\n");
+}
+
+#[test]
 fn export_and_import_round_trip() {
     let home = tempfile::tempdir().expect("a directory");
     let [first, second, third] = ["first", "second", "third"].map(|name| home.path().join(name));
