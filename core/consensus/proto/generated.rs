@@ -342,6 +342,9 @@ pub struct InstallSnapshotRequest {
     /// As in `VoteRequest`.
     #[prost(bytes = "vec", tag = "3")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
+    /// The leader's address in the membership, which the receiver may not know yet.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
 }
 /// The receiver's vote after a snapshot was installed or refused.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

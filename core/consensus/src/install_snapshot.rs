@@ -34,8 +34,9 @@ impl Consensus {
         let request: InstallSnapshotRequest = codec::decode(body, "a snapshot")?;
         self.service.check_recipient(&request.directory)?;
         let vote = codec::vote_from_proto(request.vote)?;
-        // A new member has no membership yet in which it could look the leader up.
-        let address = codec::present(leader.address.clone(), "a snapshot")?;
+        // The address in the handshake is newer if the leader has moved. There is none if it opened
+        // the connection while it was joining.
+        let address = leader.address.clone().unwrap_or(request.address);
         let mut sources = vec![self.source_at(&leader.node_id, address)];
 
         let received = self.receiver.fetch_system_database(&sources[0], request.min_index).await?;

@@ -15,6 +15,7 @@ mod reads;
 mod request_ids;
 mod serializable;
 mod sessions;
+mod snapshots;
 mod status;
 mod streams;
 mod tokens;

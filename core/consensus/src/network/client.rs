@@ -199,6 +199,7 @@ impl PeerNetwork {
             vote: Some(codec::vote_to_proto(vote)),
             min_index,
             directory: directory_to_proto(self.directory),
+            address: self.addresses.get(&vote.leader_id.voted_for).unwrap_or_default(),
         };
         let transfer = self.transfers.begin_sending(target, self.database.file_bytes());
         // The member has a timeout for each of its own requests.
