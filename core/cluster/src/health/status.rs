@@ -31,6 +31,8 @@ use quorumlite_consensus::Consensus;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
+/// How long closing waits for that recorder.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Collects the node's status and metrics.
 pub struct Reporter {
@@ -195,7 +197,8 @@ impl Reporter {
     /// This node's own warning, and those of the other members with their names.
     fn space_warning(&self) -> Option<String> {
         let others = self.peers.health().into_iter();
-        let others = others.filter_map(|(id, it)| Some(format!("on {id}, {}", it?.space_warning?)));
+        let others =
+            others.filter_map(|(id, answer)| Some(format!("on {id}, {}", answer?.space_warning?)));
         let all: Vec<_> = self.replica.space_warning().into_iter().chain(others).collect();
         (!all.is_empty()).then(|| all.join("; "))
     }
@@ -226,48 +229,34 @@ impl Reporter {
         let problems = self.peers.problems();
         let lags = self.consensus.leadership.lags();
         let mut snapshots = self.consensus.transfers().outgoing();
-        let applied_index = self.consensus.database().applied_index();
         let active_node = self.active_node();
-        let own_application = application(&self.peers.supervisors.add_to(Default::default()));
-        let known = self.consensus.membership.members().into_iter().map(|m| {
-            let me = m.node_id == self.replica.node_id();
-            let asked = answers.get(&m.node_id);
-            let answer = asked.and_then(Option::as_ref);
-            let application = match () {
-                () if active_node.as_ref() == Some(&m.node_id) => Some("active"),
-                () if me => own_application,
-                () => answer.and_then(|a| a.application),
-            };
-            Member {
-                application: application.map(str::to_owned),
-                has_read_lease: if me {
-                    self.replica.memory().read_lease.index().is_some()
-                } else {
-                    answer.is_some_and(|a| a.has_read_lease)
-                },
-                reachable: if me { Some(true) } else { asked.map(Option::is_some) },
-                applied_index: if me {
-                    Some(applied_index)
-                } else {
-                    answer.map(|a| a.applied_index)
-                },
-                lag: lags.get(&m.node_id).copied(),
-                round_trip_us: answer.map(|a| a.round_trip.as_micros() as u64),
-                clock_offset_us: answer.and_then(|a| a.clock_offset_us),
-                version: if me {
-                    Some(VERSION.to_owned())
-                } else {
-                    answer.and_then(|a| a.version.clone())
-                },
-                snapshot: snapshots.remove(&m.node_id),
-                http_url: self.peers.http_url(&m.node_id),
-                problem: problems.get(&m.node_id).map(ToString::to_string),
-                node_id: m.node_id,
-                address: m.info.address,
-                role: m.role,
+        let mut members = Vec::new();
+        for entry in self.consensus.membership.members() {
+            let mut member = Member::new(entry.node_id, entry.info.address, entry.role);
+            if member.node_id == self.replica.node_id() {
+                self.add_own_state(&mut member);
+            } else if let Some(answer) = answers.get(&member.node_id) {
+                add_answer(&mut member, answer.as_ref());
             }
-        });
-        known.collect()
+            if active_node.as_ref() == Some(&member.node_id) {
+                member.application = Some("active".to_owned());
+            }
+            member.lag = lags.get(&member.node_id).copied();
+            member.snapshot = snapshots.remove(&member.node_id);
+            member.http_url = self.peers.http_url(&member.node_id);
+            member.problem = problems.get(&member.node_id).map(ToString::to_string);
+            members.push(member);
+        }
+        members
+    }
+
+    fn add_own_state(&self, member: &mut Member) {
+        let supervisors = self.peers.supervisors.add_to(Default::default());
+        member.reachable = Some(true);
+        member.applied_index = Some(self.consensus.database().applied_index());
+        member.version = Some(VERSION.to_owned());
+        member.application = application(&supervisors).map(str::to_owned);
+        member.has_read_lease = self.replica.memory().read_lease.index().is_some();
     }
 
     /// Why writes, and reads that need the leader, fail on this node now, and what to do about it.
@@ -288,7 +277,7 @@ impl Reporter {
             return Some(reason);
         }
         // Unless the application can move, it must stay, because it can still read and delete.
-        let can_move = |it: &PeerHealth| it.application.is_some() && !it.impaired;
+        let can_move = |peer: &PeerHealth| peer.application.is_some() && !peer.impaired;
         if let Some(folder) = self.consensus.store().places().full_folder()
             && self.peers.health().values().flatten().any(can_move)
         {
@@ -362,12 +351,7 @@ impl Reporter {
         self.observer.observe();
         self.known_members()
     }
-}
 
-/// How long closing waits for the application's recorder.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
-
-impl Reporter {
     /// Sends the final update. The recorder is application code, so it must not be able to block
     /// shutdown.
     pub(crate) async fn record_end(&self) {
@@ -394,6 +378,18 @@ impl Reporter {
             Err(_) => tracing::warn!("the metrics recorder timed out during shutdown"),
         }
     }
+}
+
+/// Adds the result of the last ping, which is `None` if the member did not answer.
+fn add_answer(member: &mut Member, answer: Option<&PeerHealth>) {
+    member.reachable = Some(answer.is_some());
+    let Some(answer) = answer else { return };
+    member.applied_index = Some(answer.applied_index);
+    member.round_trip_us = Some(answer.round_trip.as_micros() as u64);
+    member.clock_offset_us = answer.clock_offset_us;
+    member.version = answer.version.clone();
+    member.application = answer.application.map(str::to_owned);
+    member.has_read_lease = answer.has_read_lease;
 }
 
 /// Updates the application's recorder, if there is one, until the node stops.

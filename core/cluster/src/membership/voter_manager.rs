@@ -130,7 +130,9 @@ pub(crate) fn start(service: &Arc<MembershipService>) {
     let weak = Arc::downgrade(service);
     env::spawn(async move {
         let mut liveness = Liveness::default();
-        while let Some(service) = weak.upgrade().filter(|it| it.replica.stopped().is_none()) {
+        while let Some(service) = weak.upgrade()
+            && service.replica.stopped().is_none()
+        {
             // Subscribe first, so that no change is missed.
             let mut leader_watch = service.consensus.leadership.watch_leader();
             let polls = manage(&service, &mut liveness).await.unwrap_or_else(|e| {

@@ -49,8 +49,8 @@ impl Request {
         Request { method, body, timeout: MAX_ATTEMPT, run_until: None }
     }
 
-    /// The body of an attempt that takes up to `timeout`. Each tells the leader how much time is left
-    /// by then. Protobuf merges messages that follow each other.
+    /// The body of an attempt that takes up to `timeout`. Each tells the leader how much time is
+    /// left by then. Protobuf merges messages that follow each other.
     pub(super) fn body(&self, timeout: Duration) -> Bytes {
         let Some(run_until) = self.run_until else { return self.body.clone() };
         let timeout_ms = timeout.as_millis() as u64;
@@ -114,7 +114,8 @@ impl Router {
         self.track_attempts(&mut unknown, deadline, request, local, decode).await
     }
 
-    /// As [`Router::on_leader`], and sets `unknown` if an attempt before the last may have taken effect.
+    /// As [`Router::on_leader`], and sets `unknown` if an attempt before the last may have taken
+    /// effect.
     pub(crate) async fn track_attempts<T, Fut>(
         &self,
         unknown: &mut bool,
