@@ -1,10 +1,11 @@
 //! Continuous backup to an object store, and point-in-time recovery.
 //!
 //! Each **timeline**, the history of one cluster or copied directory, has a folder. It holds
-//! **bases** (a replica's database with its internal tables, and any that are replicated as pages), **segments** of the log, and
-//! **markers**. There is no manifest: an object's name states the [`Point`]s of the history that it
-//! covers. A crash or a deposed leader therefore cannot leave the store inconsistent. A restore
-//! follows a base and the segments that connect to it.
+//! **bases** (copies of all databases, including the system database), **segments** of the log, and
+//! **markers**, which relate two timelines or say that one is incomplete. There is no manifest: an
+//! object's name states the [`Point`]s of the history that it covers. A crash or a deposed leader
+//! therefore cannot leave the store inconsistent. A restore follows a base and the segments that
+//! connect to it.
 //!
 //! This crate knows nothing of Raft. `backup/shipper.rs` in the cluster crate decides when objects
 //! are written.

@@ -1,4 +1,7 @@
 //! [`Archive`]: lists, uploads and verifies backups.
+//!
+//! The [crate's documentation](crate) defines timelines, bases, segments and markers. A **family**
+//! consists of the timelines that descend from one cluster.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -37,7 +40,7 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Sends no request.
+    /// Prepares the client for the store at `url`, without sending a request.
     ///
     /// # Errors
     /// `CONFIG_INVALID`.
@@ -65,7 +68,7 @@ impl Archive {
         self.list(ids).await
     }
 
-    /// The objects of the family of `named`, or of all timelines if it has none.
+    /// The objects of the family of `named`, or of all timelines if the store has no such one.
     pub(crate) async fn search(&mut self, named: Option<&str>) -> Result<Catalog> {
         let mut ids = self.store.clusters().await?;
         if let Some(named) = named.filter(|named| ids.iter().any(|id| id == named)) {
@@ -128,10 +131,11 @@ impl Archive {
         Ok(None)
     }
 
-    /// Reads the objects of `chain` whose size is unknown or has changed.
+    /// Checks `chain`, which is a base and the segments that follow it. It reads only the objects
+    /// that this process has not written or verified, or whose size has changed since.
     ///
     /// # Errors
-    /// `CORRUPTION_BACKUP` if one is damaged ; store errors.
+    /// `CORRUPTION_BACKUP` if one is damaged; store errors.
     pub async fn verify(&self, chain: Vec<&Object>) -> Result<()> {
         let first = chain.first().map_or(0, |base| base.name.to.index);
         let made = chain.first().and_then(|base| base.name.made());
@@ -267,7 +271,9 @@ impl Archive {
 /// Encodes a file into the parts of an upload.
 struct PartReader {
     file: File,
+    /// The bytes of the file that are not read yet.
     left: usize,
+    /// The size of a part in bytes.
     part: usize,
     encoder: Encoder,
 }

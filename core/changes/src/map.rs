@@ -13,7 +13,7 @@ use crate::migration::{Migration, event};
 use crate::schema::{Kind, Schema};
 use crate::{order, passes};
 
-/// About the most bytes that ordering a commit takes, apart from its largest row.
+/// The approximate memory limit in bytes for ordering a commit's changes, plus its largest row.
 pub const MEMORY: usize = 64 << 20;
 /// The counter in the header that schema changes and `VACUUM` increase.
 const SCHEMA_COOKIE: std::ops::Range<usize> = 40..44;
@@ -34,7 +34,7 @@ pub struct TableMap {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Written {
     /// Names in ASCII lower case, including SQLite's own tables, and tables that were created,
-    /// altered or dropped. A shadow table brings its virtual table.
+    /// altered or dropped. For a shadow table, its virtual table is listed too.
     pub tables: BTreeSet<String>,
     /// Whether any table, index, view or trigger was created, altered or dropped.
     pub schema: bool,
@@ -105,6 +105,8 @@ impl TableMap {
 
         let mut tables = Vec::new();
         let mut old_schema = None;
+        // Page 1 is the root of the schema. If that tree was written, any table's root may have
+        // moved, so all trees are linked again. Otherwise only the written subtrees are.
         if format != old_format || roots.iter().any(|(root, _)| *root == 1) {
             for root in self.schema.by_root.keys() {
                 self.forest.loosen(*root);
@@ -134,7 +136,7 @@ impl TableMap {
     }
 }
 
-/// The step that a [`TableMap`] has just taken. Each feed can ask it for its own changes.
+/// What the last [`TableMap::advance`] has found. Each feed can ask it for its own changes.
 pub struct Difference<'a> {
     map: &'a TableMap,
     /// `None` if no page of the schema changed.

@@ -1,5 +1,5 @@
 //! [`BackupService`]: the status and shutdown of automatic backups. The leader uploads them in
-//! [`shipper`](super::shipper), and the other members follow in [`backup_watch`](super::watch).
+//! [`shipper`](super::shipper), and the other members follow in [`watch`](super::watch).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,11 +2,13 @@
 //!
 //! A connection that opens a file ([`opener`]), or one of the regular [`checks`], finds that it
 //! differs from the log. [`reconcile`] then asks the [`rules`], and either has the change committed
-//! ([`adopter`]) or the file restored ([`repair`]). The answer depends on what runs on this machine
-//! ([`runners`]).
+//! ([`adopter`]) or the file restored ([`repair`]), which is also how damage is repaired. The
+//! answer depends on whether the application is running on this machine ([`runners`]).
 //!
-//! [`new_places`] adopts the files with which a cluster starts, and the [`scrub`] looks for damage
-//! in pages that nobody reads.
+//! A **place** is a file, folder or pattern in which the application keeps databases. To **adopt**
+//! a file is to commit its content as a database. [`new_places`] adopts the files with which a
+//! cluster starts. [`disputes`] makes all members refuse a dropped database's name if another file
+//! has taken it, and the [`scrub`] looks for damage in pages that nobody reads.
 
 mod adopter;
 mod checks;

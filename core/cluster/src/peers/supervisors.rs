@@ -1,7 +1,7 @@
 //! [`Supervisors`]: what the `quorumlite run` processes of this node have recently reported.
 //!
 //! Ping responses pass it on. The leader uses the fences to release the lock of a supervisor that
-//! is gone (`maintenance/fenced_locks.rs`), and `status()` shows the rest.
+//! is gone (`health/fenced_locks.rs`), and `status()` shows the rest.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -15,8 +15,11 @@ use crate::replica::uplink::Uplink;
 use quorumlite_consensus::not_ready;
 
 impl Router {
-    /// On a replica, makes one attempt. `began` is the start of a call that may fail early, because
-    /// it has had no effect so far.
+    /// On a dial-out replica, sends `request` to its member once.
+    ///
+    /// `began` is when the call started, or `None` if an earlier attempt may have taken effect.
+    /// Only a call without such an attempt fails before its deadline because the replica is
+    /// suspended or offline.
     pub(super) async fn send_up<T>(
         &self,
         uplink: &Uplink,
@@ -79,7 +82,8 @@ impl Router {
     }
 }
 
-/// Makes the replica try again, whatever stands between its member and the leader.
+/// The error for a request that the member has not sent to the leader. Its kind is always
+/// `Unavailable`, so that the replica tries again.
 fn not_relayed(cause: &Error) -> Error {
     match cause.kind() {
         ErrorKind::Unavailable => cause.clone(),

@@ -1,13 +1,14 @@
-//! [`InstanceGuard`]: keeps a commit that a failover has lost from returning to the active instance
-//! of `quorumlite run`.
+//! [`InstanceGuard`]: keeps the application under `quorumlite run` (the **active instance**) from
+//! continuing after a failover has lost one of its commits.
 //!
 //! `INSERT … RETURNING` commits when the driver resets the statement, and several drivers ignore
-//! that result. The application would take the rows for saved. So the commit waits for its outcome,
-//! and if it is lost, the supervisor kills the instance while it still waits. To the application,
-//! that is a crash.
+//! that result. The application would assume that the rows are saved. So the commit waits for its
+//! outcome, and if it is lost, the supervisor kills the instance while it still waits. To the
+//! application, that is a crash.
 //!
 //! When another process takes the node over, the instance's commits can reach it before the
-//! supervisor does. A new owner therefore assumes at first that every fence is supervised.
+//! supervisor does. A new owner therefore assumes at first that every commit with a [`Fence`],
+//! which identifies an instance, has a supervisor.
 
 use std::sync::Arc;
 use std::time::Duration;

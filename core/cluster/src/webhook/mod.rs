@@ -1,6 +1,6 @@
 //! Webhooks: the leader sends a feed's records to an HTTP endpoint (`docs/webhooks.md`).
 //!
-//! This module builds and posts the requests, and `maintenance::webhooks` decides what to send.
+//! This module builds and posts the requests, and `crate::feeds` decides what to send.
 //! `Node::create_feed` calls [`validate`].
 
 #[cfg(feature = "webhooks")]

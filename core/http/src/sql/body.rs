@@ -59,7 +59,7 @@ impl<S: Send + Sync> FromRequest<S> for Input {
 }
 
 impl Input {
-    /// The body, or else the flag `q`.
+    /// The body of a POST request, or else the SQL in the URL's parameter `q`.
     pub(super) fn source(self, flags: &Flags) -> Source {
         self.body.unwrap_or_else(|| {
             let sql = flags.get("q").unwrap_or_default();
@@ -74,7 +74,8 @@ fn is_plain_text(content_type: &HeaderValue) -> bool {
 }
 
 impl Source {
-    /// With `exact`, values may be tagged with their type, and a string is always TEXT.
+    /// With the URL's flag `exact`, a value may be tagged with its type, as in `{"integer":"1"}`,
+    /// and a string is always TEXT. Without it, a string such as `x'00ff'` is a BLOB.
     pub fn parse(&self, exact: bool) -> Result<Vec<Element>, ApiError> {
         let text = std::str::from_utf8(&self.bytes)
             .map_err(|_| ApiError::bad_request("the body is not UTF-8"))?;

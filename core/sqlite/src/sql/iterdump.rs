@@ -1,10 +1,13 @@
-//! [`Iterdump`]: recognizes the rows in a dump by Python's `iterdump`, which follow their table.
+//! [`Iterdump`]: recognizes the `INSERT` statements that Python's `iterdump` writes directly after
+//! the statement that creates their table.
 //!
-//! It orders the tables by name, and relies on foreign keys being off. It also lists the rows of
-//! virtual tables, which fail in SQLite's shell. The shadow tables have their data.
+//! A script must treat them specially. Python orders the tables by name and relies on foreign keys
+//! being off, so a row may precede its parent. It also dumps the rows of virtual tables. Those fail
+//! in SQLite's shell, and are skipped here because the dumped shadow tables have the same data.
 
 use super::{quote, tokens, unquote};
 
+/// How the statement begins with which the dump creates a virtual table.
 const DECLARATION: &str =
     "INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql)VALUES('table',";
 
@@ -16,8 +19,9 @@ pub(super) enum Row {
 
 #[derive(Default)]
 pub(super) struct Iterdump {
+    /// The script has had the `BEGIN TRANSACTION` with which a dump starts.
     has_begun: bool,
-    /// How the rows of the table that was just created begin.
+    /// The prefix of the `INSERT` statements for the table that was just created, and their kind.
     rows: Option<(String, Row)>,
 }
 

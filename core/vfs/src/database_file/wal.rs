@@ -24,7 +24,8 @@ impl DatabaseFile {
         self.end_read();
         self.connection.invalidate_cache();
         self.wal = None;
-        // By far, because SQLite has also incremented the counter in its cache.
+        // Makes SQLite drop its page cache. The step is large so that the result differs from the
+        // counter in that cache, which SQLite has incremented too.
         self.header.change_counter = self.header.change_counter.wrapping_add(1 << 31);
     }
 
@@ -56,7 +57,8 @@ impl DatabaseFile {
             Ok(None) => return Ok(()),
             Err(error) => return self.check(Err(error), ffi::SQLITE_IOERR_WRITE),
         };
-        // After a spill, SQLite writes the headers of the frames again.
+        // If the transaction has outgrown SQLite's page cache and written frames early, SQLite
+        // writes their headers again. That must not commit a second time.
         if self.commit_phase == CommitPhase::Attempted {
             return Ok(());
         }
@@ -117,7 +119,8 @@ impl DatabaseFile {
         }
     }
 
-    /// Applications checkpoint so that they can copy the file, so this concerns the real one.
+    /// Checkpoints the real file instead of the private WAL, because applications checkpoint so
+    /// that they can copy the file.
     fn lock_for_checkpoint(&mut self) -> Status {
         match self.checkpoint(false) {
             // A passive checkpoint does what the readers allow.
@@ -139,7 +142,8 @@ impl DatabaseFile {
         } else if caller.is_rolling_back() {
             self.end_write();
         } else {
-            // A confirmation changes nothing, so it does no harm if this is a rollback after all.
+            // The node only confirms that the transaction ran on the current version. That changes
+            // nothing, so it does no harm if this is a rollback after all.
             let confirmed = self.connection.commit_without_pages();
             self.end_write();
             let confirmed = self.check(confirmed, ffi::SQLITE_IOERR_WRITE);

@@ -1,4 +1,4 @@
-//! Windows has no signals.
+//! [`SignalsBlocked`] for Windows, where it does nothing because threads have no signal mask.
 
 pub(in crate::env) struct SignalsBlocked;
 
