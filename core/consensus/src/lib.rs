@@ -54,5 +54,6 @@ pub use read::index::{FollowerAck, ReadIndexes};
 pub use read_leases::Commit;
 pub use snapshot::databases::fetch_database;
 pub use snapshot::images::Requester;
+pub use snapshot::receiver::{INCOMING, SEED_FILE};
 pub use snapshot::source::{Source, with_callback};
 pub use timing::{READ_LEASE_TIME, READ_LEASE_WAIT, Timing, transfer_time};

@@ -80,7 +80,7 @@ pub struct Consensus {
     pub(crate) is_probing: Arc<AtomicBool>,
     compaction: Compaction,
     /// Serves the system database to other nodes.
-    pub images: Images,
+    pub images: Arc<Images>,
     pub(crate) receiver: SnapshotReceiver,
     pub(crate) transfers: Arc<Transfers>,
     apply_thread: Mutex<Option<ApplyThread>>,
@@ -142,6 +142,7 @@ impl Consensus {
         let freshness = Arc::<Freshness>::default();
         let read_leases = Arc::<ReadLeases>::default();
         let history = Arc::new(History::new(log.clone(), database.clone(), dir));
+        let images = Arc::new(Images::new(database.clone(), transfers.clone()));
         let network = Network {
             client: client.clone(),
             addresses: addresses.clone(),
@@ -149,6 +150,7 @@ impl Consensus {
             freshness: freshness.clone(),
             read_leases: read_leases.clone(),
             history,
+            images: images.clone(),
             transfers: transfers.clone(),
             retention: retention.clone(),
             timing,
@@ -247,7 +249,7 @@ impl Consensus {
                 database: database.clone(),
                 keep_from: compaction.keep_from.clone(),
             },
-            images: Images::new(database.clone(), transfers.clone()),
+            images,
             raft,
             tasks,
             log,

@@ -86,6 +86,10 @@ pub struct FetchRequest {
     /// The sender's checksums from that page on. Missing ones stand for pages of zeros.
     #[prost(fixed64, repeated, tag = "5")]
     pub checksums: ::prost::alloc::vec::Vec<u64>,
+    /// The response ends after this many bytes of pages, or once it has compared as many bytes of
+    /// checksums. With 0, only the source's own limits apply.
+    #[prost(uint32, tag = "6")]
+    pub max_bytes: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchResponse {

@@ -1,6 +1,6 @@
 //! Replication over low-bandwidth links.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite::{EventKind, Node, Role, Statement, WriteOptions, params};
 use rusqlite::Connection;
@@ -48,13 +48,16 @@ async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
     let content = "CREATE TABLE t AS SELECT randomblob(700000) AS a";
     Connection::open(&file).unwrap().execute_batch(content).unwrap();
     let [first, listen] = [free_address(), free_address()];
-    let leader =
-        Node::open(member(dir.path(), "n1", &first, &[]).import_file(&file)).await.unwrap();
+    // The receiver fetches the pages, so they cross the proxy in front of the leader.
+    let proxy = Proxy::slow(first.clone(), 20_000).await;
+    let leader = member(dir.path(), "n1", &first, &[]).advertise(proxy.address());
+    let leader = Node::open(leader.import_file(&file)).await.unwrap();
     let events = leader.events().unwrap();
-    let proxy = Proxy::slow(listen.clone(), 20_000).await;
-    let far = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());
+    let started = Instant::now();
+    let far = member(dir.path(), "n2", &listen, &[proxy.address()]);
     let far = Node::open(far.timeout(Duration::from_secs(120))).await.unwrap();
     equal_content(&[&leader, &far]).await;
+    assert!(started.elapsed() > Duration::from_secs(30), "the pages have bypassed the slow link");
     let mut begun = 0;
     loop {
         match events.next().await.expect("the node is open").kind {

@@ -24,13 +24,13 @@ use crate::directory::{DIAL_OUT_MARKER, REJOIN_MARKER, directory_error, hex, unh
 use crate::identity::Identity;
 use crate::proto::{self, Method};
 use quorumlite_base::random::random_id;
-use quorumlite_consensus::{Consensus, DirectoryId, MemberEntry};
+use quorumlite_consensus::{Consensus, DirectoryId, INCOMING, MemberEntry, SEED_FILE};
 
 /// The other members' addresses, one per line. It is only a hint, and so is not synced.
 const MEMBERS_FILE: &str = "quorumlite.members";
 /// Holds [`PARTS`] until the node has joined.
 const DAMAGED_DIR: &str = "damaged";
-const PARTS: [&str; 3] = ["state", "log", "incoming"];
+const PARTS: [&str; 3] = ["state", "log", INCOMING];
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -206,7 +206,7 @@ impl Rejoin {
 
     fn move_files(&self) -> io::Result<()> {
         let damaged = self.dir.join(DAMAGED_DIR);
-        let incoming = self.dir.join("incoming");
+        let incoming = self.dir.join(INCOMING);
         files::create_dir_all(&damaged)?;
         files::sync_dir(&self.dir)?;
         for part in PARTS.into_iter().filter(|part| self.dir.join(part).exists()) {
@@ -215,7 +215,7 @@ impl Rejoin {
         }
         files::create_dir_all(&incoming)?;
         // Without this link, all pages are transferred.
-        _ = fs::hard_link(Database::path_in(&damaged), incoming.join("seed"));
+        _ = fs::hard_link(Database::path_in(&damaged), incoming.join(SEED_FILE));
         files::sync_dir(&damaged)?;
         files::sync_dir(&self.dir)
     }
@@ -226,7 +226,7 @@ impl Rejoin {
         // The application may keep files of its own there.
         _ = fs::remove_dir(&damaged);
         removed
-            .and_then(|()| remove(&self.dir.join("incoming").join("seed")))
+            .and_then(|()| remove(&self.dir.join(INCOMING).join(SEED_FILE)))
             .and_then(|()| remove(&self.dir.join(REJOIN_MARKER)))
             .and_then(|()| files::sync_dir(&self.dir))
             .map_err(|e| directory_error(&self.dir, e))

@@ -33,6 +33,7 @@ use crate::proto::{self, Method};
 use crate::read::freshness::Freshness;
 use crate::read_leases::ReadLeases;
 use crate::snapshot::data::{Snapshot, SnapshotData};
+use crate::snapshot::images::Images;
 use crate::snapshot::progress::Transfers;
 use crate::snapshot::retention::LogRetention;
 use crate::timing::{Timing, transfer_time};
@@ -59,6 +60,7 @@ pub(crate) struct Network {
     pub(crate) freshness: Arc<Freshness>,
     pub(crate) read_leases: Arc<ReadLeases>,
     pub history: Arc<History>,
+    pub(crate) images: Arc<Images>,
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) retention: LogRetention,
     pub(crate) timing: Timing,
@@ -73,6 +75,7 @@ impl Network {
             freshness: self.freshness.clone(),
             read_leases: self.read_leases.clone(),
             history: self.history.clone(),
+            images: self.images.clone(),
             transfers: self.transfers.clone(),
             retention: self.retention.clone(),
             timing: self.timing,
@@ -109,6 +112,7 @@ pub(crate) struct PeerNetwork {
     freshness: Arc<Freshness>,
     read_leases: Arc<ReadLeases>,
     history: Arc<History>,
+    images: Arc<Images>,
     transfers: Arc<Transfers>,
     retention: LogRetention,
     timing: Timing,
@@ -202,6 +206,7 @@ impl PeerNetwork {
             address: self.addresses.get(&vote.leader_id.voted_for).unwrap_or_default(),
         };
         let transfer = self.transfers.begin_sending(target, self.database.file_bytes());
+        let _fetching = self.images.guard_transfer(target);
         // The member has a timeout for each of its own requests.
         let body = call(Method::InstallSnapshot, codec::encode(&request), env::FOREVER).await?;
         transfer.complete();

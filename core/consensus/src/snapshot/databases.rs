@@ -9,6 +9,7 @@ use quorumlite_pages::proto::{FetchRequest, FetchResponse};
 use quorumlite_pages::store::Store;
 use quorumlite_system::Catalog;
 
+use super::pace::Pace;
 use super::progress::Transfers;
 use super::source::{Ask, Source, run_transfer};
 use crate::errors::not_ready;
@@ -25,7 +26,7 @@ const DISTANT_CONCURRENCY: usize = 4;
 /// # Errors
 /// `Corruption` only if that is the answer of every source.
 pub async fn fetch_database(store: &Arc<Store>, name: &str, sources: &[impl Source]) -> Result<()> {
-    fetch_from_any(store, name, 0, sources, &|_, _| {}).await
+    fetch_from_any(store, name, 0, sources, &Pace::single(), &|_, _| {}).await
 }
 
 /// Makes the files of `store` durable, and at least as new as `catalog`, which is that of the log
@@ -45,15 +46,18 @@ pub(super) async fn fetch_catalog(
     let on_response = &|request: &FetchRequest, response: &FetchResponse| {
         transfers.record_received(request, response);
     };
+    let is_distant = sources.iter().any(Source::is_distant);
+    let concurrency = if is_distant { DISTANT_CONCURRENCY } else { MEMBER_CONCURRENCY };
+    let pace = &Pace::new(catalog.len(), concurrency);
     let fetch = move |name: String| async move {
-        match fetch_from_any(store, &name, index, sources, on_response).await {
+        let fetched = fetch_from_any(store, &name, index, sources, pace, on_response).await;
+        pace.finish_transfer();
+        match fetched {
             // It has a problem on this node too, but does not keep the others from catching up.
             Err(error) if error.kind() == ErrorKind::Corruption => Ok(()),
             fetched => fetched,
         }
     };
-    let is_distant = sources.iter().any(Source::is_distant);
-    let concurrency = if is_distant { DISTANT_CONCURRENCY } else { MEMBER_CONCURRENCY };
     let names: Vec<_> = catalog.into_iter().map(|(name, _)| name).collect();
     stream::iter(names).map(fetch).buffer_unordered(concurrency).try_collect::<()>().await?;
     let store = store.clone();
@@ -67,6 +71,7 @@ async fn fetch_from_any(
     name: &str,
     min_index: u64,
     sources: &[impl Source],
+    pace: &Pace,
     on_response: &(impl Fn(&FetchRequest, &FetchResponse) + Sync),
 ) -> Result<()> {
     let mut failure = None;
@@ -81,7 +86,10 @@ async fn fetch_from_any(
                 store.transfers().fetch(&name, min_index, ask)
             }
         };
-        match run_transfer(source, Method::FetchDatabase, transfer, on_response).await {
+        // A device has no timeout and resumes. With small responses, many devices would need more
+        // snapshots than a member keeps for them.
+        let pace = (!resumes).then_some(pace);
+        match run_transfer(source, Method::FetchDatabase, pace, transfer, on_response).await {
             Ok(()) => return Ok(()),
             Err(error) if failure.is_some() && error.kind() == ErrorKind::Corruption => {}
             Err(error) => failure = Some(error),

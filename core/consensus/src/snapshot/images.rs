@@ -1,9 +1,10 @@
 //! [`Images`]: serves the pages of the system database to other nodes.
 //!
 //! All transfers share one image. It delays flushes and the purging of the log, so it is released
-//! as soon as none needs it, and a slow or stalled receiver cannot keep it. That receiver then
-//! starts again with a new image, and keeps the pages that it has.
+//! as soon as none needs it. Only a member that makes progress keeps it for long. Any other
+//! receiver then starts again with a new image, and keeps the pages that it has.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -20,8 +21,8 @@ use super::progress::Transfers;
 use crate::errors::not_ready;
 
 /// An image is released after this long without a request.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// No transfer begins with an image of this age, and only a member's keeps it for longer.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Only the running transfer of a member keeps an image for longer than this.
 const MAX_AGE: Duration = Duration::from_secs(60);
 /// The shortest time between two images, which each cost a flush.
 const PIN_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,25 +54,56 @@ struct Pinned {
     image: Image,
     taken: Instant,
     expires: Instant,
-    /// The transfers that have begun with this image and have not reached its last page.
-    unfinished: usize,
+    /// The members whose transfers of this image have begun and not ended.
+    members: BTreeSet<String>,
+    /// The number of such dial-out replicas.
+    replicas: usize,
 }
 
 impl Pinned {
-    /// Postpones the expiry after a request at `now`.
-    fn renew(&mut self, requester: Requester<'_>, now: Instant) {
+    fn new(id: u64, image: Image) -> Pinned {
+        let taken = env::now();
+        let expires = taken + IDLE_TIMEOUT;
+        Pinned { id, image, taken, expires, members: BTreeSet::new(), replicas: 0 }
+    }
+
+    /// Postpones the expiry after `request` at `now`. A first request shows no progress: members
+    /// that keep failing and starting again would keep the image for ever.
+    fn renew(&mut self, request: &FetchRequest, requester: Requester<'_>, now: Instant) {
         let idle = now + IDLE_TIMEOUT;
         let wanted = match requester {
-            Requester::Member(_) => idle,
-            Requester::DialOutReplica => idle.min(self.taken + MAX_AGE),
+            Requester::Member(_) if request.snapshot != 0 => idle,
+            _ => idle.min(self.taken + MAX_AGE),
         };
         self.expires = self.expires.max(wanted);
     }
 
-    /// Whether a transfer that needs `min_index` may begin with this image at `now`. Without the
-    /// limit on its age, a receiver that keeps failing and starting again would keep it for ever.
-    fn may_share(&self, min_index: u64, now: Instant) -> bool {
-        self.image.applied().index() >= min_index && now < self.taken + MAX_AGE
+    fn add(&mut self, requester: Requester<'_>) {
+        match requester {
+            Requester::Member(name) => _ = self.members.insert(name.to_owned()),
+            Requester::DialOutReplica => self.replicas += 1,
+        }
+    }
+
+    /// Ends the transfer of `requester`, and returns whether no other is left.
+    fn remove(&mut self, requester: Requester<'_>) -> bool {
+        match requester {
+            Requester::Member(name) => _ = self.members.remove(name),
+            Requester::DialOutReplica => self.replicas = self.replicas.saturating_sub(1),
+        }
+        self.members.is_empty() && self.replicas == 0
+    }
+}
+
+/// Ends the transfer of a member when it is dropped.
+pub(crate) struct TransferGuard<'a> {
+    images: &'a Images,
+    member: &'a str,
+}
+
+impl Drop for TransferGuard<'_> {
+    fn drop(&mut self) {
+        self.images.end_transfer_of(self.member);
     }
 }
 
@@ -97,18 +129,18 @@ impl Images {
         requester: Requester<'_>,
     ) -> Result<FetchResponse> {
         let id = match request.snapshot {
-            0 => self.begin(request.min_index).await.map_err(for_receiver)?,
+            0 => self.begin(request.min_index, requester).await.map_err(for_receiver)?,
             id => id,
         };
         let _reader = self.readers.acquire().await;
-        let image = self.renew(id, requester).ok_or_else(released)?;
+        let image = self.renew(id, &request, requester).ok_or_else(released)?;
         let compared = blocking(move || Ok((compare(&image, &request)?, request))).await;
         let (response, request) = compared.map_err(|error| {
             self.current.lock().take_if(|pinned| pinned.id == id);
             for_receiver(error)
         })?;
         if response.is_last() {
-            self.finish(id);
+            self.current.lock().take_if(|pinned| pinned.id == id && pinned.remove(requester));
         }
         if let Requester::Member(receiver) = requester {
             self.transfers.record_served(receiver, &request, &response);
@@ -116,10 +148,20 @@ impl Images {
         Ok(FetchResponse { snapshot: id, ..response })
     }
 
+    /// For as long as this node waits for `member` to install a snapshot. If that fails, the image
+    /// need not expire first.
+    pub(crate) fn guard_transfer<'a>(&'a self, member: &'a str) -> TransferGuard<'a> {
+        TransferGuard { images: self, member }
+    }
+
     /// Begins a transfer of an image that includes `min_index`, and returns the ID of that.
-    async fn begin(&self, min_index: u64) -> Result<u64> {
+    async fn begin(&self, min_index: u64, requester: Requester<'_>) -> Result<u64> {
         let mut next_pin = self.next_pin.lock().await;
-        if let Some(id) = self.share_or_release(min_index) {
+        if let Requester::Member(member) = requester {
+            // A member has one transfer at a time.
+            self.end_transfer_of(member);
+        }
+        if let Some(id) = self.share_or_release(min_index, requester)? {
             return Ok(id);
         }
         env::sleep_until(*next_pin).await;
@@ -133,38 +175,40 @@ impl Images {
             return Err(not_ready("a backup or a check still uses an older snapshot"));
         }
         let id = random_u64()?.max(1);
-        let taken = env::now();
-        let expires = taken + IDLE_TIMEOUT;
-        *self.current.lock() = Some(Pinned { id, image, taken, expires, unfinished: 1 });
+        let mut pinned = Pinned::new(id, image);
+        pinned.add(requester);
+        *self.current.lock() = Some(pinned);
         env::spawn(release_when_expired(Arc::downgrade(&self.current), id));
         Ok(id)
     }
 
     /// Adds a transfer to the current image if that is recent enough, and otherwise releases it.
-    fn share_or_release(&self, min_index: u64) -> Option<u64> {
+    /// A dial-out replica must wait instead of restarting the transfer of a member.
+    fn share_or_release(&self, min_index: u64, requester: Requester<'_>) -> Result<Option<u64>> {
         let mut current = self.current.lock();
-        current.take_if(|pinned| !pinned.may_share(min_index, env::now()));
-        let pinned = current.as_mut()?;
-        pinned.unfinished += 1;
-        Some(pinned.id)
+        let Some(pinned) = current.as_mut() else { return Ok(None) };
+        if pinned.image.applied().index() >= min_index {
+            pinned.add(requester);
+            return Ok(Some(pinned.id));
+        }
+        if matches!(requester, Requester::DialOutReplica) && !pinned.members.is_empty() {
+            return Err(not_ready("another member is still fetching an older snapshot"));
+        }
+        *current = None;
+        Ok(None)
     }
 
     /// Postpones the expiry of the image `id`, and returns it, unless it has been released.
-    fn renew(&self, id: u64, requester: Requester<'_>) -> Option<Image> {
+    fn renew(&self, id: u64, request: &FetchRequest, requester: Requester<'_>) -> Option<Image> {
         let mut current = self.current.lock();
         let pinned = current.as_mut().filter(|pinned| pinned.id == id)?;
-        pinned.renew(requester, env::now());
+        pinned.renew(request, requester, env::now());
         Some(pinned.image.clone())
     }
 
-    /// Ends a transfer of the image `id`, and releases that if it was the last.
-    fn finish(&self, id: u64) {
-        let mut current = self.current.lock();
-        let Some(pinned) = current.as_mut().filter(|pinned| pinned.id == id) else { return };
-        pinned.unfinished -= 1;
-        if pinned.unfinished == 0 {
-            *current = None;
-        }
+    /// Releases the image unless others than `member` are fetching it.
+    fn end_transfer_of(&self, member: &str) {
+        self.current.lock().take_if(|pinned| pinned.remove(Requester::Member(member)));
     }
 }
 
@@ -215,9 +259,8 @@ mod tests {
     use super::*;
 
     fn pin(database: &Database, lifetime: Duration) -> Pinned {
-        let taken = env::now();
-        let image = database.image().unwrap();
-        Pinned { id: 1, image, taken, expires: taken + lifetime, unfinished: 1 }
+        let pinned = Pinned::new(1, database.image().unwrap());
+        Pinned { expires: pinned.taken + lifetime, ..pinned }
     }
 
     #[test]
@@ -227,13 +270,14 @@ mod tests {
         let mut pinned = pin(&database, IDLE_TIMEOUT);
         let old = pinned.taken + MAX_AGE;
         let almost_old = old - Duration::from_secs(1);
-        assert!(pinned.may_share(0, almost_old));
-        assert!(!pinned.may_share(0, old));
+        let first = FetchRequest::default();
+        let next = FetchRequest { snapshot: pinned.id, ..FetchRequest::default() };
 
-        pinned.renew(Requester::DialOutReplica, almost_old);
+        pinned.renew(&next, Requester::DialOutReplica, almost_old);
+        pinned.renew(&first, Requester::Member("n2"), almost_old);
         assert_eq!(pinned.expires, old);
-        pinned.renew(Requester::Member("n2"), almost_old);
-        pinned.renew(Requester::DialOutReplica, almost_old);
+        pinned.renew(&next, Requester::Member("n2"), almost_old);
+        pinned.renew(&next, Requester::DialOutReplica, almost_old);
         assert_eq!(pinned.expires, almost_old + IDLE_TIMEOUT);
     }
 

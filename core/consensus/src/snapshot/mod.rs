@@ -13,6 +13,7 @@
 pub(super) mod data;
 pub(super) mod databases;
 pub(super) mod images;
+mod pace;
 mod partial_image;
 pub(super) mod progress;
 pub(super) mod receiver;

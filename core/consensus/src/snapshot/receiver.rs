@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 
 use super::data::{Snapshot, SnapshotData};
 use super::databases::fetch_catalog;
+use super::pace::Pace;
 use super::partial_image::fetch_image;
 use super::progress::Transfers;
 use super::source::{Ask, Source, run_transfer};
@@ -29,12 +30,12 @@ use crate::errors::storage_failed;
 use crate::proto::Method;
 use crate::types::{LogId, SnapshotMeta};
 
-/// The folder within the data directory.
-pub(crate) const INCOMING: &str = "incoming";
+/// The folder for snapshots, within the data directory.
+pub const INCOMING: &str = "incoming";
 /// The file that collects the pages of the system database.
 pub(super) const PARTIAL_FILE: &str = "partial.image";
-/// The former system database of a node that rejoins.
-pub(super) const SEED_FILE: &str = "seed";
+/// The former system database of a node that rejoins, within [`INCOMING`].
+pub const SEED_FILE: &str = "seed";
 /// The system database that a device with a token makes for itself.
 const VIEW_FILE: &str = "view.image";
 /// An older partial file is removed at startup.
@@ -139,7 +140,9 @@ impl SnapshotReceiver {
             self.transfers.record_received(request, response);
         };
         let method = Method::FetchSystemDatabase;
-        let (image, applied) = run_transfer(source, method, transfer, &on_response).await?;
+        let pace = Pace::single();
+        let (image, applied) =
+            run_transfer(source, method, Some(&pace), transfer, &on_response).await?;
         self.accept(image, &applied)
     }
 

@@ -5,17 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::RESPONSE_BYTES;
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
 use quorumlite_transport::{CallError, Client, Lane};
 use tokio::sync::{mpsc, oneshot};
 
+use super::pace::Pace;
 use crate::codec;
 use crate::proto::Method;
-use crate::timing::transfer_time;
 
-/// The timeout of one request, in which the source reads up to 4,096 pages.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout of one request, in which the source reads up to 4,096 pages. [`Pace`] makes it
+/// suffice on a slow link.
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node that has copies of the databases.
 pub trait Source: Sync {
@@ -45,15 +45,16 @@ impl Source for MemberSource {
     }
 
     async fn fetch(&self, method: Method, request: &FetchRequest) -> Result<Bytes> {
-        let timeout = match method {
-            // No other source is tried for this, so it allows for the slowest link.
-            Method::FetchSystemDatabase => FETCH_TIMEOUT + transfer_time(RESPONSE_BYTES),
-            _ => FETCH_TIMEOUT,
-        };
         let node_id = Some(self.node_id.as_str());
         let body = codec::encode(request);
-        let call =
-            self.client.call(&self.address, node_id, Lane::Bulk, method as u32, body, timeout);
+        let call = self.client.call(
+            &self.address,
+            node_id,
+            Lane::Bulk,
+            method as u32,
+            body,
+            FETCH_TIMEOUT,
+        );
         call.await.map_err(CallError::into_error)
     }
 }
@@ -61,16 +62,25 @@ impl Source for MemberSource {
 /// Sends a request for pages, and blocks until the response has arrived.
 pub(super) type Ask<'a> = &'a dyn Fn(FetchRequest) -> Result<FetchResponse>;
 
-/// Runs `transfer` on a blocking thread, and sends its requests to `source`. `on_response` sees
-/// each exchange.
+/// Runs `transfer` on a blocking thread, and sends its requests to `source`. `pace` limits
+/// their size, and `on_response` sees each exchange.
 pub(super) async fn run_transfer<T: Send + 'static>(
     source: &impl Source,
     method: Method,
+    pace: Option<&Pace>,
     transfer: impl FnOnce(Ask<'_>) -> Result<T> + Send + 'static,
     on_response: &(impl Fn(&FetchRequest, &FetchResponse) + Sync),
 ) -> Result<T> {
-    let send = async |request: FetchRequest| {
-        let response = codec::decode(source.fetch(method, &request).await?, "pages")?;
+    let send = async |mut request: FetchRequest| {
+        let sent = env::now();
+        if let Some(pace) = pace {
+            request.limit_to(pace.allowance(sent));
+        }
+        let body = source.fetch(method, &request).await?;
+        let response: FetchResponse = codec::decode(body, "pages")?;
+        if let Some(pace) = pace {
+            pace.record(sent, response.pages.len());
+        }
         on_response(&request, &response);
         Ok(response)
     };

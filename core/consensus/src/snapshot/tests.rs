@@ -28,6 +28,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
 use super::images::{Images, Requester};
+use super::pace::MIN_WINDOW;
 use super::progress::Transfers;
 use super::receiver::{INCOMING, PARTIAL_FILE, Received, SEED_FILE, SnapshotReceiver};
 use super::retention::LogRetention;
@@ -174,7 +175,7 @@ async fn an_interrupted_transfer_resumes_after_a_restart() {
     let breaking = link(&donor, |n, _| if n < 2 { Ok(()) } else { Err(not_ready("it broke")) });
     assert_eq!(Node::open(dir.path()).failure(&breaking).await, ErrorCode::NotReady);
     let sent = Node::open(dir.path()).copy(&donor).await;
-    assert_eq!(sent, donor.database.file_bytes() - 2 * RESPONSE_BYTES as u64);
+    assert_eq!(sent, donor.database.file_bytes() - 2 * MIN_WINDOW as u64);
 }
 
 #[tokio::test]
@@ -217,7 +218,7 @@ async fn a_transfer_that_needs_a_newer_image_replaces_the_shared_one() {
     let begin = |min_index| FetchRequest { min_index, ..FetchRequest::default() };
     let first = donor.serve(&begin(0)).await.unwrap();
     donor.write();
-    let shared = donor.serve(&begin(LARGE)).await.unwrap();
+    let shared = donor.images.serve(begin(LARGE), Requester::Member("n3")).await.unwrap();
     assert_eq!(shared.snapshot, first.snapshot);
     let newer = donor.serve(&begin(LARGE + 1)).await.unwrap();
     assert_eq!(newer.state.unwrap().index, LARGE + 1);
@@ -225,6 +226,43 @@ async fn a_transfer_that_needs_a_newer_image_replaces_the_shared_one() {
     let next = FetchRequest { snapshot: first.snapshot, first_page: first.next_page, ..begin(0) };
     assert_eq!(donor.serve(&next).await.unwrap_err().code(), ErrorCode::SnapshotReplaced);
     assert_eq!(donor.serve(&begin(LARGE + 2)).await.unwrap_err().code(), ErrorCode::NotReady);
+}
+
+#[tokio::test]
+async fn a_device_does_not_restart_the_transfer_of_a_member() {
+    let donor = Donor::with_results(LARGE);
+    let begin = |min_index| FetchRequest { min_index, ..FetchRequest::default() };
+    let first = donor.serve(&begin(0)).await.unwrap();
+    donor.write();
+    let device = |min_index| donor.images.serve(begin(min_index), Requester::DialOutReplica);
+    assert_eq!(device(0).await.unwrap().snapshot, first.snapshot);
+    assert_eq!(device(LARGE + 1).await.unwrap_err().code(), ErrorCode::NotReady);
+
+    let next = FetchRequest { snapshot: first.snapshot, first_page: first.next_page, ..begin(0) };
+    donor.serve(&next).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_image_is_released_when_its_last_receiver_fails() {
+    let donor = Donor::with_results(LARGE);
+    let mut guards = Vec::new();
+    for member in ["n2", "n3"] {
+        guards.push(donor.images.guard_transfer(member));
+        donor.images.serve(FetchRequest::default(), Requester::Member(member)).await.unwrap();
+    }
+    guards.pop();
+    assert!(donor.database.image_applied().is_some());
+    guards.pop();
+    assert!(donor.database.image_applied().is_none());
+}
+
+#[tokio::test]
+async fn a_member_that_starts_again_does_not_keep_its_old_image() {
+    let donor = Donor::with_results(LARGE);
+    donor.serve(&FetchRequest::default()).await.unwrap();
+    donor.write();
+    donor.serve(&FetchRequest::default()).await.unwrap();
+    assert_eq!(donor.database.durable().index(), LARGE + 1);
 }
 
 #[tokio::test]
@@ -288,16 +326,14 @@ fn no_damaged_response_gives_a_wrong_image() {
 #[tokio::test]
 async fn an_image_that_was_damaged_before_it_was_sent_is_refused() {
     let donor = Donor::with_results(10);
-    let damaging = link(&donor, |_, response| {
-        let mut pages = response.pages.to_vec();
-        pages[2 * PAGE_BYTES as usize + 2000] ^= 1;
-        let numbered = (1..).zip(pages.chunks(PAGE_BYTES as usize));
-        let checksums =
-            numbered.map(|(number, page)| quorumlite_pages::page_checksum(number, page));
-        response.state.as_mut().unwrap().checksum = checksums.fold(0, u64::wrapping_add);
-        response.pages = pages.into();
-        Ok(())
-    });
+    let mut response = donor.serve(&FetchRequest::default()).await.unwrap();
+    let mut pages = response.pages.to_vec();
+    pages[2 * PAGE_BYTES as usize + 2000] ^= 1;
+    let numbered = (1..).zip(pages.chunks(PAGE_BYTES as usize));
+    let checksums = numbered.map(|(number, page)| quorumlite_pages::page_checksum(number, page));
+    response.state.as_mut().unwrap().checksum = checksums.fold(0, u64::wrapping_add);
+    response.pages = pages.into();
+    let damaging = Fixed(codec::encode(&response));
     let dir = tempdir().unwrap();
     let node = Node::open(dir.path());
     assert_eq!(node.failure(&damaging).await, ErrorCode::MalformedMessage);
@@ -395,6 +431,7 @@ async fn nothing_is_kept_for_a_member_that_does_not_respond() {
         freshness: Arc::default(),
         read_leases: Arc::default(),
         history: Arc::new(History::new(log.clone(), database.clone(), dir.path())),
+        images: Arc::new(Images::new(database.clone(), transfers())),
         transfers: transfers(),
         retention: retention.clone(),
         timing: Timing::new(Timing::DEFAULT),

@@ -168,6 +168,7 @@ impl<Call: FnMut(FetchRequest) -> Result<FetchResponse>> Source<'_, Call> {
             snapshot,
             first_page,
             checksums: later.take(PAGES_PER_REQUEST).copied().collect(),
+            ..FetchRequest::default()
         };
         (self.call)(request)
     }
