@@ -152,7 +152,11 @@ const options: OpenOptions = {
   await node.transaction(async () => {}, { mode: "exclusive" });
 
   {
-    await using session = node.session({ consistency: "acknowledged", totalTimeoutMs: 9000, after: 1 });
+    await using session = node.session({
+      consistency: "acknowledged",
+      totalTimeoutMs: 9000,
+      after: 1,
+    });
     is<Session>(session);
     is<TransactionResult<Person>>(
       await session.execute<Person>("SELECT id, name FROM person", [1]),

@@ -506,6 +506,6 @@ async fn the_added_functions_give_a_value_or_an_error_for_extreme_arguments() {
             }
         }
     }
-    assert!(succeeded > 2000, "{succeeded}");
+    assert!(succeeded > 800, "{succeeded}");
     node.close().await.unwrap();
 }

@@ -112,7 +112,9 @@ fn a_load_from_a_new_directory_that_joins_needs_replace() {
     assert!(status == Some(2) && err.contains("Pass --replace"), "{err}");
     assert_eq!(ask(&all.dir("n1"), "SELECT count(*) FROM t"), "1\n");
 
-    json(on("load --json --replace", &all.dir("new"), &arguments));
+    let mut replace = on("load --json --replace", &all.dir("new"), &arguments);
+    replace.env("QUORUMLITE_SECRET", "correct horse");
+    json(replace);
     assert_eq!(ask(&all.dir("n1"), "SELECT count(*) FROM t"), "0\n");
 }
 
