@@ -11,7 +11,7 @@ use quorumlite_system::{Applied, Catalog, check_database};
 
 use crate::directory::REJOIN_MARKER;
 use crate::{DataDirectory, StoredIdentity};
-use quorumlite_consensus::integrity::repair::{self, LogSummary};
+use quorumlite_consensus::integrity::offline::{self, LogSummary};
 use quorumlite_consensus::integrity::{history, startup_check};
 
 /// The severity of a [`Finding`].
@@ -104,7 +104,7 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
         Ok(_) if used && !Log::exists(&path.join("log"))? => report.error(&directory.lost_log()),
         Ok(log) => {
             let mut summary =
-                repair::summarize(&log, database.as_ref().map(|database| &database.applied));
+                offline::summarize(&log, database.as_ref().map(|database| &database.applied));
             if let Some(database) = &database {
                 let check =
                     |id| startup_check::check_owners(id, &log, database.owner, &applied).err();

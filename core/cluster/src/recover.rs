@@ -18,7 +18,7 @@ use crate::backup::timeline_file::TimelineFile;
 use crate::directory::{DataDirectory, StoredIdentity, hex};
 use quorumlite_base::random::random_id;
 use quorumlite_consensus::MemberInfo;
-use quorumlite_consensus::integrity::repair::{self, LogSummary};
+use quorumlite_consensus::integrity::offline::{self, LogSummary};
 use quorumlite_consensus::integrity::{history, startup_check};
 
 /// The result of recovering a lost quorum.
@@ -57,7 +57,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
         e
     };
     startup_check::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
-    let summary = repair::summarize(&log, Some(&applied));
+    let summary = offline::summarize(&log, Some(&applied));
     let never_joined = summary.members.is_empty().then(|| nothing_to_recover(path));
     if let Some(problem) = summary.problems.first().cloned().or(never_joined) {
         return Err(refuse(problem));
@@ -89,7 +89,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
         ..identity.clone()
     };
     directory.save_identity(&begun)?;
-    repair::become_only_member(&log, &applied, me, info)?;
+    offline::become_only_member(&log, &applied, me, info)?;
 
     log.close().map_err(|e| log.error().unwrap_or_else(|| Error::closed().with_source(e)))?;
     history::remove_divergence_marker(path)?;

@@ -299,7 +299,7 @@ impl Consensus {
     }
 
     /// The system database.
-    pub fn database(&self) -> &Database {
+    pub fn system_database(&self) -> &Database {
         &self.database
     }
 

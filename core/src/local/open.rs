@@ -31,7 +31,7 @@ impl LocalNode {
             |core: &Arc<ClusterCore>| core.handles() > 0 && core.replica.identity.is_in_place();
         let core = match entry.upgrade().filter(in_use) {
             Some(core) => {
-                core.consensus.database().check_files()?;
+                core.consensus.system_database().check_files()?;
                 core.check_same(config)?;
                 core
             }

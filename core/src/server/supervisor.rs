@@ -18,7 +18,7 @@ impl LocalNode {
                 if report.runs_unfenced { Activity::Unfenced } else { Activity::Standby };
             core.peers.supervisors.report(report.fence.map_or(unlocked, Activity::Fenced));
         }
-        let locks = core.consensus.database().leases();
+        let locks = core.consensus.system_database().leases();
         let mut claims = FENCED_LOCKS.iter().flat_map(|name| locks.claims(name));
         let moves = locks.claims(MOVE_PREFIX);
         Ok(SupervisorView {

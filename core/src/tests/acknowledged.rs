@@ -16,7 +16,7 @@ const INSERT: &str = "INSERT INTO t VALUES (1)";
 const MOMENT: Duration = Duration::from_millis(300);
 
 fn pause_apply(node: &Node) -> Sender<()> {
-    node.core_for_test().consensus.database().pause_apply()
+    node.core_for_test().consensus.system_database().pause_apply()
 }
 
 async fn count(node: &Node, level: Consistency, timeout_ms: u64) -> Result<usize> {

@@ -111,7 +111,7 @@ async fn a_write_is_resent_when_a_stalled_leader_is_replaced() {
         let nodes = cluster(dir.path()).await;
         let [leader, follower, next] = &nodes;
         leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
-        let held = leader.core_for_test().consensus.database().pause_apply();
+        let held = leader.core_for_test().consensus.system_database().pause_apply();
         let node = nodes[writer].clone();
         let write = tokio::spawn(async move { node.execute(INSERT, params![1]).await });
         let began = Instant::now();
@@ -136,7 +136,7 @@ async fn a_lost_response_reports_maybe_applied() {
     let node = open().await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let consensus = &node.core_for_test().consensus;
-    let held = consensus.database().pause_apply();
+    let held = consensus.system_database().pause_apply();
     let before = node.status().unwrap().commit_index;
     let committed = async |index: u64| {
         let began = Instant::now();
@@ -357,7 +357,7 @@ async fn writes_do_not_wait_for_a_repair_that_no_node_can_provide() {
     let node = Node::open(Config::new(":memory:").timeout(10 * TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let session = node.session(Default::default()).unwrap();
-    let health = node.core_for_test().consensus.database().health();
+    let health = node.core_for_test().consensus.system_database().health();
     health.update(|condition| condition.damage = Some("injected by a test".to_owned()));
     let writes = async {
         let single = node.execute(INSERT, params![1]).await.map(drop);

@@ -46,9 +46,9 @@ async fn no_node_joins_during_an_abandoned_raise() {
     let (_, nodes) = mixed::<2>(dir.path()).await;
     let consensus = &nodes[0].core_for_test().consensus;
     let seen = consensus.membership.current_membership().await.unwrap();
-    let held = consensus.database().pause_apply();
+    let held = consensus.system_database().pause_apply();
     let short = Duration::from_millis(100);
-    let before = consensus.last_log_index().max(consensus.database().applied_index());
+    let before = consensus.last_log_index().max(consensus.system_database().applied_index());
     let mut raise = Box::pin(consensus.membership.raise_feature_version(&seen, NEW));
     let began = std::time::Instant::now();
     // Cancel the raise once it is in the log.

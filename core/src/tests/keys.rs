@@ -24,7 +24,7 @@ async fn retrying_with_a_key_resolves_a_timeout() {
     let open = || Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT));
     let node = open().await.unwrap();
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a)", ()).await.unwrap();
-    let held = node.core_for_test().consensus.database().pause_apply();
+    let held = node.core_for_test().consensus.system_database().pause_apply();
     let hasty = WriteOptions { timeout: Some(Duration::from_millis(100)), ..with_key("k") };
     let began = Instant::now();
     let late = loop {

@@ -195,7 +195,7 @@ async fn a_follower_reports_remote_writes_and_waits_for_its_own() {
     let lazy = started(follower, COUNT).await;
     leader.execute(INSERT, ()).await.unwrap();
     assert_eq!(next_integer(&eager).await, 1);
-    let paused = follower.core_for_test().consensus.database().pause_apply();
+    let paused = follower.core_for_test().consensus.system_database().pause_apply();
     follower.execute(INSERT, ()).await.unwrap();
     assert!(is_quiet(&lazy).await, "the replica has changed, but lacks the handle's write");
     drop(paused);

@@ -15,7 +15,7 @@ async fn open() -> Node {
 /// Leaves the state after the lock has expired, and another holder has taken and released it.
 async fn release(node: &Node, name: &str) {
     let Route::Local(local) = node.backend.route() else { panic!("it owns the node") };
-    let lease = local.core().unwrap().consensus.database().leases().get(name).unwrap();
+    let lease = local.core().unwrap().consensus.system_database().leases().get(name).unwrap();
     node.backend
         .command(lease.into_claim(name).release(), node.backend.deadline(None))
         .await

@@ -138,7 +138,7 @@ async fn suspending_waits_until_local_reads_include_the_nodes_own_writes() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let follower = &nodes[1];
-    let held = follower.core_for_test().consensus.database().pause_apply();
+    let held = follower.core_for_test().consensus.system_database().pause_apply();
     let written = follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let suspend = async {
         follower.suspend().await.unwrap();
@@ -158,7 +158,7 @@ async fn a_follower_can_write_to_a_new_database_that_the_leader_has_not_applied_
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
-    let held = leader.core_for_test().consensus.database().pause_apply();
+    let held = leader.core_for_test().consensus.system_database().pause_apply();
     let schema = vec![crate::Migration::sql(1, "t", "CREATE TABLE t(a)")];
     let new = follower.create_database("new.db", Some(schema.into())).await.unwrap();
     let release = async {
@@ -176,7 +176,7 @@ async fn a_session_sees_the_conflicting_row() {
     let [leader, follower, _] = &nodes;
     follower.execute("CREATE TABLE t(a UNIQUE)", ()).await.unwrap();
     let read = || Statement::from("SELECT a FROM t WHERE a = 'ann'");
-    let held = follower.core_for_test().consensus.database().pause_apply();
+    let held = follower.core_for_test().consensus.system_database().pause_apply();
     leader.execute("INSERT INTO t VALUES ('ann')", ()).await.unwrap();
     let write = Statement::new("INSERT INTO t VALUES (?)", params!["ann"]);
     let error = follower.execute_with(write.clone(), Default::default()).await.unwrap_err();
@@ -226,7 +226,7 @@ async fn max_staleness_measures_data_age_not_last_contact() {
     // Heartbeats keep flowing, so the leadership is never in doubt.
     for stalled in [follower, leader] {
         let other = if std::ptr::eq(stalled, leader) { follower } else { leader };
-        let held = stalled.core_for_test().consensus.database().pause_apply();
+        let held = stalled.core_for_test().consensus.system_database().pause_apply();
         let session = at(Consistency::None, 30_000);
         let write = other.execute_with(
             Statement::from("INSERT INTO t VALUES (1)"),
@@ -271,7 +271,7 @@ async fn the_write_lock_passes_on_before_a_commit_is_applied() {
     let options = TransactionOptions { mode: TransactionMode::Immediate, ..Default::default() };
     let [first, second] = [(); 2].map(|()| node.begin(options.clone()).unwrap());
     first.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    let paused = node.core_for_test().consensus.database().pause_apply();
+    let paused = node.core_for_test().consensus.system_database().pause_apply();
     let successor = async {
         assert_eq!(second.query("SELECT a FROM t", ()).await.unwrap().len(), 1);
         assert!(node.query("SELECT a FROM t", ()).await.unwrap().is_empty());

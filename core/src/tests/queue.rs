@@ -59,7 +59,7 @@ async fn queued_writes_keep_their_order_and_fail_independently() {
 async fn queued_writes_share_a_log_entry() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node(&dir).await;
-    let held = node.core_for_test().consensus.database().pause_apply();
+    let held = node.core_for_test().consensus.system_database().pause_apply();
     let first = node.enqueue(INSERT, params![0]).await.unwrap();
     let writes: Vec<_> = (1..=500).map(|value| node.enqueue(INSERT, params![value])).collect();
     let mut handles = Vec::new();
@@ -80,7 +80,7 @@ async fn queued_writes_share_a_log_entry() {
 async fn a_full_queue_blocks_new_writes() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node(&dir).await;
-    let held = node.core_for_test().consensus.database().pause_apply();
+    let held = node.core_for_test().consensus.system_database().pause_apply();
     let large = || Statement::new("INSERT INTO t(a) VALUES (length(?))", params![vec![0; 9 << 20]]);
     let hasty = || WriteOptions { timeout: Some(Duration::from_millis(20)), ..Default::default() };
     let first = node.enqueue_with(large(), hasty()).await.unwrap();
@@ -123,7 +123,7 @@ async fn closing_flushes_the_queue_and_reports_losses() {
     assert_eq!(values(&node).await, (0..2000).collect::<Vec<_>>());
     // The node's own startup entries precede this index.
     let last = node.execute("DELETE FROM t", ()).await.unwrap().index;
-    let held = node.core_for_test().consensus.database().pause_apply();
+    let held = node.core_for_test().consensus.system_database().pause_apply();
     let sent = node.enqueue(INSERT, params![2000]).await.unwrap();
     while node.core_for_test().consensus.commit_index() <= last {
         tokio::time::sleep(Duration::from_millis(2)).await;

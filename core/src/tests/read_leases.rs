@@ -96,7 +96,7 @@ async fn check_write(write: impl AsyncFn(&Node)) {
         let nodes = cluster_with_table(&dir).await;
         let holder = &nodes[2];
         assert_eq!(acquire(holder).await, 0);
-        let paused = holder.core_for_test().consensus.database().pause_apply();
+        let paused = holder.core_for_test().consensus.system_database().pause_apply();
         write(&nodes[writer]).await;
         assert_eq!(count_locally(holder, Acknowledged), None, "after a write on node {writer}");
         drop(paused);
@@ -147,7 +147,7 @@ async fn a_repeated_key_waits_as_long_as_its_first_write() {
         };
         acquire(follower).await;
         acquire(holder).await;
-        let paused = holder.core_for_test().consensus.database().pause_apply();
+        let paused = holder.core_for_test().consensus.system_database().pause_apply();
         let (first, ()) = tokio::join!(write(leader), async {
             until(async || count_locally(follower, Consistency::None) == Some(1)).await;
             let code = write(follower).await.err().map(|error| error.code().as_str().to_owned());
@@ -169,7 +169,7 @@ async fn a_lagging_holder_misses_no_load() {
     leader.backup(&file, Default::default()).await.unwrap();
     leader.execute(INSERT, ()).await.unwrap();
     assert_eq!(acquire(holder).await, 1);
-    let paused = holder.core_for_test().consensus.database().pause_apply();
+    let paused = holder.core_for_test().consensus.system_database().pause_apply();
     leader.load(&file, Default::default()).await.unwrap();
     assert_eq!(count_locally(holder, Acknowledged), None);
     drop(paused);

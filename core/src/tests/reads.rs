@@ -40,7 +40,7 @@ async fn a_linearizable_read_waits_for_the_replica() {
         ("INSERT INTO t VALUES (1)", "SELECT count(*) FROM t"),
         ("ALTER TABLE t RENAME TO u", "SELECT count(*) FROM u"),
     ] {
-        let held = follower.core_for_test().consensus.database().pause_apply();
+        let held = follower.core_for_test().consensus.system_database().pause_apply();
         leader.execute(sql, ()).await.unwrap();
         // It returns neither a stale result nor a stale error.
         let mut read = tokio::spawn({
@@ -65,7 +65,7 @@ async fn a_transaction_waits_for_the_replica_before_it_compiles_a_write() {
     follower.execute("CREATE TABLE first(a)", ()).await.unwrap();
     for (table, is_batch) in [("t", false), ("u", true)] {
         follower.query("SELECT * FROM first", ()).await.unwrap();
-        let held = follower.core_for_test().consensus.database().pause_apply();
+        let held = follower.core_for_test().consensus.system_database().pause_apply();
         follower.execute(format!("CREATE TABLE {table}(a)"), ()).await.unwrap();
         let transaction = follower.begin(Default::default()).unwrap();
         let insert = format!("INSERT INTO {table} VALUES (1)");
@@ -187,7 +187,7 @@ async fn a_session_read_includes_writes_through_other_handles_of_its_node() {
     let reader = open().await;
     reader.execute("CREATE TABLE t(a)", ()).await.unwrap();
     reader.query("SELECT a FROM t", ()).await.unwrap();
-    let held = reader.core_for_test().consensus.database().pause_apply();
+    let held = reader.core_for_test().consensus.system_database().pause_apply();
     writer.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let read = |ms| reader.query_with("SELECT a FROM t".into(), at(Consistency::Session, ms));
     let early = read(100).await;

@@ -22,7 +22,7 @@ async fn status_reports_a_stall_without_blocking() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let held = node.core_for_test().consensus.database().pause_apply();
+    let held = node.core_for_test().consensus.system_database().pause_apply();
     let mut writes = Vec::new();
     // Add one write per poll: simultaneous writes share an entry, so none would wait.
     let behind = |s: &Status| {

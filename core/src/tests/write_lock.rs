@@ -20,7 +20,7 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
     for sql in ["BEGIN", "INSERT INTO t VALUES (1)"] {
         first.execute(sql, ()).await.unwrap();
     }
-    let paused = follower.core_for_test().consensus.database().pause_apply();
+    let paused = follower.core_for_test().consensus.system_database().pause_apply();
     let others = async {
         // It gets the lock once the first commit is on its way, and builds on that.
         for sql in ["BEGIN", "INSERT INTO t VALUES (2)"] {

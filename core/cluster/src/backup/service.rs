@@ -212,7 +212,7 @@ impl BackupService {
 
     /// The cluster's time in microseconds since 1970.
     pub(crate) fn now(&self) -> u64 {
-        let recorded = self.consensus.database().timestamp_us();
+        let recorded = self.consensus.system_database().timestamp_us();
         self.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
     }
 
@@ -234,7 +234,7 @@ impl BackupService {
 
     /// Finds the oldest write that the store lacks.
     pub(super) async fn note_unarchived(&self) -> Result<()> {
-        let applied = self.consensus.database().applied_index();
+        let applied = self.consensus.system_database().applied_index();
         let after = {
             let progress = self.progress.lock();
             progress.unarchived.map_or(progress.searched.max(progress.index), |_| applied)

@@ -127,7 +127,7 @@ impl Shipper {
         let is_standalone = backups.is_standalone();
         let limit = if is_standalone { &backups.cancel } else { &backups.closing };
         let was_closing = backups.closing.ended();
-        let applied = backups.consensus.database().applied_index();
+        let applied = backups.consensus.system_database().applied_index();
         match limit.unless(self.resync()).await {
             Ok(true) => {}
             Ok(false) => {
@@ -155,7 +155,7 @@ impl Shipper {
             let is_time = shipped.is_none_or(|at| env::since(at) >= options.continuous);
             if is_last || (is_time && env::now() >= self.logs.until) {
                 shipped = Some(env::now());
-                match self.ship(backups.consensus.database().applied_index()).await {
+                match self.ship(backups.consensus.system_database().applied_index()).await {
                     Ok(()) => self.logs.succeeded(&backups),
                     // Do not abort a running base upload because a segment failed.
                     Err(e) if self.upload.is_some() => self.logs.failed(&backups, &e),
@@ -267,7 +267,7 @@ impl Shipper {
         if age < options.interval || !options.only_if_changed {
             return Ok(age >= options.interval);
         }
-        let applied = backups.consensus.database().applied_index();
+        let applied = backups.consensus.system_database().applied_index();
         let now = match self.tip {
             Some(tip) => Some(tip),
             None if applied == base.to.index => Some(base.to),
@@ -324,7 +324,7 @@ impl Shipper {
             backups
                 .consensus
                 .export
-                .keep_log_from(Some(backups.consensus.database().applied_index()));
+                .keep_log_from(Some(backups.consensus.system_database().applied_index()));
         }
         let (copy, index) = match self.leader.copy(&cancel).await {
             Ok(copied) => copied,
@@ -391,7 +391,7 @@ impl Shipper {
 pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<Destination>) {
     let Some((archive, options)) = prepared else { return };
     let backups = backups.clone();
-    let opened_at = backups.consensus.database().applied_index();
+    let opened_at = backups.consensus.system_database().applied_index();
     *backups.destination.lock() = Some((archive.clone(), options.clone()));
     let tasks = backups.tasks.clone();
     let task = async move {

@@ -63,7 +63,7 @@ impl BackupWriter {
     }
 
     pub(super) fn check_sound(&self) -> Result<()> {
-        self.backups.consensus.database().health().check_sound()
+        self.backups.consensus.system_database().health().check_sound()
     }
 
     pub(super) fn name(&self, kind: Kind, to: Point) -> Name {
@@ -75,7 +75,7 @@ impl BackupWriter {
         let backups = self.backups.clone();
         self.backups
             .run_blocking(move || {
-                if index > backups.consensus.database().applied_index() {
+                if index > backups.consensus.system_database().applied_index() {
                     return Ok(None);
                 }
                 let mut entries = Vec::new();
@@ -126,7 +126,7 @@ impl BackupWriter {
         let tip = if tip.is_some() { tip } else { self.prepare_flush().await? };
         let Some(mut from) = tip else { return Ok(()) };
         let consensus = self.backups.consensus.clone();
-        let last = consensus.database().applied_index();
+        let last = consensus.system_database().applied_index();
         if !self.backups.run_blocking(move || consensus.export.matches_database()).await? {
             return Ok(());
         }
@@ -176,7 +176,7 @@ impl BackupWriter {
 
     pub(super) async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
         let consensus = self.backups.consensus.clone();
-        let bytes = consensus.database().file_bytes() + consensus.store().bytes();
+        let bytes = consensus.system_database().file_bytes() + consensus.store().bytes();
         let folder = self
             .backups
             .replica
@@ -270,8 +270,8 @@ impl TempCopy {
             loop {
                 cancel.reason().or_else(|| consensus.failure()).map_or(Ok(()), Err)?;
                 // A transfer may still share an older image.
-                let image = (consensus.database().applied_index() >= index)
-                    .then(|| consensus.database().image());
+                let image = (consensus.system_database().applied_index() >= index)
+                    .then(|| consensus.system_database().image());
                 match image.transpose()?.filter(|image| image.applied().index() >= index) {
                     Some(image) => {
                         return image

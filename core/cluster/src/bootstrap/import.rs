@@ -47,7 +47,7 @@ pub(crate) fn import(directory: &DataDirectory, config: &Config) -> Result<()> {
 
 /// Fails unless the cluster, which this node has entered, imported the content of `file`.
 pub(crate) fn accept_import(file: &ImportFile, replica: &Replica) -> Result<()> {
-    let imported = replica.consensus.database().imported_hash();
+    let imported = replica.consensus.system_database().imported_hash();
     if !file.is_accepted && imported.as_ref() != Some(&file.hash) {
         return Err(differs(file.path.display()));
     }

@@ -13,7 +13,7 @@ use quorumlite_base::host::files;
 use quorumlite_base::random::{random_id, random_node_id};
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_consensus::MemberInfo;
-use quorumlite_consensus::integrity::repair;
+use quorumlite_consensus::integrity::offline;
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_system::Database;
 use quorumlite_transport::ClusterId;
@@ -129,7 +129,7 @@ pub(super) fn begin(
         voter_policy: config.voters.map(VoterPolicy::new),
         ..MemberInfo::default()
     };
-    repair::become_only_member(&log, &applied, &identity.node_id, me)?;
+    offline::become_only_member(&log, &applied, &identity.node_id, me)?;
     log.close().map_err(|e| log.error().unwrap_or_else(|| Error::closed().with_source(e)))?;
     directory.save_identity(&StoredIdentity { booting: false, ..identity })
 }

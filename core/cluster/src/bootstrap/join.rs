@@ -266,7 +266,7 @@ impl Bootstrap {
         wanted: &JoinOptions,
         deadline: Instant,
     ) -> proto::JoinRequest {
-        let applied = self.consensus.database().applied().position;
+        let applied = self.consensus.system_database().applied().position;
         proto::JoinRequest {
             import_hash: wanted.import_hash.clone(),
             node_id: self.replica.identity.node_id(),

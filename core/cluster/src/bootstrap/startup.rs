@@ -69,7 +69,7 @@ impl Bootstrap {
             };
         }
         let is_single_node = members.iter().all(|m| m.node_id == me);
-        if !is_single_node || self.consensus.database().applied().has_feature_version() {
+        if !is_single_node || self.consensus.system_database().applied().has_feature_version() {
             self.upgrade.publish_feature_version();
         }
         if is_single_node && self.replica.identity.is_bootstrap_node() {
@@ -159,7 +159,7 @@ impl Bootstrap {
         self.consensus.leadership.elect().await?;
         self.wait_ready(deadline).await?;
         if self.consensus.membership.members().len() == 1 {
-            self.consensus.database().leases().restore(self.consensus.clock().now_us());
+            self.consensus.system_database().leases().restore(self.consensus.clock().now_us());
         }
         // The deadline may have passed during the grace period.
         let deadline = deadline.max(env::now() + GRACE);
@@ -280,7 +280,8 @@ impl Bootstrap {
         let or_while_replaying = |ready: Result<()>| match ready {
             // This is the only voter, so the whole log will be committed.
             Err(e)
-                if e.retryable() && self.consensus.database().applied().has_feature_version() =>
+                if e.retryable()
+                    && self.consensus.system_database().applied().has_feature_version() =>
             {
                 self.replica.open_while_replaying(self.consensus.last_log_index(), e)
             }
@@ -309,7 +310,7 @@ impl Bootstrap {
         match env::timeout_at(deadline, self.upgrade.raise_feature_version()).await {
             Ok(raised) => raised?,
             // A long replay delays the upgrade; the background task completes it.
-            Err(_) if self.consensus.database().applied().has_feature_version() => {}
+            Err(_) if self.consensus.system_database().applied().has_feature_version() => {}
             Err(_) => return Err(no_feature_version_yet()),
         }
         self.upgrade.publish_feature_version();

@@ -57,7 +57,7 @@ impl Decider {
         let consensus = &self.replica.consensus;
         match &command.action {
             Some(Action::TakeLock(claim)) => {
-                command.age = consensus.database().leases().age(&claim.name)
+                command.age = consensus.system_database().leases().age(&claim.name)
             }
             Some(Action::CreateFeed(feed)) => match self.records.first_records(term, feed).await? {
                 Ok(records) => command.records = records,

@@ -156,7 +156,7 @@ impl Committer {
                 env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         }
         let is_fenced_out =
-            self.replica.consensus.database().leases().check_fence(commit.fence).is_err();
+            self.replica.consensus.system_database().leases().check_fence(commit.fence).is_err();
         let is_conditional = is_fenced_out
             || !commit.conditions.is_empty()
             || receipts.receipts.iter().any(Receipt::has_conditions);

@@ -27,7 +27,7 @@ pub(super) fn confirm_with_read_lease(
     if *consensus.apply.applied().borrow() < required {
         return None;
     }
-    consensus.database().leases().check_fence(fence).ok()?;
+    consensus.system_database().leases().check_fence(fence).ok()?;
     let state = replica.store().state(&change.database);
     (state.version == change.base_version).then_some(state.index)
 }

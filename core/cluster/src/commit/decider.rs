@@ -213,7 +213,7 @@ impl Decider {
     /// Whether one entry can give `database` another name. Otherwise that takes two, of which the
     /// drop comes last. An entry has the records of only one database's feeds.
     pub(crate) fn can_rename(&self, database: &str) -> bool {
-        let system = self.replica.consensus.database();
+        let system = self.replica.consensus.system_database();
         system.applied().feature_version() >= RENAMES_FEATURE_VERSION
             && system.feeds_of(database).is_empty()
     }
@@ -236,7 +236,8 @@ impl Decider {
         request: &CommitRequest,
         receipts: Vec<Receipt>,
     ) -> Result<Option<Error>> {
-        if let Err(refusal) = self.replica.consensus.database().leases().check_fence(request.fence)
+        if let Err(refusal) =
+            self.replica.consensus.system_database().leases().check_fence(request.fence)
         {
             return Ok(Some(refusal));
         }
@@ -260,7 +261,7 @@ impl Decider {
         let blocks = receipts.iter().any(Lookups::blocks);
         let find = move || {
             let mut lookups =
-                Lookups::new(consensus.database(), &database, consensus.log_time_us());
+                Lookups::new(consensus.system_database(), &database, consensus.log_time_us());
             for receipt in &receipts {
                 match lookups.add(receipt)? {
                     Lookup::Fails(error) if !receipt.is_error => return Err(error),
@@ -290,7 +291,7 @@ impl Decider {
                     }
                 }
             }
-            self.replica.consensus.database().check_condition(condition)?;
+            self.replica.consensus.system_database().check_condition(condition)?;
         }
         Ok(())
     }
@@ -348,7 +349,7 @@ impl Decider {
     /// Waits until this leader has applied all entries of earlier terms, and returns its own.
     pub(crate) async fn current_term(&self) -> Result<u64> {
         let consensus = &self.replica.consensus;
-        let system = consensus.database();
+        let system = consensus.system_database();
         self.replica.check_running()?;
         if system.health().get().is_paused() {
             let paused = || not_ready("the leader is not applying the log at the moment");

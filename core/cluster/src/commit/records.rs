@@ -76,7 +76,7 @@ impl RecordDeriver {
         database: &str,
         changes: &[Change],
     ) -> Result<Vec<FeedRecords>> {
-        let feeds = self.replica.consensus.database().feeds_of(database);
+        let feeds = self.replica.consensus.system_database().feeds_of(database);
         let known = self.maps.lock().remove(database);
         if feeds.is_empty()
             || InjectedBug::LoseChange.is_active() && changes[0].base_version.is_multiple_of(8)
@@ -154,7 +154,8 @@ impl RecordDeriver {
         CreateFeed { name, definition, .. }: &CreateFeed,
     ) -> Result<Result<Option<FeedRecords>>> {
         let consensus = self.replica.consensus.clone();
-        if consensus.database().watch_feeds().borrow().iter().any(|feed| feed.name == *name) {
+        if consensus.system_database().watch_feeds().borrow().iter().any(|feed| feed.name == *name)
+        {
             return Ok(Ok(None));
         }
         let stored =

@@ -49,7 +49,7 @@ pub(crate) fn check_space(replica: &Replica, commit: &Commit) -> Result<()> {
     };
     let store = replica.store();
     // The only node would pause, and then refuse even deletions.
-    let is_low = replica.consensus.database().usage().is_low();
+    let is_low = replica.consensus.system_database().usage().is_low();
     if replica.has_only_copy() && !store.wals().have_space(once((u64::MAX, change)), is_low) {
         return Err(no_space("the changed pages do not fit in the WAL. Change fewer at once"));
     }

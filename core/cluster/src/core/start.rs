@@ -35,9 +35,9 @@ use crate::directory::DataDirectory;
 use crate::dispatch::Services;
 use crate::feeds::webhooks::Webhooks;
 use crate::health::observer::{self, Observer};
-use crate::health::repair::Repair;
 use crate::health::resignation::Resignation;
 use crate::health::status::{self, Reporter};
+use crate::health::system_repair::SystemRepair;
 use crate::health::{fenced_locks, network_check, space};
 use crate::identity::{Identity, load_identity};
 use crate::membership::feature_versions::{self, VersionUpgrade};
@@ -58,7 +58,7 @@ use crate::writes::Writes;
 struct Starting {
     core: Arc<ClusterCore>,
     resignation: Resignation,
-    repair: Arc<Repair>,
+    repair: Arc<SystemRepair>,
     webhooks: Arc<Webhooks>,
 }
 
@@ -195,7 +195,7 @@ impl Starting {
         let clients = Tasks::default();
         // A node can be elected, and have a fault, before it has finished opening.
         let resignation = Resignation::start(peers, writes, &clients.tracker, &clients.stop);
-        let repair = Repair::new(consensus, &observer, &resignation);
+        let repair = SystemRepair::new(consensus, &observer, &resignation);
         let webhooks = Webhooks::new(replica, writes, &config.webhooks);
         let reporter = Reporter::new(
             replica, peers, &observer, &repair, backups, writes, &webhooks, databases,

@@ -216,7 +216,7 @@ impl Databases {
         let consensus = self.replica.consensus.clone();
         let database = database.to_owned();
         let look_up =
-            move || consensus.database().used_key(&database, &key, consensus.log_time_us());
+            move || consensus.system_database().used_key(&database, &key, consensus.log_time_us());
         let Some(error) = blocking(look_up).await? else { return Ok(()) };
         if !InjectedBug::AcknowledgeKeyLocally.is_active() {
             self.acknowledger.acknowledge(error.index().unwrap_or(0), deadline).await?;

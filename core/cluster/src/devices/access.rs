@@ -57,7 +57,7 @@ impl DeviceAccess {
             return Err(Error::new(ErrorCode::ForbiddenToken, message));
         }
         // A restarted member may also have yet to replay a revocation.
-        if self.replica.consensus.database().applied_index() < credential.index
+        if self.replica.consensus.system_database().applied_index() < credential.index
             || self.replica.is_behind()
         {
             let message = "the member is too far behind to check the token; try again";
@@ -89,7 +89,7 @@ impl DeviceAccess {
     pub(crate) fn ended(self: &Arc<Self>, device: Device) -> impl Future<Output = ()> + use<> {
         let mut evicted = self.register(&device);
         let access = Arc::downgrade(self);
-        let mut changes = self.replica.consensus.database().watch_tokens();
+        let mut changes = self.replica.consensus.system_database().watch_tokens();
         async move {
             while let Some(left) = access.upgrade().and_then(|access| access.time_left(&device)) {
                 tokio::select! {
@@ -141,7 +141,7 @@ impl DeviceAccess {
     }
 
     fn token(&self, name: &str, key_hash: &[u8]) -> Result<StoredToken> {
-        let all = self.replica.consensus.database().watch_tokens();
+        let all = self.replica.consensus.system_database().watch_tokens();
         let now_us = self.replica.consensus.log_time_us();
         tokens::valid(all.borrow().get(name), key_hash, now_us).cloned()
     }

@@ -91,7 +91,7 @@ impl Tokens {
 
     /// The tokens in the local replica, by name.
     pub fn list(&self) -> Vec<TokenInfo> {
-        let all = self.replica.consensus.database().watch_tokens();
+        let all = self.replica.consensus.system_database().watch_tokens();
         all.borrow().iter().map(|(name, token)| token.info(name)).collect()
     }
 

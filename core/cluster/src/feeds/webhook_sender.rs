@@ -57,7 +57,7 @@ impl Sender {
 
     /// Runs until the node stops. It may be cancelled at any point.
     pub(super) async fn run(self: Arc<Self>) {
-        let mut feeds = self.replica.consensus.database().watch_feeds();
+        let mut feeds = self.replica.consensus.system_database().watch_feeds();
         let mut progress = Progress::default();
         let mut failures = 0;
         while self.replica.stopped().is_none() {

@@ -38,7 +38,7 @@ impl Webhooks {
 
     /// Follows the feeds and the leadership until `stop` is cancelled. Uses no timer.
     pub(crate) fn start(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
-        let mut feeds = self.replica.consensus.database().watch_feeds();
+        let mut feeds = self.replica.consensus.system_database().watch_feeds();
         let mut leader = self.replica.consensus.leadership.watch_leader();
         let cluster = self.replica.identity.cluster_hex();
         let this = Arc::downgrade(self);

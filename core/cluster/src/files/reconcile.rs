@@ -226,7 +226,7 @@ impl Reconciler {
             _ => self.context.store.watcher().examine(&name)?,
         };
         // Someone who removes or moves the data directory too does not mean to change the database.
-        self.context.replica.consensus.database().check_files()?;
+        self.context.replica.consensus.system_database().check_files()?;
         let (circumstances, fence) =
             self.circumstances(&name, &finding, access.filter(|_| name == opened));
         let action = decide(&finding.difference, circumstances);

@@ -101,7 +101,7 @@ impl Scrubber {
     /// Continues after a failure, and returns the first. Blocks.
     fn scrub(&self, cancel: &Cancel) -> Result<()> {
         let Context { replica, store, .. } = &self.context;
-        let system = replica.consensus.database();
+        let system = replica.consensus.system_database();
         let index = system.applied_index();
         let mut result = system.image().and_then(|image| image.scan(cancel, |_| Ok(())));
         let mut damage = None;

@@ -40,7 +40,7 @@ pub(crate) fn start(peers: &Arc<Peers>, writes: &Arc<Writes>) {
                 }
                 continue;
             }
-            let ages = peers.replica.consensus.database().leases();
+            let ages = peers.replica.consensus.system_database().leases();
             let claims: Vec<_> = FENCED_LOCKS.iter().flat_map(|name| ages.claims(name)).collect();
             let checks = claims.iter().map(|claim| release_if_gone(&peers, &writes, claim));
             futures_util::future::join_all(checks).await;
@@ -78,7 +78,7 @@ async fn has_exited(peers: &Peers, claim: &Claim) -> bool {
     let membership = &peers.replica.consensus.membership;
     let timing = replica.consensus.timing();
     loop {
-        let claims = replica.consensus.database().leases().claims(&claim.name);
+        let claims = replica.consensus.system_database().leases().claims(&claim.name);
         if replica.stopped().is_some() || claims.iter().all(|now| now.holder != claim.holder) {
             return false;
         }

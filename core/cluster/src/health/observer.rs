@@ -95,7 +95,7 @@ impl Observer {
         let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
         let failure = self.consensus.failure().filter(|e| e.kind() != ErrorKind::Closed);
         let members = self.consensus.membership.members().into_iter();
-        let damage = self.consensus.database().health().check_sound().err();
+        let damage = self.consensus.system_database().health().check_sound().err();
         let file_faults = &self.replica.file_faults;
         Observed {
             leader: self.consensus.leadership.leader_in_term(),
@@ -127,7 +127,7 @@ impl Observer {
 pub(crate) fn start(observer: &Arc<Observer>) {
     let weak = Arc::downgrade(observer);
     let mut watch = observer.consensus.leadership.watch_leader();
-    let health = observer.consensus.database().health().clone();
+    let health = observer.consensus.system_database().health().clone();
     let mut findings = observer.replica.file_faults.findings.subscribe();
     let task = async move {
         let mut condition = health.watch();

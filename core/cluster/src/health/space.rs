@@ -21,14 +21,14 @@ const DEBOUNCE: Duration = Duration::from_millis(50);
 /// Runs until the node stops.
 pub(crate) fn start(observer: &Arc<Observer>, resignation: &Resignation, stop: CancellationToken) {
     let resignation = resignation.clone();
-    let wake = observer.peers.replica.consensus.database().space_task().clone();
+    let wake = observer.peers.replica.consensus.system_database().space_task().clone();
     let weak = Arc::downgrade(observer);
     let task = async move {
         while let Some(observer) = weak.upgrade()
             && observer.peers.replica.stopped().is_none()
         {
             let replica = &observer.peers.replica;
-            let database = replica.consensus.database();
+            let database = replica.consensus.system_database();
             if database.measure_disk().needs_ballast() {
                 let database = database.clone();
                 _ = blocking::run(move || database.create_ballast()).await;
@@ -63,7 +63,7 @@ async fn compare_space(peers: &Peers) -> Option<u64> {
     if wanted.is_some() {
         peers.poll_all().await;
     }
-    let own = consensus.database().usage().writable().unwrap_or(u64::MAX);
+    let own = consensus.system_database().usage().writable().unwrap_or(u64::MAX);
     let mut others = consensus.membership.voter_ids();
     others.retain(|id| id != consensus.node_id());
     let writable = others.iter().map(|id| peers.answer(id)?.writable_bytes).collect();

@@ -18,7 +18,7 @@ use tracing::Instrument;
 
 use super::clock_warning;
 use super::observer::Observer;
-use super::repair::Repair;
+use super::system_repair::SystemRepair;
 use super::tolerance::Tolerance;
 use crate::backup::service::BackupService;
 use crate::databases::Databases;
@@ -39,7 +39,7 @@ pub struct Reporter {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
     observer: Arc<Observer>,
-    repair: Arc<Repair>,
+    repair: Arc<SystemRepair>,
     backups: Arc<BackupService>,
     writes: Arc<Writes>,
     webhooks: Arc<Webhooks>,
@@ -54,7 +54,7 @@ impl Reporter {
         replica: &Arc<Replica>,
         peers: &Arc<Peers>,
         observer: &Arc<Observer>,
-        repair: &Arc<Repair>,
+        repair: &Arc<SystemRepair>,
         backups: &Arc<BackupService>,
         writes: &Arc<Writes>,
         webhooks: &Arc<Webhooks>,
@@ -77,7 +77,7 @@ impl Reporter {
     /// See `Node::status`.
     pub fn status(&self) -> Status {
         let raft = self.consensus.status();
-        let database = self.consensus.database();
+        let database = self.consensus.system_database();
         let applied_index = database.applied_index();
         // An applied entry is committed, whatever Raft has reported so far.
         let commit_index = raft.commit_index.max(applied_index);
@@ -172,7 +172,7 @@ impl Reporter {
         if self.replica.address().is_none() && !self.replica.is_dial_out() {
             return None;
         }
-        let mut claims = self.consensus.database().leases().claims(ACTIVE_LOCK);
+        let mut claims = self.consensus.system_database().leases().claims(ACTIVE_LOCK);
         claims.pop().map(|claim| claim.node_id)
     }
 
@@ -185,7 +185,7 @@ impl Reporter {
     }
 
     fn clock_warning(&self, members: &[Member]) -> Option<String> {
-        let database = self.consensus.database();
+        let database = self.consensus.system_database();
         let recorded_us = database.timestamp_us();
         let now_us = self.consensus.clock().now_us();
         clock_warning::of_members(self.replica.node_id(), members).or_else(|| {
@@ -205,7 +205,7 @@ impl Reporter {
 
     /// The feeds as of the applied index.
     pub fn feeds(&self) -> Vec<FeedInfo> {
-        let states = self.consensus.database().watch_feeds().borrow().clone();
+        let states = self.consensus.system_database().watch_feeds().borrow().clone();
         let infos = states.into_iter().map(|feed| FeedInfo {
             paused: feed.is_paused(&self.replica.identity.cluster_hex()),
             error: self.webhooks.error(&feed.name),
@@ -253,7 +253,7 @@ impl Reporter {
     fn add_own_state(&self, member: &mut Member) {
         let supervisors = self.peers.supervisors.add_to(Default::default());
         member.reachable = Some(true);
-        member.applied_index = Some(self.consensus.database().applied_index());
+        member.applied_index = Some(self.consensus.system_database().applied_index());
         member.version = Some(VERSION.to_owned());
         member.application = application(&supervisors).map(str::to_owned);
         member.has_read_lease = self.replica.memory().read_lease.index().is_some();
@@ -265,13 +265,13 @@ impl Reporter {
             .replica
             .stopped()
             .or_else(|| self.replica.removed())
-            .or_else(|| self.consensus.database().health().check_sound().err())
+            .or_else(|| self.consensus.system_database().health().check_sound().err())
             .or_else(|| self.replica.check_not_claimed().err());
         if let Some(reason) = reason {
             return Some(reason.message().to_owned());
         }
-        if self.consensus.database().health().get().is_full() {
-            return self.consensus.database().space_warning();
+        if self.consensus.system_database().health().get().is_full() {
+            return self.consensus.system_database().space_warning();
         }
         if let Some(reason) = self.replica.file_faults.lack_of_space() {
             return Some(reason);
@@ -318,7 +318,8 @@ impl Reporter {
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),
             snapshots_installed: transfers.installed(),
-            repairs: self.consensus.database().repairs() + self.replica.file_faults.repairs(),
+            repairs: self.consensus.system_database().repairs()
+                + self.replica.file_faults.repairs(),
             scrub_failures: self.databases.files.scrubber.failures(),
             log_syncs: self.consensus.log_syncs(),
         }

@@ -40,7 +40,7 @@ impl MembershipService {
         }
         // Refuse now: a voter that joined and then failed to open would count towards the quorum.
         if request.import_hash.is_some()
-            && request.import_hash != self.consensus.database().imported_hash()
+            && request.import_hash != self.consensus.system_database().imported_hash()
         {
             return Err(crate::import_file::differs("the joining node's SQLite file"));
         }

@@ -47,7 +47,9 @@ impl VersionUpgrade {
 
     /// Includes the cluster's feature version in later handshakes.
     pub(crate) fn publish_feature_version(&self) {
-        self.replica.identity.follow_feature_version(self.consensus.database().feature_version());
+        self.replica
+            .identity
+            .follow_feature_version(self.consensus.system_database().feature_version());
     }
 
     fn may_be_raised(&self) -> bool {

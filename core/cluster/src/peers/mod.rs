@@ -123,7 +123,7 @@ impl Peers {
         if self.replica.is_dial_out() {
             return;
         }
-        let applied = self.consensus.database().applied_index();
+        let applied = self.consensus.system_database().applied_index();
         let expected = self.applied_at_poll.swap(applied, Ordering::Relaxed);
         let others = self.consensus.membership.others();
         let asked = others.map(|m| async move {
@@ -228,7 +228,7 @@ impl Peers {
 
     /// Whether this node has stopped, or cannot store or apply entries now.
     pub(crate) fn is_impaired(&self) -> bool {
-        let database = self.consensus.database();
+        let database = self.consensus.system_database();
         self.replica.stopped().is_some()
             || database.health().get().is_full()
             || database.health().check_sound().is_err()
@@ -379,7 +379,7 @@ impl Peers {
         }
         let (membership, listed) =
             self.consensus.membership.is_committed_member(&request.node_id, &request.directory);
-        let applied_index = self.consensus.database().applied_index();
+        let applied_index = self.consensus.system_database().applied_index();
         let instance = self.replica.identity.instance();
         let clock_us = self.consensus.clock().now_us();
         let mut pong = self.supervisors.add_to(self.own_vitals().to_ping());
@@ -394,14 +394,19 @@ impl Peers {
             clock_us,
             membership: membership.map(|(term, index)| proto::LogId { term, index }),
             listed,
-            damaged: self.consensus.database().health().check_sound().is_err(),
+            damaged: self.consensus.system_database().health().check_sound().is_err(),
             newest_feature_version: self.replica.identity.build().newest_feature_version,
             version: VERSION.to_owned(),
-            writable_bytes: self.consensus.database().measure_disk().writable(),
+            writable_bytes: self.consensus.system_database().measure_disk().writable(),
             impaired: self.is_impaired(),
             has_unusable_database: self.replica.file_faults.has_unusable_database(),
             space_warning: self.replica.space_warning().unwrap_or_default(),
-            free_bytes: self.consensus.database().usage().disk.map_or(0, |disk| disk.free.max(1)),
+            free_bytes: self
+                .consensus
+                .system_database()
+                .usage()
+                .disk
+                .map_or(0, |disk| disk.free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             options: self.options(self.replica.node_id()),
             backups,

@@ -54,7 +54,7 @@ impl Vitals {
         suspended_client: Option<u32>,
     ) -> Vitals {
         Vitals {
-            applied_index: consensus.database().applied_index(),
+            applied_index: consensus.system_database().applied_index(),
             disk_stall: consensus.disk_stall().recent,
             is_probing_disk: consensus.is_probing_disk(),
             staleness: consensus.reads.staleness().unwrap_or_else(|| env::since(opened)),

@@ -102,7 +102,7 @@ impl Replica {
     /// # Errors
     /// `CONFIG_FEED_UNKNOWN`, `CONFIG_FEED_LOST`; `REPLICA_DAMAGED`; disk errors.
     pub fn feed_records(&self, name: &str, after: u64, max_bytes: usize) -> Result<Vec<Commit>> {
-        let records = self.consensus.database().feed_records(name, after, max_bytes)?;
+        let records = self.consensus.system_database().feed_records(name, after, max_bytes)?;
         let decode = |(commit, record): (Commit, Vec<u8>)| {
             let changes =
                 codec::present(quorumlite_changes::decode(&record), "the record of a feed")?;
@@ -114,7 +114,7 @@ impl Replica {
     /// What to tell the operator if the disk or `max_database_bytes` is nearly used up. Does no I/O.
     pub(crate) fn space_warning(&self) -> Option<String> {
         let paused = self.file_faults.lack_of_space();
-        paused.or_else(|| self.consensus.database().space_warning()).or_else(|| {
+        paused.or_else(|| self.consensus.system_database().space_warning()).or_else(|| {
             let max = self.max_database_bytes?;
             let catalog = self.consensus.store().catalog();
             let (name, _) =
@@ -130,7 +130,7 @@ impl Replica {
     pub(crate) fn size_limits(&self) -> proto::SizeLimits {
         proto::SizeLimits {
             max_database_bytes: self.max_database_bytes,
-            free_bytes: self.consensus.space.free_bytes(self.consensus.database()),
+            free_bytes: self.consensus.space.free_bytes(self.consensus.system_database()),
         }
     }
 
@@ -145,7 +145,7 @@ impl Replica {
         // Committing a deleted or replaced file needs the old pages only for feeds.
         let can_commit = |name: &str| {
             store.replicas().is_undecided(name)
-                && self.consensus.database().feeds_of(name).is_empty()
+                && self.consensus.system_database().feeds_of(name).is_empty()
         };
         store.problems().iter().any(|(name, _)| !can_commit(name))
             || store.places().full_folder().is_some()
@@ -230,7 +230,7 @@ impl Replica {
 
     /// An error if this node is quarantined, and has no other member to repair itself from.
     pub(crate) fn beyond_repair(&self) -> Option<Error> {
-        let error = self.consensus.database().health().check_sound().err()?;
+        let error = self.consensus.system_database().health().check_sound().err()?;
         // A node that is joining does not know the members yet.
         (self.has_only_copy() && self.consensus.leadership.is_leader()).then(|| {
             error.with_advice("no other node has a copy, so restore a backup").with_retryable(false)
@@ -323,7 +323,7 @@ impl Replica {
     /// Like [`Replica::wait_applied`], during startup. A node that has paused for disk space or for a
     /// repair opens too, and its reads wait.
     pub(crate) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
-        let mut condition = self.consensus.database().health().watch();
+        let mut condition = self.consensus.system_database().health().watch();
         let reached = tokio::select! {
         biased;
         reached = self.reach_index(index, deadline) => reached,
@@ -358,7 +358,8 @@ impl Replica {
 
     /// Whether this node is still replaying the entries that it had when it opened.
     pub fn is_behind(&self) -> bool {
-        self.consensus.database().applied_index() < self.replay_target.load(Ordering::Acquire)
+        self.consensus.system_database().applied_index()
+            < self.replay_target.load(Ordering::Acquire)
     }
 
     /// Waits until this node's files and its system database have the log up to `index`.
@@ -376,7 +377,7 @@ impl Replica {
     pub async fn wait_while_applying(&self, index: u64, timeout: Duration) -> Result<()> {
         let queued = self.consensus.apply.queued_index();
         loop {
-            let database = self.consensus.database();
+            let database = self.consensus.system_database();
             let before = database.applied_index();
             let is_applying = || {
                 *queued.borrow() > before
@@ -398,7 +399,8 @@ impl Replica {
 
     pub(crate) async fn reach_index(&self, index: u64, deadline: Instant) -> Result<()> {
         let mut applied = self.consensus.apply.applied();
-        let cause = || self.removed().or(self.consensus.database().health().check_sound().err());
+        let cause =
+            || self.removed().or(self.consensus.system_database().health().check_sound().err());
         match env::timeout_at(deadline, applied.wait_for(|i| *i >= index)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.stopped().unwrap_or_else(Error::closed)),
@@ -408,7 +410,7 @@ impl Replica {
                     format!(
                         "this node has applied index {} and did not reach {index} before the \
                          deadline; {}",
-                        self.consensus.database().applied_index(),
+                        self.consensus.system_database().applied_index(),
                         self.consensus.snapshot_error().map_or_else(
                             || "it is behind the leader or cut off from it".to_owned(),
                             |e| format!("it cannot receive the snapshot that it needs: {e}")

@@ -86,7 +86,7 @@ impl Acknowledger {
         let consensus = &self.router.replica.consensus;
         // Reads without a lease include only what the leader has applied.
         replica.wait_applied(index, deadline).await?;
-        let applied_term = consensus.database().applied_term().unwrap_or(0);
+        let applied_term = consensus.system_database().applied_term().unwrap_or(0);
         let term = consensus.leadership.leading_term()?;
         if term < applied_term {
             return Err(replaced());

@@ -188,7 +188,7 @@ impl ReadLeaseKeeper {
         let Some((leader, address)) = self.consensus.leadership.leader_address() else {
             return Ok(None);
         };
-        let applied = self.consensus.database().applied_index();
+        let applied = self.consensus.system_database().applied_index();
         // The leader relies on this from now on, even if a repair should install an older state.
         self.replica.memory().read_lease.require(applied);
         let is_renewal = action == ReadLeaseAction::Renew;
@@ -248,7 +248,7 @@ impl ReadLeaseKeeper {
         if InjectedBug::ReadLeaseWithoutQuorum.is_active() {
             return Ok(ReadLeaseResponse {
                 term,
-                index: self.consensus.database().applied_index(),
+                index: self.consensus.system_database().applied_index(),
             });
         }
         let confirmed = reads.confirm(follower_ack).await?;

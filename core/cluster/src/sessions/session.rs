@@ -354,7 +354,7 @@ fn publish_result(node: &Sessions, result: &Result<u64>) {
 
 /// Checks `condition` on this replica, which first catches up if it may not know the subject yet.
 async fn check_condition(node: &Sessions, condition: &Condition, deadline: Instant) -> Result<()> {
-    let system = node.replica.consensus.database();
+    let system = node.replica.consensus.system_database();
     let with_index = |error: Error| error.with_index(node.replica.store().applied());
     let knows_token = condition.token <= system.applied_index();
     match system.check_condition(condition) {

@@ -264,7 +264,7 @@ impl Takeover {
     /// it.
     async fn confirm_replaced_version(&self, chain: &Chain) -> Option<u64> {
         let consensus = self.replica.consensus.clone();
-        consensus.database().leases().check_fence(chain.commit.fence).ok()?;
+        consensus.system_database().leases().check_fence(chain.commit.fence).ok()?;
         // Without other nodes, the write lock alone proves that.
         if !self.locks.needs_lease && chain.grant.pending.is_empty() {
             return Some(self.replica.store().applied());

@@ -123,7 +123,7 @@ impl Inheritance {
             self.replica.wait_while_applying(next_index, self.timeout).await.ok()?;
             next_index = *consensus.apply.applied().borrow() + 1;
             // No entry of their term can follow one of a later term.
-            let is_term_over = consensus.database().applied_term() > Some(commits.term);
+            let is_term_over = consensus.system_database().applied_term() > Some(commits.term);
             let state = self.replica.store().state(name);
             if is_term_over || state.version != base_version {
                 break state;

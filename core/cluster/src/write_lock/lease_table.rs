@@ -146,7 +146,8 @@ impl LeaseTable {
         for database in self.executing.lock().iter() {
             queues.promote(database, self.instance);
         }
-        queues.has_caught_up |= self.replica.consensus.database().applied_term() >= Some(term);
+        queues.has_caught_up |=
+            self.replica.consensus.system_database().applied_term() >= Some(term);
         if queues.grace.is_some_and(|grace| !self.awaits_reports(queues, grace)) {
             queues.grace = None;
         }

@@ -137,7 +137,7 @@ impl Executor {
         // leader's.
         let consensus = &self.replica.consensus;
         let index = answer.results.iter().map(log_index).max().unwrap_or(0);
-        if answer.has_lookups || consensus.database().applied_term() != Some(term) {
+        if answer.has_lookups || consensus.system_database().applied_term() != Some(term) {
             let confirmed = boxed(self.databases.decider.confirm(term)).await;
             confirmed.map_err(|error| error.with_effect(Effect::Unknown))?;
         } else if index > 0 && !InjectedBug::IgnoreReadLeases.is_active() {

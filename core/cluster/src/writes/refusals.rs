@@ -123,7 +123,7 @@ fn look_up(
     database: &str,
     group: &[Refusal],
 ) -> Result<(Vec<Vec<CommandResult>>, Vec<u8>)> {
-    let mut lookups = Lookups::new(consensus.database(), database, consensus.log_time_us());
+    let mut lookups = Lookups::new(consensus.system_database(), database, consensus.log_time_us());
     let mut all = vec![Vec::new(); group.len()];
     let mut encoded = Vec::new();
     for (Refusal { receipts, error, .. }, results) in group.iter().zip(&mut all) {

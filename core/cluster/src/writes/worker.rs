@@ -151,7 +151,7 @@ impl<'a> Worker<'a> {
         let consensus = &self.replica.consensus;
         self.cancel.reason().map_or_else(|| consensus.leadership.check_leader(), Err)?;
         let mut lookups =
-            Lookups::new(consensus.database(), &self.queue.name, consensus.log_time_us());
+            Lookups::new(consensus.system_database(), &self.queue.name, consensus.log_time_us());
         let mut known = Vec::with_capacity(items.len());
         for item in items.iter_mut() {
             known.push(match lookups.add(&item.write().receipt)? {

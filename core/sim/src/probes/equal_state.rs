@@ -103,7 +103,7 @@ pub fn check_all() {
         let consensus = simulation::core(&node)?.consensus.clone();
         let read = move || {
             let store = consensus.store();
-            let rows = system_rows(consensus.database())?;
+            let rows = system_rows(consensus.system_database())?;
             store.catalog().iter().try_for_each(|(database, _)| compare_pages(store, database))?;
             Some(rows)
         };

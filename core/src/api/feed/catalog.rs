@@ -69,7 +69,7 @@ pub(crate) async fn list_all(node: &Backend) -> Result<Vec<FeedInfo>> {
 pub(super) async fn find(backend: &Backend, node: &LocalNode, name: &str) -> Result<FeedState> {
     // At `acknowledged`, every consumer would take a read lease and so slow down all writes.
     backend.catch_up_at(Some(Consistency::Linearizable)).await?;
-    let states = node.core()?.consensus.database().watch_feeds();
+    let states = node.core()?.consensus.system_database().watch_feeds();
     let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
     found.ok_or_else(|| feeds::unknown(name))
 }

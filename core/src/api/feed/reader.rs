@@ -30,7 +30,7 @@ pub(crate) struct FeedReader {
 
 impl FeedReader {
     pub(crate) fn new(node: &LocalNode, id: FeedId) -> Result<FeedReader> {
-        let states = node.core()?.consensus.database().watch_feeds();
+        let states = node.core()?.consensus.system_database().watch_feeds();
         Ok(FeedReader { node: node.clone(), id, states })
     }
 

@@ -41,7 +41,7 @@ pub(crate) async fn lock_holder(node: &Backend, name: &str) -> Result<Option<Loc
         }
     };
     node.catch_up_at(None).await?;
-    Ok(holder_of(local, name, local.core()?.consensus.database().leases().get(name))?.0)
+    Ok(holder_of(local, name, local.core()?.consensus.system_database().leases().get(name))?.0)
 }
 
 /// See [`Node::next_lock_holder`](crate::Node::next_lock_holder).
@@ -84,7 +84,7 @@ fn holder_of(
     name: &str,
     lease: Option<Lease>,
 ) -> Result<(Option<LockHolder>, Duration)> {
-    let ages = node.core()?.consensus.database().leases();
+    let ages = node.core()?.consensus.system_database().leases();
     Ok(match lease.map(|lease| (ages.left_us(name, &lease), lease)) {
         Some((left_us @ 1.., Lease { node_id, token, .. })) => {
             let left = Duration::from_micros(left_us.cast_unsigned());
@@ -103,7 +103,11 @@ pub(super) struct LeaseWatcher<'a> {
 
 impl<'a> LeaseWatcher<'a> {
     pub(super) fn new(node: &'a LocalNode, name: &'a str) -> Result<LeaseWatcher<'a>> {
-        Ok(LeaseWatcher { node, name, changes: node.core()?.consensus.database().leases().watch() })
+        Ok(LeaseWatcher {
+            node,
+            name,
+            changes: node.core()?.consensus.system_database().leases().watch(),
+        })
     }
 
     /// Reads the lease at session consistency.
@@ -112,7 +116,7 @@ impl<'a> LeaseWatcher<'a> {
         let position = self.node.shared().session_index.load(Ordering::SeqCst);
         self.node.catch_up(Consistency::Session, &options, position).await?;
         self.changes.mark_unchanged();
-        Ok(self.node.core()?.consensus.database().leases().get(self.name))
+        Ok(self.node.core()?.consensus.system_database().leases().get(self.name))
     }
 
     /// Waits until the lease may have changed since the last read, or until `until`.

@@ -80,7 +80,7 @@ async fn answer(
             let consensus = core.consensus.clone();
             blocking(move || {
                 let store = consensus.store();
-                consensus.database().flush()?;
+                consensus.system_database().flush()?;
                 store.sync();
                 for (name, _) in &store.catalog() {
                     store.wals().checkpoint(name, false)?;

@@ -197,7 +197,10 @@ async fn hello_returns_current_peer_details() {
     let client = client(None);
     assert_serves(&client, server.local_addr()).await;
     let peer = soon("hello", client.hello(&address, TEST_TIMEOUT)).await.unwrap();
-    assert_eq!((peer.node_id.as_str(), peer.cluster_id, peer.version), ("n1", None, crate::wire::VERSION));
+    assert_eq!(
+        (peer.node_id.as_str(), peer.cluster_id, peer.version),
+        ("n1", None, crate::wire::VERSION)
+    );
     *joining.cluster.lock() = Some([9; 16]);
     let peer = soon("hello", client.hello(&address, TEST_TIMEOUT)).await.unwrap();
     assert_eq!(peer.cluster_id, Some([9; 16]));

@@ -45,7 +45,7 @@ pub(crate) async fn enter(
     deadline: Instant,
 ) -> Result<()> {
     let consensus = &replica.consensus;
-    let database = replica.consensus.database();
+    let database = replica.consensus.system_database();
     if !consensus.is_fresh() && !consensus.has_dialled_out() {
         return Err(Error::invalid(
             "this directory belongs to a member or a standalone node: open it as before, or give \
@@ -74,7 +74,7 @@ pub(crate) async fn enter(
 
 /// Whether the replica has a copy, which was made for the databases of its present token.
 fn has_its_databases(replica: &Replica) -> bool {
-    let database = replica.consensus.database();
+    let database = replica.consensus.system_database();
     database.applied_index() > 0
         && database.view_patterns().as_deref() == replica.identity.token_databases()
 }
@@ -90,7 +90,7 @@ async fn first_copy(
     let mut progress = (0, 0);
     loop {
         replica.check_running()?;
-        let applied = consensus.database().applied_index();
+        let applied = consensus.system_database().applied_index();
         let is_complete = |state: &UplinkState| !state.is_copying && applied >= state.first_index;
         if has_its_databases(replica) && is_complete(&uplink.state.borrow()) {
             return Ok(());
@@ -258,7 +258,7 @@ impl Follower {
         let consensus = &self.replica.consensus;
         self.uplink.state.send_modify(|state| state.is_copying = true);
         // The member may still share the image that this replica installed last.
-        let next = member_index.min(consensus.database().applied_index() + 1);
+        let next = member_index.min(consensus.system_database().applied_index() + 1);
         let min_index = consensus.min_snapshot_index().max(next);
         if let Some(patterns) = self.replica.identity.token_databases() {
             let view = connection.ask(Method::FetchView, ViewRequest { min_index }).await?;

@@ -101,7 +101,7 @@ impl Source {
     fn check_serving(&self) -> Result<()> {
         self.replica.check_running()?;
         self.replica.check_not_claimed()?;
-        let database = self.replica.consensus.database();
+        let database = self.replica.consensus.system_database();
         if database.health().get().is_paused() || database.applied_index() == 0 {
             Err(not_ready("it is not applying the log at the moment"))
         } else {
@@ -111,7 +111,7 @@ impl Source {
 
     /// Waits until this member has applied `index`, which a replica has.
     async fn catch_up_with(&self, index: u64) -> Result<()> {
-        if self.replica.consensus.database().applied_index() >= index {
+        if self.replica.consensus.system_database().applied_index() >= index {
             return Ok(());
         }
         let deadline = env::now() + CATCH_UP_TIMEOUT;
@@ -171,7 +171,7 @@ impl Source {
     fn last_index(&self, device: Option<&Device>) -> Result<u64> {
         let consensus = &self.replica.consensus;
         device.map_or_else(
-            || Ok(consensus.database().applied_index()),
+            || Ok(consensus.system_database().applied_index()),
             |device| consensus.last_index_for(device),
         )
     }
@@ -188,8 +188,8 @@ impl Source {
         let consensus = &self.replica.consensus;
         let mut applied = consensus.apply.applied();
         let mut leader = consensus.leadership.watch_leader();
-        let token =
-            device.map(|device| consensus.database().token_of(device, consensus.log_time_us()));
+        let token = device
+            .map(|device| consensus.system_database().token_of(device, consensus.log_time_us()));
         let patterns = token.transpose()?.map(|token| token.databases).unwrap_or_default();
         let mut commits = consensus.pages.index.subscribe(&patterns);
         let mut awaited = None;

@@ -1,4 +1,4 @@
-//! [`Repair`]: replaces a damaged system database with that of another member.
+//! [`SystemRepair`]: replaces a damaged system database with that of another member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use quorumlite_consensus::{Consensus, MemberEntry};
 /// frequent.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 
-pub(crate) struct Repair {
+pub(crate) struct SystemRepair {
     consensus: Arc<Consensus>,
     observer: Arc<Observer>,
     resignation: Resignation,
@@ -28,13 +28,13 @@ pub(crate) struct Repair {
     error: Mutex<Option<String>>,
 }
 
-impl Repair {
+impl SystemRepair {
     pub(crate) fn new(
         consensus: &Arc<Consensus>,
         observer: &Arc<Observer>,
         resignation: &Resignation,
-    ) -> Arc<Repair> {
-        Arc::new(Repair {
+    ) -> Arc<SystemRepair> {
+        Arc::new(SystemRepair {
             consensus: consensus.clone(),
             observer: observer.clone(),
             resignation: resignation.clone(),
@@ -60,7 +60,7 @@ impl Repair {
 
     /// See `Status::damage`.
     pub(super) fn damage(&self) -> Option<String> {
-        let evidence = self.consensus.database().health().get().damage?;
+        let evidence = self.consensus.system_database().health().get().damage?;
         Some(match self.error.lock().as_deref() {
             Some(reason) => format!("{evidence}. It is not repaired yet: {reason}"),
             None => format!("{evidence}. It is being repaired"),
@@ -68,7 +68,7 @@ impl Repair {
     }
 
     async fn repair_when_needed(&self) {
-        let health = self.consensus.database().health();
+        let health = self.consensus.system_database().health();
         let mut condition = health.watch();
         let mut attempts = 0_u32;
         let mut next = env::now();
@@ -103,7 +103,7 @@ impl Repair {
 
     /// The other members that answer, are not quarantined, and have applied as much as this one.
     async fn donors(&self) -> Vec<(MemberEntry, PingResponse)> {
-        let applied = self.consensus.database().applied_index();
+        let applied = self.consensus.system_database().applied_index();
         let asked = self.consensus.membership.others().map(|member| async move {
             let pong = self.observer.peers.ping_member(&member).await?;
             (!pong.damaged && pong.applied_index >= applied).then_some((member, pong))
